@@ -16,6 +16,7 @@ import type { Random } from '../../src/lib/prng.ts'
 import type { Disk, File } from '../../src/log/ports.ts'
 
 export const sectorBytes = 512
+const zeroSector = Buffer.alloc(sectorBytes)
 const pageBytes = 4096
 
 export type SectorFate = 'kept' | 'lost' | 'torn' | 'garbled'
@@ -462,7 +463,7 @@ function putBytes(file: FileNode, position: number, bytes: Bytes): void {
     const piece = bytes.subarray(at, at + count)
     at += count
     const pageIndex = Math.floor((position + at - count) / pageBytes)
-    if (!file.pages.has(pageIndex) && piece.every(byte => byte === 0)) continue
+    if (!file.pages.has(pageIndex) && zeroSector.compare(piece, 0, count, 0, count) === 0) continue
     const page = pageFor(file, pageIndex)
     if (Buffer.compare(page.subarray(inPage, inPage + count), piece) === 0) continue
     const sector = Math.floor((position + at - count) / sectorBytes)

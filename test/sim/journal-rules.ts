@@ -23,6 +23,12 @@ const ownEntryBytesMax = 64
 /** How far a stamp may be ahead of the median of the voters' clocks, and what a heartbeat may be late. */
 const stampOffMsMax = 500 + 250
 
+const isQuarantineNote = ({ configuration, hardState, entries }: JournalRecord) =>
+  hardState === null &&
+  entries.length === 0 &&
+  configuration !== undefined &&
+  decodeConfiguration(configuration).quarantined !== undefined
+
 export class JournalRules {
   /** A leader on that node writes a change of configuration; its appends are on their way. */
   onChange: ((node: string) => void) | null = null
@@ -39,7 +45,9 @@ export class JournalRules {
     for (const record of batch) {
       const ledger = this.books.ledger(record.replica, node)
       ledger.isWriteInFlight = true
-      if (ledger.isRemoved) this.books.violated(`replica ${ledger.id} is made again after it was destroyed`)
+      // Where its tombstone has rotted, a start finds the replica again, as damaged: it may note its quarantine, and no more.
+      if (ledger.isRemoved && !(ledger.isLost && isQuarantineNote(record)))
+        this.books.violated(`replica ${ledger.id} is made again after it was destroyed`)
       const { hardState, configuration, reset, entries } = record
       if (configuration !== undefined) ledger.group ??= decodeConfiguration(configuration).group
       const group = ledger.group === null ? null : this.books.group(ledger.group)

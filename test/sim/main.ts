@@ -189,7 +189,7 @@ function runJob(from: number, step: number): Promise<void> {
     const own = ['--jobs', '1', '--from', String(from), '--step', String(step)]
     // Most objects of a simulation live for one event.
     const execArgv = [...process.execArgv, '--max-semi-space-size=64', '--min-semi-space-size=16']
-    const job = fork(import.meta.filename, [...own, ...range, ...flags, ...given, ...shrinks], { execArgv })
+    const job = fork(process.argv[1]!, [...own, ...range, ...flags, ...given, ...shrinks], { execArgv })
     let told = false
     job.on('message', ({ total, faults, workload, seen }: Summary) => {
       told = true
@@ -206,6 +206,8 @@ function runJob(from: number, step: number): Promise<void> {
   })
 }
 
+// Expected errors come by the thousand, and their stacks take a twentieth of a campaign. A seed that runs alone has them.
+if (values.seed === undefined) Error.stackTraceLimit = 0
 const started = Date.now()
 const jobs = values.seed !== undefined ? 1 : Math.min(Number(values.jobs ?? availableParallelism()), count)
 if (jobs > 1) await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i, jobs)))
