@@ -4,7 +4,8 @@
  * replies nobody will ask for again; it never passes a sequence that is unsettled, or its retry would be refused.
  *
  * The shards keep at most 1,024 replies above the mark. One write that hangs holds its session's mark, so after 1,000
- * further writes a session is left to those that still use it and another one begins.
+ * further writes another session takes over. Those that have room again come before a new one: a shard keeps each for an hour,
+ * and a steady load of over 1,000 writes under way would fill its table within minutes.
  */
 import { randomBytes } from 'node:crypto'
 import { ClusterTime } from './cluster-time.ts'
@@ -38,29 +39,33 @@ export class Sessions {
 
   /** Sessions with writes under way, and the one that the next write takes. */
   get count(): number {
-    return this.open.size
+    return [...this.open].filter(session => !session.isIdle || session === this.current).length
   }
 
   /** null: too many sessions hang; there is room when one of their writes settles. `isOwn`: see ProcessSessions. */
   take(_isOwn = false): SequenceNumber | null {
     const { current } = this
-    if (current === null || current.span >= spanMax || !this.isFresh(current)) {
-      if (current?.isIdle === true) this.open.delete(current)
-      if (this.open.size >= this.sessionsMax) return null
-      this.current = new Session(this.time.now())
-      this.open.add(this.current)
-    }
-    const session = this.current!
+    if (current === null || current.span >= spanMax || !this.isFresh(current)) this.current = this.next()
+    const session = this.current
+    if (session === null) return null
     const sequence = session.take()
     return {
       id: session.id,
       sequence,
       ackedBelow: () => session.low,
-      settle: () => {
-        session.settle(sequence)
-        if (session.isIdle && session !== this.current) this.open.delete(session)
-      },
+      settle: () => session.settle(sequence),
     }
+  }
+
+  private next(): Session | null {
+    for (const session of this.open) {
+      if (session.span <= spanMax / 2 && this.isFresh(session)) return session
+      if (session.isIdle) this.open.delete(session)
+    }
+    if (this.open.size >= this.sessionsMax) return null
+    const session = new Session(this.time.now())
+    this.open.add(session)
+    return session
   }
 
   /** A clock that was set back would make an old session look young. Two nodes tell nearly the same time, not the same. */
@@ -106,7 +111,8 @@ class Session {
 
   settle(sequence: number): void {
     if (sequence < this.low) return
-    this.settled.add(sequence)
+    if (sequence === this.low) this.low++
+    else this.settled.add(sequence)
     while (this.settled.delete(this.low)) this.low++
   }
 }

@@ -84,6 +84,18 @@ describe('sessions of a client', () => {
     assert.notEqual(sessions.take(), null)
   })
 
+  it('stay few under a steady load of more writes than one may have under way', () => {
+    const sessions = new Sessions()
+    const underWay: SequenceNumber[] = []
+    const ids = new Set<Buffer>()
+    for (let write = 0; write < 50_000; write++) {
+      underWay.push(sessions.take()!)
+      ids.add(underWay.at(-1)!.id)
+      if (underWay.length > 1_500) underWay.shift()!.settle()
+    }
+    assert.ok(ids.size <= 4, `${ids.size} sessions`)
+  })
+
   it('never have a mark above an unsettled sequence, nor one that lags behind', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(3), { maxLength: 200 }), steps => {
