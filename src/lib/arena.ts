@@ -9,22 +9,22 @@ import type { Bytes } from './bytes.ts'
  */
 export class Arena {
   private slab = nothing
-  private used = 0
+  private left = 0
 
   /** Zeroes, of which nobody else has any. */
   take(bytes: number): Bytes {
     if (bytes > ownBytes) return new Uint8Array(bytes)
-    if (this.used + bytes > this.slab.byteLength) {
-      this.slab = new Uint8Array(slabBytes)
-      this.used = 0
+    if (bytes >= this.left) {
+      this.slab = new ArrayBuffer(slabBytes)
+      this.left = slabBytes
     }
-    const from = this.used
-    this.used += bytes
-    return new Uint8Array(this.slab.buffer, from, bytes)
+    const from = slabBytes - this.left
+    this.left -= bytes
+    return new Uint8Array(this.slab, from, bytes)
   }
 }
 
 const slabBytes = 8 * 1024
 /** What is longer gets an array of its own: a slab's rest that is left unused is never more. */
 const ownBytes = 1024
-const nothing = new Uint8Array(0)
+const nothing = new ArrayBuffer(0)

@@ -6,7 +6,10 @@ export class BrokenInvariant extends Error {
   override readonly name = 'BrokenInvariant'
 }
 
-/** Throws BrokenInvariant unless `condition` holds. Only the process's last handler catches it. */
-export function assert(condition: unknown, message: string): asserts condition {
-  if (!condition) throw new BrokenInvariant(message)
+/**
+ * Throws BrokenInvariant unless `condition` holds. Only the process's last handler catches it. On the way of every write, a
+ * message with numbers in it is given as a function: to make it would cost more than the check.
+ */
+export function assert(condition: unknown, message: string | (() => string)): asserts condition {
+  if (!condition) throw new BrokenInvariant(typeof message === 'string' ? message : message())
 }

@@ -12,6 +12,8 @@ export class Malformed extends Error {
 export class ByteReader {
   private readonly bytes: Bytes
   private position: number
+  /** That of `bytes`, once it was needed: to ask an array for it is a call into V8. */
+  private buffer: ArrayBufferLike | null = null
 
   constructor(bytes: Bytes, position = 0) {
     this.bytes = bytes
@@ -53,7 +55,8 @@ export class ByteReader {
       throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.byteLength - from}`)
     this.position = from + length
     // A Buffer's own subarray costs more, and one kind of array is faster to use than two.
-    return new Uint8Array(this.bytes.buffer, this.bytes.byteOffset + from, length)
+    this.buffer ??= this.bytes.buffer
+    return new Uint8Array(this.buffer, this.bytes.byteOffset + from, length)
   }
 
   sized(): Bytes {

@@ -23,7 +23,7 @@ export class ByteWriter {
   }
 
   private room(bytes: number): void {
-    if (this.length + bytes <= this.bytes.byteLength) return
+    if (this.length + bytes <= this.bytes.length) return
     const grown = unzeroed(Math.max(this.bytes.byteLength * 2, this.length + bytes))
     grown.set(this.bytes.subarray(0, this.length))
     if (this.bytes.byteLength === spareBytes) spare = this.bytes
@@ -41,10 +41,23 @@ export class ByteWriter {
     if (!(Number.isSafeInteger(value) && value >= 0)) throw new BrokenInvariant(`${value} is no varint`)
     this.room(8)
     while (value >= 0x80) {
-      this.bytes[this.length++] = (value % 0x80) | 0x80
+      this.bytes[this.length++] = value | 0x80
       value = Math.floor(value / 0x80)
     }
     this.bytes[this.length++] = value
+  }
+
+  /** Of ascending numbers the first, then how far each is from the one before it, as varints. */
+  differences(ascending: readonly number[]): void {
+    this.room(8 * ascending.length)
+    const { bytes } = this
+    let last = 0
+    for (let i = 0; i < ascending.length; i++) {
+      const difference = ascending[i]! - last
+      last += difference
+      if (difference >= 0 && difference < 0x80) bytes[this.length++] = difference
+      else this.varint(difference)
+    }
   }
 
   /** Eight bytes, two's complement, big-endian. */
@@ -55,9 +68,9 @@ export class ByteWriter {
   }
 
   raw(bytes: Bytes): void {
-    this.room(bytes.byteLength)
+    this.room(bytes.length)
     this.bytes.set(bytes, this.length)
-    this.length += bytes.byteLength
+    this.length += bytes.length
   }
 
   /** A varint length, then the chars 0–255 of `text`, a byte each. */

@@ -23,6 +23,30 @@ export function toLatin1(bytes: Bytes): string {
   return latin1Slice.call(bytes, 0, bytes.byteLength)
 }
 
+/** The same of the bytes from `from` to `to`. */
+export function latin1Of(bytes: Bytes, from: number, to: number): string {
+  return latin1Slice.call(bytes, from, to)
+}
+
+/** Writes a short text of chars 0–255, as far as there is room, and answers the position behind it. */
+export function writeLatin1(text: string, target: Bytes, position: number): number {
+  const length = Math.min(text.length, target.length - position)
+  for (let i = 0; i < length; i++) target[position + i] = text.charCodeAt(i)
+  return position + length
+}
+
+/** V8 keeps an array of so many bytes on its heap, until somebody wants a view of it: to move it out costs ten copies. */
+const onHeapBytesMax = 64
+
+/** The bytes from `from` on, for reading: a view or a copy, whichever is cheaper. */
+export function tailOf(bytes: Bytes, from: number): Bytes {
+  const length = bytes.length - from
+  if (bytes.length > onHeapBytesMax) return new Uint8Array(bytes.buffer, bytes.byteOffset + from, length)
+  const tail = new Uint8Array(length)
+  for (let i = 0; i < length; i++) tail[i] = bytes[from + i]!
+  return tail
+}
+
 /** `text` holds chars 0–255 only. */
 export function fromLatin1(text: string): Bytes {
   return Buffer.from(text, 'latin1')
@@ -44,4 +68,22 @@ export function equalBytes(a: Bytes, b: Bytes): boolean {
 export function quote(bytes: Bytes): string {
   const text = toUtf8(bytes.byteLength > 64 ? bytes.subarray(0, 64) : bytes)
   return JSON.stringify(text) + (bytes.byteLength > 64 ? '…' : '')
+}
+
+const nameCharsMax = 32
+const names: string[] = new Array(64).fill('')
+
+/** `toLatin1` for the same few short texts again and again, such as names of commands: they need not be made and hashed. */
+export function toName(bytes: Bytes): string {
+  const { length } = bytes
+  const place = (length ^ (bytes[0] ?? 0) ^ ((bytes[length - 1] ?? 0) << 2)) & 63
+  const known = names[place]!
+  if (known.length === length) {
+    let at = 0
+    while (at < length && known.charCodeAt(at) === bytes[at]) at++
+    if (at === length) return known
+  }
+  const name = toLatin1(bytes)
+  if (length <= nameCharsMax) names[place] = name
+  return name
 }

@@ -3,8 +3,8 @@ import type { Bytes } from './bytes.ts'
 
 /** CRC-32 (ISO-HDLC) of `bytes`, continued from `seed`: an unsigned 32-bit integer. */
 export function crc32(bytes: Bytes, seed = 0): number {
-  // zlib answers 0 instead of the seed for an empty buffer without memory behind it.
-  return bytes.byteLength === 0 ? seed >>> 0 : zlibCrc32(bytes, seed)
+  // A call of zlib costs as much as 40 bytes here, and it forgets the seed for an empty array without memory behind it.
+  return bytes.length <= 40 ? crc32Short(bytes, 0, bytes.length, seed) : zlibCrc32(bytes, seed)
 }
 
 /** Of the few bytes from `from` to `to`: a call of zlib, and the view for it, would cost more than the sum. */
@@ -12,6 +12,16 @@ export function crc32Short(bytes: Bytes, from: number, to: number, seed = 0): nu
   let crc = ~seed
   for (let at = from; at < to; at++) crc = (crc >>> 8) ^ table[(crc ^ bytes[at]!) & 0xff]!
   return ~crc >>> 0
+}
+
+/** Up to here `crc32Short` is faster. */
+const shortBytesMax = 96
+
+/** Of the bytes from `from` to `to`, few or many. */
+export function crc32Part(bytes: Bytes, from: number, to: number, seed = 0): number {
+  return to - from <= shortBytesMax
+    ? crc32Short(bytes, from, to, seed)
+    : crc32(bytes.subarray(from, to), seed)
 }
 
 /** Of a char a byte: for what is short, and a string, faster than to make bytes of it. */
