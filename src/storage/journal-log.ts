@@ -58,7 +58,7 @@ export class ReplicaLog {
   snapshotPoint: { readonly index: number; readonly term: number } = { index: 0, term: 0 }
   readonly index: JournalIndex
   readonly cached: CachedEntries
-  /** What a frame that could not be read may have changed; all false but during a replay. */
+  /** What a frame that could not be read may have changed; set by a replay, and kept until the next append. */
   private doubt = { log: false, hardState: false, configuration: false }
 
   constructor(replica: number, pins: SegmentReferences, cache: JournalCache) {
@@ -81,7 +81,19 @@ export class ReplicaLog {
     return this.index.has(index) ? this.index.termAt(index) || undefined : undefined
   }
 
-  full(): FullRecord {
+  private get isInDoubt(): boolean {
+    return this.doubt.log || this.doubt.hardState || this.doubt.configuration
+  }
+
+  /**
+   * What the first frame of a segment says of it. A full record would end a doubt: after a crash before its quarantine is written,
+   * the replica would come back without the vote that it lost, and without a trace of that. Bounds only keep its name.
+   */
+  opening(): FrameRecord<Entry> {
+    return this.isInDoubt ? { kind: 'bounds', replica: this.replica, ...this.snapshotPoint } : this.full()
+  }
+
+  private full(): FullRecord {
     const { replica, hardState, configurationSequence, configuration, snapshotPoint, lastIndex, lastTerm } =
       this
     return {
@@ -110,6 +122,7 @@ export class ReplicaLog {
 
   /** All of `record` but its entries, whose place is not known yet: what they replace goes. */
   beginAppend(record: Append<Entry>): void {
+    if (this.isInDoubt) this.doubt = { log: false, hardState: false, configuration: false }
     this.hardState = record.hardState
     if (record.configuration !== null) this.configuration = record.configuration
     this.configurationSequence = record.configurationSequence
@@ -226,8 +239,7 @@ export class ReplicaLog {
       if (from === 0) from = index
       to = index + 1
     }
-    const { log, hardState, configuration } = this.doubt
-    if (log || hardState || configuration) {
+    if (this.isInDoubt) {
       return { from: from === 0 ? this.lastIndex + 1 : from, to: Number.MAX_SAFE_INTEGER }
     }
     return from === 0 ? null : { from, to }

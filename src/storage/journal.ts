@@ -262,7 +262,7 @@ export class Journal {
     const log = this.logs.get(replica)
     assert(
       log !== undefined && from >= log.index.first && from < to && to <= log.lastIndex + 1,
-      `journal: entries [${from}, ${to}) of replica ${replica}`,
+      () => `journal: entries [${from}, ${to}) of replica ${replica}`,
     )
     let end = from + 1
     let bytes = log.index.lengthAt(from)
@@ -378,16 +378,16 @@ export class Journal {
     const begins = reset ?? log?.snapshotPoint ?? { index: 0, term: 0 }
     assert(
       first > begins.index && first <= lastIndex + 1,
-      `journal: replica ${replica} appends ${first} to a log of [${begins.index + 1}, ${lastIndex}]`,
+      () => `journal: replica ${replica} appends ${first} to a log of [${begins.index + 1}, ${lastIndex}]`,
     )
     for (let i = 1; i < entries.length; i++) {
-      assert(entries[i]!.index === first + i, `journal: replica ${replica} leaves out ${first + i}`)
+      assert(entries[i]!.index === first + i, () => `journal: replica ${replica} leaves out ${first + i}`)
     }
     const previousTerm = first - 1 === begins.index ? begins.term : log!.term(first - 1)
     // A record without entries (a quarantine is noted) says nothing of those before it: their damage must not hinder it.
     assert(
       previousTerm !== undefined || entries.length === 0,
-      `journal: replica ${replica} appends behind damage at ${first - 1}`,
+      () => `journal: replica ${replica} appends behind damage at ${first - 1}`,
     )
     return {
       kind: 'append',
@@ -463,8 +463,7 @@ export class Journal {
 
     let segment = this.files.current
     if (segment === undefined || segment.end + frameBytes(records) > segment.bytes) {
-      const fulls = [...this.logs.values()].map(log => log.full())
-      records.unshift(...fulls)
+      records.unshift(...[...this.logs.values()].map(log => log.opening()))
       segment = this.openSegment()
     }
     const position = segment.end

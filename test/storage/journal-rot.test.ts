@@ -314,3 +314,19 @@ describe('a segment of the journal that is gone or whose first frame is rotten',
     assert.equal(recovered.find(found => found.replica === 2)!.damaged, null)
   })
 })
+
+describe('a replica whose vote was in a frame that has rotted', () => {
+  for (const frames of [8, 40])
+    it(`is still known as damaged after ${frames} frames of others, which begin new segments`, () => {
+      const { harness, frameEnds } = sealed()
+      harness.disk.flipBit(path, frameEnds.at(-2)! + 20)
+      const damageOfTwo = () => harness.restart().recovered.find(({ replica }) => replica === 2)!.damaged?.to
+      assert.equal(damageOfTwo(), forgotten)
+      for (let index = 1; index <= frames; index++) {
+        harness.write(record(9, { entries: [harness.entry(index, 1, 3000)] }))
+        harness.journal.compact(9, index, 1)
+      }
+      harness.close()
+      assert.equal(damageOfTwo(), forgotten)
+    })
+})
