@@ -72,7 +72,7 @@ export class RaftLog {
     if (first === undefined) return
     assert(
       first.index > this.committed,
-      `entry ${first.index} would overwrite the committed ${this.committed}`,
+      () => `entry ${first.index} would overwrite the committed ${this.committed}`,
     )
     this.unstable.truncateAndAppend(entries)
   }
@@ -119,7 +119,7 @@ export class RaftLog {
     if (index <= this.committed) return
     assert(
       index <= this.lastIndex(),
-      `commit ${index} beyond the last entry ${this.lastIndex()}: the log was lost`,
+      () => `commit ${index} beyond the last entry ${this.lastIndex()}: the log was lost`,
     )
     this.committed = index
   }
@@ -174,13 +174,16 @@ export class RaftLog {
   nextCommitted(): readonly Entry[] {
     if (!this.hasNextCommitted()) return nothing
     const to = this.appliableIndex() + 1
-    const entries = this.slice(this.applying + 1, to, this.applyingBytesMax - this.applyingBytes)
-    assert(entries !== null, `entry ${this.applying + 1} was compacted before it was applied`)
-    return entries
+    assert(
+      this.applying + 1 >= this.firstIndex(),
+      () => `entry ${this.applying + 1} was compacted before it was applied`,
+    )
+    // null: the storage found them damaged, and its host takes this replica out. The node's other replicas go on.
+    return this.slice(this.applying + 1, to, this.applyingBytesMax - this.applyingBytes) ?? nothing
   }
 
   acceptApplying(index: number, bytes: number): void {
-    assert(index >= this.applying && index <= this.committed, `applying ${index} out of order`)
+    assert(index >= this.applying && index <= this.committed, () => `applying ${index} out of order`)
     this.applying = index
     this.applyingBytes += bytes
     // Cut by the limit: even if some bytes are left, the next entry did not fit in them.
@@ -188,7 +191,7 @@ export class RaftLog {
   }
 
   appliedTo(index: number, bytes: number): void {
-    assert(index >= this.applied && index <= this.committed, `applied ${index} out of order`)
+    assert(index >= this.applied && index <= this.committed, () => `applied ${index} out of order`)
     this.applied = index
     this.applying = Math.max(this.applying, index)
     this.applyingBytes = Math.max(0, this.applyingBytes - bytes)

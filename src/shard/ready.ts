@@ -35,6 +35,8 @@ export class ReadyHandler {
   take(replica: Replica): void {
     while (replica.halted === null && replica.raft.hasReady()) {
       const ready = replica.raft.ready()
+      // An entry that it was to apply is damaged.
+      if (replica.halted !== null) return
       for (const { context, index } of ready.readStates) replica.confirm(toLatin1(context), index)
       for (const message of ready.messages) this.dispatch(replica, message)
     }

@@ -517,3 +517,23 @@ describe('a sweep', () => {
     assert.ok(await lone.run(2_000, () => rows() < 20), `${rows()} rows are left`)
   })
 })
+
+describe('a committed entry that rots between the start and its apply', () => {
+  it('quarantines its replica, and the node goes on', async () => {
+    const lone = await lived()
+    const marked = Buffer.from('the entry that rots')
+    await lone.write({
+      replica: 7,
+      hardState: hardState(1, 11),
+      entries: [{ term: 1, index: 11, kind: 'normal', data: marked }],
+    })
+    await lone.write({ replica: 7, configuration: configuration(8, 9) })
+    lone.kill()
+    lone.start()
+    lone.disk.flipBit(firstSegment, Buffer.from(lone.journalBytes()).indexOf(marked))
+    await lone.found(4, 17)
+    assert.match(whyUnfit(lone) ?? '', /index 11: a wrong checksum/)
+    assert.equal((await lone.put(17, 'k', 'v')).ok, true)
+    assert.deepEqual([lone.life.fatal, lone.life.sent], [[], []])
+  })
+})
