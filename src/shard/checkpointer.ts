@@ -25,6 +25,8 @@ export class Checkpointer {
   isRunning = false
   /** After one that found no room, on the monotonic clock. */
   private nextMs = 0
+  /** When the last one began. */
+  private begunMs = Number.NEGATIVE_INFINITY
   count = 0
   readonly durations = new Durations()
 
@@ -49,7 +51,7 @@ export class Checkpointer {
     if (replica !== null) void this.checkpoint(replica)
   }
 
-  /** In this order: VERIFY waits for it, broken entries, a full journal, full memtables, long logs, old checkpoints. */
+  /** In this order: VERIFY waits for it, broken entries, a full journal, any that is due. */
   private candidate(): Replica | null {
     for (const replica of this.replicas.all())
       if (replica.markedAt !== null && replica.halted === null && !replica.isInstalling) return replica
@@ -61,20 +63,31 @@ export class Checkpointer {
       if (this.isBehind(replica, 1) && this.snapshotter.pinnedIndex(replica) === null) return replica
       this.compact(replica, 0)
     }
+    // The one that has waited longest: on a slow disk the first few would be due again and again, and the others grow for ever.
+    let oldest: Replica | null = null
+    const nowMs = this.options.clock.now()
+    for (const replica of this.replicas.all())
+      if (
+        (oldest === null || replica.checkpointedAtMs < oldest.checkpointedAtMs) &&
+        this.isDue(replica, nowMs)
+      )
+        oldest = replica
+    return oldest
+  }
+
+  private isDue(replica: Replica, nowMs: number): boolean {
     const { memtableBytesMax, entriesBetweenCheckpointsMax, checkpointAgeMsMax } = this.limits
-    const oldMs = this.options.clock.now() - checkpointAgeMsMax
-    for (const replica of this.replicas.all()) {
-      if (!this.isBehind(replica, 1)) continue
-      if (replica.copiedAt !== null) {
-        if (replica.state.memtableBytes < copiedMemtables * memtableBytesMax) continue
-        replica.copiedAt = null
-      }
-      if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return replica
-      if (replica.state.memtableBytes >= memtableBytesMax) return replica
-      if (replica.checkpointedAtMs < oldMs || this.isBehind(replica, entriesBetweenCheckpointsMax))
-        return replica
+    if (!this.isBehind(replica, 1)) return false
+    if (replica.copiedAt !== null) {
+      if (replica.state.memtableBytes < copiedMemtables * memtableBytesMax) return false
+      replica.copiedAt = null
     }
-    return null
+    if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
+    if (replica.state.memtableBytes >= memtableBytesMax) return true
+    if (this.isBehind(replica, entriesBetweenCheckpointsMax)) return true
+    // All replicas come of age together. One after another without a pause, their checkpoints would hold up writes.
+    const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
+    return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.begunMs >= pauseMs
   }
 
   /**
@@ -140,7 +153,7 @@ export class Checkpointer {
     const { clock, log, onFatal } = this.options
     const started = clock.now()
     const meta = replica.checkpointMeta()
-    replica.checkpointedAtMs = started
+    replica.checkpointedAtMs = this.begunMs = started
     try {
       // The rows are frozen when the call returns, so applying can go on.
       const durable = replica.state.checkpoint(meta)

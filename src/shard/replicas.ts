@@ -65,6 +65,10 @@ export class Replicas {
     return this.byGroup.get(group)
   }
 
+  get size(): number {
+    return this.byId.size
+  }
+
   all(): Iterable<Replica> {
     return this.byId.values()
   }

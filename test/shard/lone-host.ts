@@ -6,6 +6,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import { Host } from '../../src/shard/host.ts'
+import type { HostLimits } from '../../src/shard/host-options.ts'
 import type { FreeSpace, JournalRecord, PeerMessage, ReplicaRecovery } from '../../src/shard/ports.ts'
 import type { Settled } from '../../src/shard/proposal.ts'
 import { Journal } from '../../src/storage/journal.ts'
@@ -36,6 +37,7 @@ export class LoneHost {
   readonly stateDisk = new MemoryDisk()
   table: CommandTable = commands
   uncommittedBytesMax = 1 << 28
+  limits: Partial<HostLimits> = {}
   /** What the next life knows of room on disks; null: there always is. */
   room: FreeSpace | null = null
   /** Lives started, this one included. */
@@ -91,6 +93,7 @@ export class LoneHost {
       random,
       log: silentLogger,
       raft: defaultRaftSettings,
+      limits: this.limits,
       uncommittedBytesMax: this.uncommittedBytesMax,
       schedule: run => clock.soon(0, run),
       tableOf: () => this.table,

@@ -1,0 +1,34 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { HostLimits } from '../../src/shard/host-options.ts'
+import { LoneHost } from './lone-host.ts'
+
+const replicas = [1, 2, 3, 4]
+
+async function started(limits: Partial<HostLimits>): Promise<LoneHost> {
+  const lone = new LoneHost()
+  lone.limits = limits
+  lone.start()
+  for (const id of replicas) await lone.found(id, id)
+  return lone
+}
+
+describe('checkpoints of a node', () => {
+  it('go round when they are due faster than the disk makes them', async () => {
+    const lone = await started({ memtableBytesMax: 1 })
+    for (let round = 0; round < 200; round++) {
+      for (const id of replicas) lone.propose(id, 'SET', 'k', String(round))
+      await lone.run(0.25)
+    }
+    const behind = [...lone.host.all()].map(each => each.appliedIndex - (each.state.checkpointed?.index ?? 0))
+    assert.ok(Math.max(...behind) < 100, behind.join())
+  })
+
+  it('are spread over half of the age at which they are due', async () => {
+    const lone = await started({ checkpointAgeMsMax: 8_000 })
+    for (const id of replicas) await lone.put(id, 'k', 'v')
+    await lone.run(12_000)
+    const seconds = [...lone.host.all()].map(each => Math.round(each.checkpointedAtMs / 1_000))
+    assert.deepEqual(seconds, [8, 9, 10, 11])
+  })
+})
