@@ -55,8 +55,7 @@ function rangesOf(boxes: readonly Box[], rangesMax: number): Ranges {
     north: rowOf(box.north),
   }))
   const found: (readonly [number, number])[] = []
-  let open: readonly (readonly [x: number, y: number])[] = [[0, 0]]
-  let size = cellsAcross
+  let { size, open } = firstCells(blocks)
   const take = ([x, y]: readonly [number, number]) => {
     const from = interleaved(x, y)
     found.push([from, from + size * size])
@@ -77,16 +76,24 @@ function rangesOf(boxes: readonly Box[], rangesMax: number): Ranges {
       break
     }
     size /= 2
-    open = next
-      .flatMap(([x, y]) => [
-        [x, y] as const,
-        [x + size, y] as const,
-        [x, y + size] as const,
-        [x + size, y + size] as const,
-      ])
-      .filter(([x, y]) => blocks.some(block => touches(block, x, y, size)))
+    open = []
+    for (const [left, bottom] of next)
+      for (let quarter = 0; quarter < 4; quarter++) {
+        const [x, y] = [left + (quarter & 1) * size, bottom + (quarter >> 1) * size]
+        if (blocks.some(block => touches(block, x, y, size))) open.push([x, y])
+      }
   }
   return joined(found)
+}
+
+/** The smallest cell that has all of the blocks: their corners have its bits in common. */
+function firstCells(blocks: readonly Block[]): { size: number; open: (readonly [x: number, y: number])[] } {
+  const { west: x = 0, south: y = 0 } = blocks[0] ?? {}
+  let differing = 0
+  for (const { west, east, south, north } of blocks)
+    differing |= (west ^ x) | (east ^ x) | (south ^ y) | (north ^ y)
+  const size = 2 ** (32 - Math.clz32(differing))
+  return { size, open: blocks.length === 0 ? [] : [[x - (x % size), y - (y % size)]] }
 }
 
 function touches({ west, east, south, north }: Block, x: number, y: number, size: number): boolean {

@@ -1,5 +1,5 @@
 import type { Position } from '../geo/cells.ts'
-import type { Bytes } from '../lib/bytes.ts'
+import { type Bytes, latin1Of } from '../lib/bytes.ts'
 import { ChangeRing } from './changes.ts'
 import type { RowStore } from './row-store.ts'
 import { prefixes } from './rows.ts'
@@ -43,7 +43,7 @@ const placeAt = 8
 const placeBytes = 16
 
 function placeText(row: Bytes | null): string {
-  return row === null ? '' : String.fromCharCode(...row.subarray(placeAt, placeAt + placeBytes))
+  return row === null ? '' : latin1Of(row, placeAt, placeAt + placeBytes)
 }
 
 /** What the keys of all changes in a namespace begin with. */

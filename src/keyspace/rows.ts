@@ -1,6 +1,6 @@
 import type { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
-import type { Bytes } from '../lib/bytes.ts'
+import { type Bytes, tailOf } from '../lib/bytes.ts'
 import type { RowStore } from './row-store.ts'
 
 /**
@@ -91,9 +91,9 @@ export const emptyRow: Bytes = new Uint8Array(0)
 
 /** A safe integer ≥ 0 as eight chars, big-endian. */
 export function numberKey(value: number): string {
-  assert(Number.isSafeInteger(value) && value >= 0, `${value} in a row key`)
+  assert(Number.isSafeInteger(value) && value >= 0, () => `${value} in a row key`)
   const high = Math.floor(value / 2 ** 32)
-  return uint32Key(high) + uint32Key(value % 2 ** 32)
+  return uint32Key(high) + uint32Key(value >>> 0)
 }
 
 function uint32Key(value: number): string {
@@ -125,7 +125,7 @@ export function writeNumber(bytes: Uint8Array, position: number, value: number):
   // Written by the million: no message is made before it is needed.
   if (!(Number.isSafeInteger(value) && value >= 0)) throw new BrokenInvariant(`${value} in a row`)
   writeUint32(bytes, position, Math.floor(value / 2 ** 32))
-  writeUint32(bytes, position + 4, value % 2 ** 32)
+  writeUint32(bytes, position + 4, value >>> 0)
 }
 
 export function readNumber(bytes: Bytes, position: number): number {
@@ -272,8 +272,7 @@ export function decodeHeader(bytes: Bytes): Header {
   const revision = readNumber(bytes, 2)
   const expiresAtMs = expires ? readNumber(bytes, fixedBytes) : null
   const type = bytes[0]
-  if (type === typeBytes.string)
-    return { type: 'string', revision, expiresAtMs, value: bytes.subarray(start) }
+  if (type === typeBytes.string) return { type: 'string', revision, expiresAtMs, value: tailOf(bytes, start) }
   let generation = ''
   for (let i = 0; i < generationBytes; i++) generation += String.fromCharCode(bytes[start + i]!)
   const common = { revision, expiresAtMs, generation }

@@ -55,6 +55,8 @@ interface SessionRow {
 
 export class SessionTable {
   private readonly rows: RowStore
+  /** The row that was read or written last: most writes are of the session of the one before. Who changes it stores or drops it. */
+  private last: { readonly bytes: Bytes; readonly row: SessionRow } | null = null
 
   constructor(rows: RowStore) {
     this.rows = rows
@@ -97,8 +99,10 @@ export class SessionTable {
         )
       return { kind: 'new' }
     }
-    const answer = this.rows.get(prefixes.session + id + numberKey(use.sequence))
-    if (answer !== undefined) return { kind: 'repeated', answer }
+    if (row.kept[lowerBound(row.kept, use.sequence)] === use.sequence) {
+      const answer = this.rows.get(prefixes.session + id + numberKey(use.sequence))
+      if (answer !== undefined) return { kind: 'repeated', answer }
+    }
     if (row.kept.length - lowerBound(row.kept, mark) >= limits.sessionSequencesMax)
       return refused(
         new RoundhouseError('SESSION_FULL', {
@@ -122,8 +126,10 @@ export class SessionTable {
     row.mark = Math.max(row.mark, use.ackedBelow)
     const below = lowerBound(row.kept, row.mark)
     for (let i = 0; i < below; i++) this.rows.delete(prefixes.session + id + numberKey(row.kept[i]!))
-    row.kept.splice(0, below)
-    row.kept.splice(lowerBound(row.kept, use.sequence), 0, use.sequence)
+    if (below > 0) row.kept.splice(0, below)
+    const place = lowerBound(row.kept, use.sequence)
+    if (place === row.kept.length) row.kept.push(use.sequence)
+    else row.kept.splice(place, 0, use.sequence)
     this.rows.put(prefixes.session + id + numberKey(use.sequence), answer)
     this.store(id, row)
   }
@@ -152,6 +158,7 @@ export class SessionTable {
       this.store(id, row)
       return going.length
     }
+    this.last = null
     this.rows.delete(prefixes.session + id)
     this.rows.delete(dueKey(filedMs, 'session', id))
     writeCount(this.rows, systemRows.sessions, this.count - 1)
@@ -161,6 +168,7 @@ export class SessionTable {
   private load(id: string): SessionRow | undefined {
     const bytes = this.rows.get(prefixes.session + id)
     if (bytes === undefined) return undefined
+    if (bytes === this.last?.bytes) return this.last.row
     const reader = new ByteReader(bytes)
     const row: SessionRow = {
       mark: reader.varint(),
@@ -174,6 +182,7 @@ export class SessionTable {
       row.kept.push(sequence)
     }
     reader.end()
+    this.last = { bytes, row }
     return row
   }
 
@@ -183,13 +192,18 @@ export class SessionTable {
     writer.varint(row.lastUsedMs)
     writer.varint(row.filedMs)
     writer.varint(row.kept.length)
-    let last = 0
-    for (const sequence of row.kept) {
-      writer.varint(sequence - last)
-      last = sequence
-    }
-    this.rows.put(prefixes.session + id, writer.finish())
+    writer.differences(row.kept)
+    this.last = { bytes: writer.finish(), row }
+    this.rows.put(prefixes.session + id, this.last.bytes)
   }
+}
+
+/** `'s' id(16) sequence(8)` */
+const answerKeyChars = 25
+
+/** An answer's row is put once, ever: from then on its sequence is repeated, below the mark, or of a session that is refused. */
+export function isPutOnce(row: string): boolean {
+  return row.length === answerKeyChars && row[0] === prefixes.session
 }
 
 /** The first six bytes of a session id: what its client took for the time, ms since 1970. */

@@ -19,12 +19,16 @@ export function cellRow(name: string, id: string, position: Position): string {
   return prefixes.cell + name + numberKey(cellNumberOf(position)) + id
 }
 
+/** Positions go through here: a view of each row would cost more than all that is done with it. */
+const place = new Uint8Array(16)
+const degrees = new DataView(place.buffer)
+
 export function encode({ position, expiresAtMs, revision }: Thing): Uint8Array {
   const bytes = new Uint8Array(expiresAtMs === null ? 24 : 32)
-  const view = new DataView(bytes.buffer)
   writeNumber(bytes, 0, revision)
-  view.setFloat64(8, position.latitude)
-  view.setFloat64(16, position.longitude)
+  degrees.setFloat64(0, position.latitude)
+  degrees.setFloat64(8, position.longitude)
+  bytes.set(place, 8)
   if (expiresAtMs !== null) writeNumber(bytes, 24, expiresAtMs)
   return bytes
 }
@@ -33,10 +37,6 @@ export function decode(bytes: Uint8Array): Thing {
   return { position: positionIn(bytes), expiresAtMs: expiryIn(bytes), revision: readNumber(bytes, 0) }
 }
 
-const place = new Uint8Array(16)
-const degrees = new DataView(place.buffer)
-
-/** Read by the thousand for an area: a view of each row would cost more than what it reads. */
 export function positionIn(bytes: Uint8Array): Position {
   for (let i = 0; i < 16; i++) place[i] = bytes[8 + i]!
   return { latitude: degrees.getFloat64(0), longitude: degrees.getFloat64(8) }

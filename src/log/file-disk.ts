@@ -45,6 +45,11 @@ const piecesMax = 1024
  * first. Waiting here is safe, only slow: nothing is promised before the sync, and to its peers the node is as one that is frozen.
  */
 const hereBytesMax = 64 * 1024
+/**
+ * Written one at a time. Linux caches a file in folios as large as the writes that made them, up to 2 MiB, and ext4 visits every
+ * block of a folio for each later write and sync of a part of it.
+ */
+const zeroes = new Uint8Array(64 * 1024)
 
 export class FileDisk implements Disk {
   private readonly root: string
@@ -179,6 +184,22 @@ class DiskFile implements File {
   }
 
   commit(position: number, chunks: readonly Bytes[], done: (error: Error | null) => void): void {
+    this.commitBy(piecesMax, position, chunks, done)
+  }
+
+  commitZeroes(position: number, bytes: number, done: (error: Error | null) => void): void {
+    const chunks: Bytes[] = []
+    for (let left = bytes; left > 0; left -= zeroes.length) chunks.push(zeroes.subarray(0, left))
+    this.commitBy(1, position, chunks, done)
+  }
+
+  /** So many chunks in one call of the system. */
+  private commitBy(
+    atOnce: number,
+    position: number,
+    chunks: readonly Bytes[],
+    done: (error: Error | null) => void,
+  ): void {
     this.assertOpen()
     assert(!this.isCommitting, `${this.path}: a commit is under way`)
     this.isCommitting = true
@@ -191,7 +212,7 @@ class DiskFile implements File {
         fdatasync(this.descriptor, finish)
         return
       }
-      const pieces = rest.length > piecesMax ? rest.slice(0, piecesMax) : rest
+      const pieces = rest.length > atOnce ? rest.slice(0, atOnce) : rest
       writev(this.descriptor, pieces, at, (error, count) => {
         if (error !== null) finish(error)
         else writeFrom(at + count, dropBytes(rest, count))
@@ -199,7 +220,7 @@ class DiskFile implements File {
     }
     const pieces = withoutEmpty(chunks)
     const bytes = pieces.reduce((sum, { byteLength }) => sum + byteLength, 0)
-    if (bytes > hereBytesMax || pieces.length > piecesMax) {
+    if (bytes > hereBytesMax || pieces.length > atOnce) {
       writeFrom(position, pieces)
       return
     }

@@ -48,5 +48,7 @@ export interface File {
    * is on stable storage. At most one commit a file is under way. A failure is final, as for `sync`.
    */
   commit(position: number, chunks: readonly Bytes[], done: (error: Error | null) => void): void
+  /** A commit of so many zeroes, which small writes are going to replace. */
+  commitZeroes(position: number, bytes: number, done: (error: Error | null) => void): void
   close(): void
 }

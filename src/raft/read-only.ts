@@ -51,14 +51,14 @@ export class ReadOnly implements AckedIndexes {
   heartbeatContext(): Uint8Array | null {
     if (this.waiting.length === 0) return null
     const context = new Uint8Array(8)
-    new DataView(context.buffer).setBigUint64(0, BigInt(this.latest))
+    for (let at = 7, rest = this.latest; rest > 0; at--, rest = Math.floor(rest / 256)) context[at] = rest
     return context
   }
 
   recordAck(id: number, context: Uint8Array): void {
     if (context.byteLength !== 8) return
-    const view = new DataView(context.buffer, context.byteOffset, 8)
-    const number = Number(view.getBigUint64(0))
+    let number = 0
+    for (let at = 0; at < 8; at++) number = number * 256 + context[at]!
     if (number > (this.acked.get(id) ?? 0)) this.acked.set(id, number)
   }
 

@@ -1,8 +1,17 @@
 import { RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { type CheckpointRecord, decodeRecord } from './checkpoint-record.ts'
-import { checkedValue, directoryKey, openRows, type Root, type Rows, rowSalt, rowsName } from './lmdb-env.ts'
-import { bufferOf, RowDigest } from './row-codec.ts'
+import {
+  checkedValue,
+  directoryKey,
+  openRows,
+  type Root,
+  type Rows,
+  rowSalt,
+  rowsName,
+  storedChecksum,
+} from './lmdb-env.ts'
+import { RowDigest } from './row-codec.ts'
 
 /** Sees every row of a checkpoint, in key order, with its `rowChecksum`. */
 export type RowVisitor = (key: string, value: Bytes, checksum: number) => void
@@ -36,7 +45,7 @@ export function readCheckpoint(
     const digest = new RowDigest()
     for (const { key, value: stored } of rows.getRange({ start: '\x00', transaction })) {
       const value = checkedValue(stored, key, replica, salt)
-      const checksum = (bufferOf(stored).readUInt32LE(0) ^ salt) >>> 0
+      const checksum = (storedChecksum(stored) ^ salt) >>> 0
       digest.add(checksum)
       visit(key, value, checksum)
     }

@@ -21,7 +21,7 @@
  */
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { crc32 } from '../lib/crc.ts'
+import { crc32, crc32Part } from '../lib/crc.ts'
 import type { Entry, HardState } from '../raft/types.ts'
 
 export const frameAlignment = 512
@@ -157,7 +157,7 @@ export function align(bytes: number): number {
 /** Numbers an entry kind as on disk. */
 export function kindNumber(kind: Entry['kind']): number {
   const number = entryKinds.indexOf(kind)
-  assert(number >= 0, `journal: entry kind ${kind}`)
+  assert(number >= 0, () => `journal: entry kind ${kind}`)
   return number
 }
 
@@ -204,7 +204,7 @@ function entrySeed(incarnation: number, replica: number, index: number): number 
   return (low(incarnation) ^ low(index) ^ Math.imul(low(replica), 0x9e3779b1)) >>> 0
 }
 
-const low = (value: number) => (value % 2 ** 32) >>> 0
+const low = (value: number) => value >>> 0
 const metaSeed = (at: { incarnation: number; sequence: number }) =>
   (low(at.incarnation) ^ low(at.sequence)) >>> 0
 
@@ -253,14 +253,14 @@ export function encodeFrame(
     view.setUint32(row + 16, entriesOf(record).length, true)
     view.setUint32(row + 20, headStart, true)
     view.setUint32(row + 24, head - headStart, true)
-    view.setUint32(row + 28, crc32(meta.subarray(headStart, head), metaSeed(at)), true)
+    view.setUint32(row + 28, crc32Part(meta, headStart, head, metaSeed(at)), true)
     view.setUint32(row + 32, dataStart, true)
     view.setUint8(row + 36, recordKinds.indexOf(record.kind))
     view.setUint8(row + 37, flagsOf(record))
     row += directoryRowBytes
   }
   const length = data.length
-  assert(at.position + length < frameBytesMax, `journal: a frame of ${length} bytes at ${at.position}`)
+  assert(at.position + length < frameBytesMax, () => `journal: a frame of ${length} bytes at ${at.position}`)
   const directory = meta.subarray(frameHeaderBytes, frameHeaderBytes + records.length * directoryRowBytes)
   view.setUint32(0, magic, true)
   view.setUint16(4, version, true)

@@ -8,10 +8,17 @@ import type { Entry } from '../raft/types.ts'
 /** What an entry costs beside its data: the object and its slot. */
 const entryOverheadBytes = 96
 const blockOverheadBytes = 160
+/**
+ * Several times what is under way at a busy node. With more, small entries would outlive the heap's young generation, and be
+ * copied twice by its collector for the sake of a follower that lags: that one is served from the page cache.
+ */
+const entriesMax = 8_192
 
 interface Block {
   readonly owner: CachedEntries
   readonly sequence: number
+  /** The index of its first entry. */
+  readonly first: number
   entries: readonly Entry[]
   bytes: number
 }
@@ -28,29 +35,35 @@ export class CachedEntries {
   /** `entries` replace what stands at and after their first index. `sequence` is the frame that makes them durable. */
   append(entries: readonly Entry[], sequence: number): void {
     if (entries.length === 0) return
-    this.truncate(entries[0]!.index)
-    const block = { owner: this, sequence, entries, bytes: bytesOf(entries) }
+    const first = entries[0]!.index
+    this.truncate(first)
+    const block = { owner: this, sequence, first, entries, bytes: bytesOf(entries) }
     this.blocks.push(block)
     this.cache.add(block)
   }
 
   get(index: number): Entry | undefined {
-    let low = 0
     let high = this.blocks.length
+    // What is asked for is nearly always among the newest: the search begins there, in steps that double.
+    let low = high
+    for (let step = 1; low > 0 && this.blocks[low - 1]!.first > index; step *= 2) {
+      high = low - 1
+      low = Math.max(0, low - step)
+    }
     while (low < high) {
       const middle = (low + high) >>> 1
-      if (this.blocks[middle]!.entries[0]!.index <= index) low = middle + 1
+      if (this.blocks[middle]!.first <= index) low = middle + 1
       else high = middle
     }
     const block = this.blocks[low - 1]
-    return block?.entries[index - block.entries[0]!.index]
+    return block?.entries[index - block.first]
   }
 
   truncate(index: number): void {
     for (;;) {
       const block = this.blocks.at(-1)
-      if (block === undefined || block.entries.at(-1)!.index < index) return
-      const kept = Math.max(0, index - block.entries[0]!.index)
+      if (block === undefined || block.first + block.entries.length <= index) return
+      const kept = Math.max(0, index - block.first)
       this.cache.shrink(block, kept === 0 ? [] : block.entries.slice(0, kept))
       if (kept > 0) return
       this.blocks.pop()
@@ -73,6 +86,7 @@ export class CachedEntries {
 
 export class JournalCache {
   bytes = 0
+  private count = 0
   private readonly bytesMax: number
   /** Oldest first from `head` on; emptied blocks are skipped when they get there. */
   private queue: Block[] = []
@@ -84,11 +98,13 @@ export class JournalCache {
 
   add(block: Block): void {
     this.queue.push(block)
+    this.count += block.entries.length
     this.bytes += block.bytes
   }
 
   shrink(block: Block, entries: readonly Entry[]): void {
     this.bytes -= block.bytes
+    this.count += entries.length - block.entries.length
     block.entries = entries
     block.bytes = entries.length === 0 ? 0 : bytesOf(entries)
     this.bytes += block.bytes
@@ -99,9 +115,9 @@ export class JournalCache {
     while (this.head < this.queue.length) {
       const block = this.queue[this.head]!
       if (block.entries.length > 0) {
-        if (this.bytes <= this.bytesMax || block.sequence > sequence) break
-        this.bytes -= block.bytes
-        block.bytes = 0
+        const isFull = this.bytes > this.bytesMax || this.count > entriesMax
+        if (!isFull || block.sequence > sequence) break
+        this.shrink(block, [])
         block.owner.evict(block)
       }
       this.head++

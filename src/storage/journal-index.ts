@@ -20,7 +20,7 @@ export class SegmentReferences {
 
   add(key: number, count: number): void {
     const sum = (this.counts.get(key) ?? 0) + count
-    assert(sum >= 0, `journal: ${sum} entries in a segment`)
+    assert(sum >= 0, () => `journal: ${sum} entries in a segment`)
     if (sum === 0) this.counts.delete(key)
     else this.counts.set(key, sum)
   }
@@ -146,7 +146,7 @@ export class JournalIndex {
   }
 
   private slot(index: number): number {
-    assert(this.has(index), `journal: index ${index} outside [${this.first}, ${this.last}]`)
+    assert(this.has(index), () => `journal: index ${index} outside [${this.first}, ${this.last}]`)
     return this.head + index - this.first
   }
 

@@ -16,7 +16,6 @@ import { frameAlignment } from './frame.ts'
 const prefix = 'segment-'
 /** Zeroes go out in commits of this size, so that a batch's sync never waits behind a whole file. */
 const prepareBytes = 2 * 1024 * 1024
-const zeroes = new Uint8Array(256 * 1024)
 
 export interface Segment {
   readonly number: number
@@ -144,11 +143,7 @@ export class SegmentFiles {
         return
       }
       const bytes = Math.min(prepareBytes, segmentBytes - position)
-      const chunks = []
-      for (let at = 0; at < bytes; at += zeroes.byteLength) {
-        chunks.push(zeroes.subarray(0, Math.min(zeroes.byteLength, bytes - at)))
-      }
-      file.commit(position, chunks, error => {
+      file.commitZeroes(position, bytes, error => {
         if (error === null) {
           step(position + bytes)
           return

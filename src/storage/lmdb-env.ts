@@ -1,9 +1,9 @@
 import { type Database, open, type RootDatabase } from 'lmdb'
 import { RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { toLatin1 } from '../lib/bytes.ts'
+import { latin1Of, tailOf, toLatin1, writeLatin1 } from '../lib/bytes.ts'
 import { crc32 } from '../lib/crc.ts'
-import { bufferOf, keyBytesMax, rowChecksum } from './row-codec.ts'
+import { keyBytesMax, rowChecksum } from './row-codec.ts'
 
 /**
  * How the state's LMDB environment is opened and what lies in it; shared by the main thread (which only reads) and the
@@ -20,12 +20,7 @@ export type Rows = Database<Bytes, string>
 export type Root = RootDatabase<Bytes, string>
 
 /** Latin1 strings straight into LMDB's key buffer: no Buffer a key, and byte order is string order. */
-const latin1Keys = {
-  writeKey: (key: string, target: Uint8Array, position: number) =>
-    position + Buffer.prototype.write.call(target, key, position, 'latin1'),
-  readKey: (source: Uint8Array, from: number, to: number) =>
-    Buffer.prototype.toString.call(source, 'latin1', from, to),
-}
+const latin1Keys = { writeKey: writeLatin1, readKey: latin1Of }
 
 const databaseOptions = { encoding: 'binary', keyEncoder: latin1Keys, cache: false } as const
 
@@ -103,16 +98,15 @@ export function rowSalt(replica: number, generation: number): number {
 
 export const checksumBytes = 4
 
+export function storedChecksum(stored: Bytes): number {
+  return (stored[0]! | (stored[1]! << 8) | (stored[2]! << 16) | (stored[3]! << 24)) >>> 0
+}
+
 /** The value of a stored row; CORRUPT when row, key, replica and generation don't belong together. */
 export function checkedValue(stored: Bytes, key: string, replica: number, salt: number): Bytes {
   if (stored.byteLength >= checksumBytes && key.length <= keyBytesMax) {
-    // Half the price of `subarray` on a Buffer, which makes another Buffer.
-    const value = new Uint8Array(
-      stored.buffer,
-      stored.byteOffset + checksumBytes,
-      stored.byteLength - checksumBytes,
-    )
-    if ((rowChecksum(key, value) ^ salt) >>> 0 === bufferOf(stored).readUInt32LE(0)) return value
+    const value = tailOf(stored, checksumBytes)
+    if ((rowChecksum(key, value) ^ salt) >>> 0 === storedChecksum(stored)) return value
   }
   const printable = JSON.stringify(key.length > 64 ? `${key.slice(0, 64)}…` : key)
   throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what: `row ${printable}` })

@@ -56,6 +56,16 @@ export class Memtable {
     }
   }
 
+  /** Takes a row away and leaves no tombstone, for one that no layer below has. False: it was not put here. */
+  retract(key: string): boolean {
+    const old = this.rows.get(key)
+    if (old == null) return false
+    this.rows.delete(key)
+    this.order?.delete(key)
+    this.bytesHeld -= key.length + old.byteLength + rowOverheadBytes
+    return true
+  }
+
   /** Rows and tombstones with from ≤ key < to (null = no end), in key order. */
   *range(from: string, to: string | null): Generator<readonly [string, Bytes | null]> {
     for (const key of this.ordered().keys(from)) {

@@ -1,6 +1,7 @@
 import { isError } from '../errors.ts'
 import type { RecordStore } from '../keyspace/row-store.ts'
 import { endOf, prefixes } from '../keyspace/rows.ts'
+import { isPutOnce } from '../keyspace/sessions.ts'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type {
@@ -143,14 +144,16 @@ class LayeredState implements ReplicaState {
   }
 
   delete(key: string): void {
+    // Put once, and here, so no layer below has it (RocksDB's SingleDelete): most answers of sessions never reach a checkpoint.
+    if (isPutOnce(key) && this.memtable.retract(key)) return
     this.write(key, null)
   }
 
   private write(key: string, value: Bytes | null): void {
-    assert(!this.destroyed, `replica ${this.replica} is written after it was destroyed`)
+    assert(!this.destroyed, () => `replica ${this.replica} is written after it was destroyed`)
     assert(
       key.length > 0 && key.length <= keyBytesMax,
-      `a row's key has 1 to ${keyBytesMax} bytes, not ${key.length}`,
+      () => `a row's key has 1 to ${keyBytesMax} bytes, not ${key.length}`,
     )
     this.memtable.set(key, value)
   }

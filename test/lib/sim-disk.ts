@@ -367,6 +367,10 @@ class SimFile implements File {
     node.sizeSynced = node.size
   }
 
+  commitZeroes(position: number, bytes: number, done: (error: Error | null) => void): void {
+    this.commit(position, [new Uint8Array(bytes)], done)
+  }
+
   commit(position: number, chunks: readonly Bytes[], done: (error: Error | null) => void): void {
     this.assertOpen()
     assert(!this.isCommitting, `${this.path}: a commit is under way`)

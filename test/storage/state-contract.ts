@@ -68,6 +68,27 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.checkpointed, null)
     })
 
+    it('leaves nothing of a session’s answer, whether it goes before, during or after a checkpoint', async () => {
+      const state = store.open(1)
+      const [before, during, after] = ['1', '2', '3'].map(last => last.padStart(25, 's')) as [
+        string,
+        string,
+        string,
+      ]
+      state.put(before, fromUtf8('OK'))
+      assert.equal(rowsOf(state).length, 1)
+      state.delete(before)
+      assert.equal(state.memtableBytes, 0)
+      for (const row of [during, after]) state.put(row, fromUtf8('OK'))
+      const checkpoint = state.checkpoint(meta(1))
+      state.delete(during)
+      await checkpoint
+      state.delete(after)
+      assert.deepEqual(rowsOf(state), [])
+      await state.checkpoint(meta(2))
+      assert.equal(state.rowCount, 0)
+    })
+
     it('keeps what was checkpointed and nothing else over a restart', async () => {
       const state = store.open(1)
       state.put('kept', fromUtf8('1'))
