@@ -13,6 +13,7 @@ import {
   unfinishedName,
   writeManifest,
 } from './manifest.ts'
+import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
 import { checkFile, writeLines } from './shard-file.ts'
 
@@ -47,8 +48,7 @@ export interface BackupRun {
   readonly since: string | null
   /** For copies of shards that are being read, on a disk of this machine; absent: in `directory`. */
   readonly work?: string
-  /** After each piece of work on this thread it rests so many times as long; absent: the thread has nothing else to do. */
-  readonly restFactor?: number
+  readonly pace: Pace
   readonly onProgress: (shards: readonly ShardEntry[]) => void
   /** Gets the name of each file that is finished, the manifest's last, one after another. */
   readonly onFile?: (name: string) => Promise<void>
@@ -198,11 +198,13 @@ export const isOurs = (name: string) =>
 async function backUpShard(
   source: BackupSource,
   puller: Puller,
-  { directory, signal, restFactor }: BackupRun,
+  { directory, signal, pace }: BackupRun,
   shard: number,
   cut: ShardCut | null,
 ): Promise<ShardEntry> {
+  await pace(0)
   const copy = await source.copy(shard, cut)
+  await pace(0)
   // After the copy: whatever stream has a partition in it was in the catalogue before.
   const streams = new Map((await source.streams()).map(({ id, name }) => [id, name]))
   const file = `shard-${String(shard).padStart(4, '0')}.jsonl.gz`
@@ -216,8 +218,9 @@ async function backUpShard(
   try {
     return await puller.with(shard, copy, source.read, async rows => {
       await drop()
+      await pace(0)
       const counts = { keys: 0, places: 0, records: 0, groups: 0 }
-      const written = await writeLines(directory, file, dump(rows, streams, counts), signal, restFactor)
+      const written = await writeLines(directory, file, dump(rows, streams, counts), signal, pace)
       const time = new Date(clockOf(rows)).toISOString()
       return { shard, file, ...written, index: copy.index, revision: revisionOf(rows), time, ...counts }
     })

@@ -111,11 +111,14 @@ export function* dump(
 function* keyLines(rows: RowStore, key: Bytes, header: Header, nowMs: number): Generator<string> {
   const { type, expiresAtMs } = header
   const line = (value: KeyLine['value'], hasMore: boolean) =>
+    // What is undefined is left out.
     JSON.stringify({
-      ...{ key: jsonOf(key), type, value },
-      ...(expiresAtMs === null ? {} : { expires_at_ms: expiresAtMs }),
-      ...(hasMore ? { more: true } : {}),
-    } satisfies KeyLine)
+      key: jsonOf(key),
+      type,
+      value,
+      expires_at_ms: expiresAtMs ?? undefined,
+      more: hasMore || undefined,
+    })
   if (header.type === 'string') {
     yield line(jsonOf(header.value), false)
     return

@@ -6,6 +6,7 @@ import type { BackupRecord } from '../node/ports.ts'
 import type { StateStore } from '../shard/ports.ts'
 import { type BackupSource, backUp } from './backup.ts'
 import { type Manifest, manifestName, readManifest, unfinishedName } from './manifest.ts'
+import { sharingThread } from './pace.ts'
 
 /**
  * Backups that a cluster makes by itself (`--backup-dir`). The leader of the meta shard makes them, so there is one at a time;
@@ -35,8 +36,6 @@ export interface ScheduleOptions {
 
 const lookMs = 10_000
 const closeMsMax = 500
-/** The node's main thread serves clients three quarters of the time. */
-const restFactor = 3
 /** After one that failed, at most. */
 const retryMsMax = 600_000
 const ownName = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
@@ -94,7 +93,7 @@ export class BackupSchedule {
           openState,
           signal: this.stop.signal,
           isCut: false,
-          restFactor,
+          pace: sharingThread(),
           onProgress: () => {},
         },
         since: complete.length === 0 ? null : join(directory, complete.at(-1)!.name),

@@ -4,25 +4,22 @@ import { open, rename } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Readable, Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { RoundhouseError } from '../errors.ts'
 import type { ShardEntry } from './manifest.ts'
+import type { Pace } from './pace.ts'
 
 /** A shard's lines in a file: compressed, with a checksum over what lies on the disk. */
 
 const blockChars = 64 * 1024
 
-/**
- * Durable when it resolves, with its length and checksum. `restFactor`: after each block it rests so many times as long as that took,
- * for a thread that serves clients as well.
- */
+/** Durable when it resolves, with its length and checksum. */
 export async function writeLines(
   directory: string,
   file: string,
   lines: Iterable<string>,
   signal: AbortSignal,
-  restFactor = 0,
+  pace: Pace,
 ): Promise<Pick<ShardEntry, 'bytes' | 'sha256'>> {
   const path = join(directory, file)
   const sum = createHash('sha256')
@@ -35,7 +32,13 @@ export async function writeLines(
     },
   })
   const out = createWriteStream(`${path}.new`, { mode: 0o600 })
-  await pipeline(Readable.from(blocks(lines, restFactor)), createGzip({ level: 1 }), summed, out, { signal })
+  await pipeline(
+    Readable.from(blocks(lines, pace)),
+    createGzip({ level: 1, chunkSize: blockChars }),
+    summed,
+    out,
+    { signal },
+  )
   const written = await open(`${path}.new`, 'r+')
   try {
     await written.sync()
@@ -47,7 +50,7 @@ export async function writeLines(
 }
 
 /** Lines by the hundred: one a chunk would cost more than what is in it. */
-async function* blocks(lines: Iterable<string>, restFactor: number): AsyncGenerator<string> {
+async function* blocks(lines: Iterable<string>, pace: Pace): AsyncGenerator<string> {
   let block = ''
   let beganMs = performance.now()
   for (const line of lines) {
@@ -56,7 +59,7 @@ async function* blocks(lines: Iterable<string>, restFactor: number): AsyncGenera
     const tookMs = performance.now() - beganMs
     yield block
     block = ''
-    await (restFactor === 0 ? nextTurn() : pause(restFactor * tookMs))
+    await pace(tookMs)
     beganMs = performance.now()
   }
   if (block !== '') yield block

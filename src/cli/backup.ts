@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../backup/backup.ts'
 import { finishedManifest, type Manifest, type StreamEntry } from '../backup/manifest.ts'
+import { fullSpeed, sharingMachine } from '../backup/pace.ts'
 import { endOfArchive, packFile, unpack } from '../backup/tar.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { AdminClient } from '../gen/roundhouse/v1/admin.ts'
@@ -56,6 +57,11 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
       describe: 'All shards as of one moment, for which writes are held, at most two seconds',
       elsewhere: ['consistent', 'snapshot'],
     },
+    'full-speed': {
+      kind: 'boolean',
+      describe:
+        'Do not rest while this machine is busy: it ends sooner, and nodes beside it answer more slowly',
+    },
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('step', stepMs),
@@ -87,6 +93,8 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
       const manifest = await backUp(source, {
         ...{ directory: place, openState, signal: shell.signal },
         isCut,
+        // Until a cut is copied, nodes keep in memory what is written.
+        pace: isCut || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
         since: input.options.since === undefined ? null : String(input.options.since),
         ...(isPiped ? { onFile: name => passOn(place, name, shell.stdout) } : {}),
         onProgress: shards => {

@@ -1,16 +1,12 @@
+import { isUtf8 } from 'node:buffer'
+import { toUtf8 } from '../lib/bytes.ts'
+
 /** Bytes in JSON: a string where they are UTF-8, `{"base64": "…"}` where they are not. */
 export type JsonBytes = string | { readonly base64: string }
 
-// ignoreBOM keeps a byte order mark: it is part of the value.
-const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-
-/** The text, or undefined where the bytes are not UTF-8. */
+/** The text, with its byte order mark if it has one; undefined where the bytes are not UTF-8. */
 export function utf8Of(bytes: Uint8Array): string | undefined {
-  try {
-    return utf8.decode(bytes)
-  } catch {
-    return undefined
-  }
+  return isUtf8(bytes) ? toUtf8(bytes) : undefined
 }
 
 export function jsonOf(bytes: Uint8Array): JsonBytes {
