@@ -271,7 +271,7 @@ async function bind(
     measured: {
       commands: node.router.durations,
       failures: node.router.failures,
-      proposalFailures: node.router.proposals.failures,
+      proposalFailures: node.router.shards.proposals.failures,
       syncs: journal.syncDurations,
       applies: host.applyDurations,
       checkpoints: host.checkpointer.durations,

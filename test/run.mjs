@@ -13,6 +13,7 @@ import { basename, join, relative, resolve } from 'node:path'
 import { run } from 'node:test'
 import { tap } from 'node:test/reporters'
 import { pathToFileURL } from 'node:url'
+import { inspect } from 'node:util'
 import { bundle } from './bundle.mjs'
 
 const root = resolve(import.meta.dirname, '..')
@@ -97,7 +98,7 @@ async function* events() {
 for await (const text of tap(events())) process.stdout.write(text)
 for (const { file, name, details } of failed) {
   const error = details.error?.cause ?? details.error
-  process.stdout.write(`\nFAILED ${relative(root, file ?? '')} › ${name}\n${error?.stack ?? error}\n`)
+  process.stdout.write(`\nFAILED ${relative(root, file ?? '')} › ${name}\n${error?.stack ?? inspect(error)}\n`)
 }
 const counted = name => totals.get(name) ?? 0
 if (counted('tests') === 0) process.stdout.write('no tests ran\n')

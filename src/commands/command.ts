@@ -42,6 +42,8 @@ export interface Command {
    * again.
    */
   readonly takes?: boolean
+  /** True where a write answers with data that stays where it is, perhaps with more than a session keeps. */
+  readonly isReplyLong?: boolean
   /** True where an argument holds many values: each is within the limits, and the argument as long as a call may be. */
   readonly isPacked?: boolean
   /** True for what only the cluster itself proposes: clients can't call it. */

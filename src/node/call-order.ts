@@ -1,4 +1,5 @@
-import { deferred } from '../lib/deferred.ts'
+import { type Deferred, deferred } from '../lib/deferred.ts'
+import type { LocatedCall } from './located-call.ts'
 
 /**
  * Keeps the calls of one client stream in order, shard by shard; those of different shards run concurrently.
@@ -11,60 +12,101 @@ import { deferred } from '../lib/deferred.ts'
 export class CallOrder {
   private readonly lines = new Map<number, Line>()
 
-  /** `mayFollow`: a write to a shard that is led here. */
-  enter(shard: number, mayFollow: boolean, isRead = false): Turn {
-    const line = this.lines.get(shard) ?? { last: null, blocking: 0, lastOther: null, others: 0 }
-    this.lines.set(shard, line)
-    const previous = line.last
-    const own = deferred<void>()
-    const settled = previous === null ? own.promise : own.promise.then(() => previous)
-    line.last = settled
-    void settled.then(() => {
-      if (line.last === settled) this.lines.delete(shard)
-    })
-    const isBlocking = !mayFollow || line.blocking > 0
-    let blocks = isBlocking ? 1 : 0
-    line.blocking += blocks
-    const before = isRead ? (line.others > 0 ? line.lastOther : null) : previous
-    let isOther = !isRead
-    const beOther = () => {
-      line.others++
-      line.lastOther = line.last
+  /** `term`: of a write to a shard that is led here, the term of its leader; null for any other call. */
+  enter(shard: number, term: number | null, isRead = false): Turn {
+    let line = this.lines.get(shard)
+    if (line === undefined) {
+      line = {
+        term,
+        last: null,
+        blocking: 0,
+        others: 0,
+        lastOther: null,
+        end: () => this.lines.delete(shard),
+      }
+      this.lines.set(shard, line)
     }
-    if (isOther) beOther()
-    return {
-      previous: isBlocking ? before : null,
-      retry: () => {
-        if (blocks === 0) line.blocking++
-        blocks = 1
-        if (!isOther) beOther()
-        isOther = true
-        return previous
-      },
-      leave: () => {
-        line.blocking -= blocks
-        if (isOther) line.others--
-        own.resolve()
-      },
-    }
+    // What an earlier leadership proposed may yet turn out to be lost, and would be tried again behind this write.
+    const isBlocking = term === null || term !== line.term || line.blocking > 0
+    line.term = term
+    return new Turn(line, isBlocking, isRead)
   }
 }
 
+/** The calls on one shard, from the oldest that is not settled on. */
 interface Line {
-  /** Settled when all calls so far are. */
-  last: Promise<void> | null
+  /** That of its last call. */
+  term: number | null
+  last: Turn | null
   /** Calls under way that no write may overtake. */
   blocking: number
-  /** Calls under way that no read may overtake: all but reads. Settled when the last of them and all before it are. */
+  /** Calls under way that no read may overtake: all but reads. A read waits for `lastOther` and all before it. */
   others: number
-  lastOther: Promise<void> | null
+  lastOther: Turn | null
+  readonly end: () => void
 }
 
-export interface Turn {
+/** A call's place in its line. Promises are made only for those who have to wait. */
+export class Turn {
   /** To wait for before the call begins; null when it may begin now. */
   readonly previous: Promise<void> | null
+  next: Turn | null = null
+  /** The call, while it waits for `previous`: a write before it may take it along (write-batch.ts). */
+  waiting: LocatedCall | null = null
+  private readonly line: Line
+  /** null: all before it are settled. */
+  private before: Turn | null
+  private isBlocking: boolean
+  private isOther = false
+  private hasLeft = false
+  private passed: Deferred<void> | null = null
+
+  constructor(line: Line, isBlocking: boolean, isRead: boolean) {
+    this.line = line
+    this.isBlocking = isBlocking
+    this.before = line.last
+    if (this.before !== null) this.before.next = this
+    line.last = this
+    if (isBlocking) line.blocking++
+    const awaited = !isRead ? this.before : line.others > 0 ? line.lastOther : null
+    this.previous = isBlocking && awaited !== null ? awaited.whenPassed() : null
+    if (!isRead) this.stopReads()
+  }
+
   /** The call is to be tried again: after all before it, and no call may overtake it any more. */
-  readonly retry: () => Promise<void> | null
+  retry(): Promise<void> | null {
+    if (!this.isBlocking) this.line.blocking++
+    this.isBlocking = true
+    if (!this.isOther) this.stopReads()
+    return this.before?.whenPassed() ?? null
+  }
+
   /** The call is settled. */
-  readonly leave: () => void
+  leave(): void {
+    this.hasLeft = true
+    if (this.isBlocking) this.line.blocking--
+    if (this.isOther) this.line.others--
+    if (this.before !== null) return
+    let turn: Turn | null = this
+    while (turn?.hasLeft) {
+      const next: Turn | null = turn.next
+      turn.passed?.resolve()
+      turn.before = turn.next = null
+      turn = next
+    }
+    if (turn === null) this.line.end()
+    else turn.before = null
+  }
+
+  private stopReads(): void {
+    this.isOther = true
+    this.line.others++
+    this.line.lastOther = this.line.last
+  }
+
+  /** Resolves when this call and all before it are settled. */
+  private whenPassed(): Promise<void> {
+    this.passed ??= deferred<void>()
+    return this.passed.promise
+  }
 }

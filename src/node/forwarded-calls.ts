@@ -54,7 +54,9 @@ export class ForwardedCalls {
       const waiting = this.byShard.get(shard) ?? new Set()
       this.byShard.set(shard, waiting)
       waiting.add(each)
-      answer.finally(() => waiting.delete(each)).then(resolve, reject)
+      const forget = () => waiting.delete(each)
+      answer.then(forget, forget)
+      answer.then(resolve, reject)
     })
   }
 

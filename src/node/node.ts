@@ -45,6 +45,7 @@ import { ThingWatches } from './thing-watches.ts'
 import { dueLookMs, Verifier } from './verifier.ts'
 import { changesOfThings } from './watched-changes.ts'
 import { Watches } from './watches.ts'
+import { batchCommand } from './write-batch.ts'
 
 const lookIntervalMs = 50
 const askTimeoutMs = 3_000
@@ -264,7 +265,7 @@ export class Node implements Service, PeerService {
     this.every(options.tickMs, () => this.host.tick())
     this.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
     this.every(lookIntervalMs, () => controller.lookNowAndThen())
-    this.every(lookIntervalMs, () => this.router.forwarded.review())
+    this.every(lookIntervalMs, () => this.router.shards.forwarded.review())
     this.every(options.cleanupIntervalMs, () => this.host.sweep())
     this.every(dueLookMs, () => this.verifier.lookForDue())
     this.every(ClusterClock.lookMs, () => this.clusterClock.look())
@@ -389,6 +390,7 @@ export class Node implements Service, PeerService {
     }
     if (call.hops > 0 && call.command === deliverCommand) return Promise.resolve(this.channels.received(call))
     if (call.hops > 0 && call.command === partsCommand) return this.router.answerParts(call)
+    if (call.hops > 0 && call.command === batchCommand) return this.router.shards.answerBatch(call)
     return this.router.execute(call)
   }
 
@@ -419,7 +421,7 @@ export class Node implements Service, PeerService {
       messages_without_room: messagesWithoutRoom,
       checkpoints: this.host.checkpointer.count,
       entries_applied: applied,
-      proposals: this.router.proposals.count,
+      proposals: this.router.shards.proposals.count,
       calls: this.router.counters.calls,
       calls_under_way: this.router.callsUnderWay,
       calls_forwarded: this.router.counters.forwarded,

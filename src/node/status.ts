@@ -44,9 +44,10 @@ export class ClusterView {
     const self = this.detector.view.self.nodeId
     const leader = this.leaderOf(shard)?.nodeId
     const record = this.controller.register?.shards.get(shard)
-    const voters = record === undefined ? [] : [...record.voters, ...(record.operation?.voters ?? [])]
-    const nodes = [...(leader === undefined ? [] : [leader]), ...voters.map(member => member.node)]
-    return [...new Set(nodes)].filter(node => node !== self)
+    const nodes = leader === undefined || leader === self ? [] : [leader]
+    for (const voters of [record?.voters, record?.operation?.voters])
+      for (const { node } of voters ?? []) if (node !== self && !nodes.includes(node)) nodes.push(node)
+    return nodes
   }
 
   /**

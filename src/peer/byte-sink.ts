@@ -58,7 +58,7 @@ export class ByteSink {
   }
 
   finish(): Buffer {
-    assert(this.at === this.buffer.length, `${this.at} bytes written, ${this.buffer.length} foreseen`)
+    assert(this.at === this.buffer.length, () => `${this.at} bytes written, ${this.buffer.length} foreseen`)
     return this.buffer
   }
 }

@@ -7,7 +7,6 @@
 import { type ChannelCredentials, Client, connectivityState, type ServiceError, status } from '@grpc/grpc-js'
 import { type RemoteError, RoundhouseError } from '../errors.ts'
 import { headerInterceptor } from '../lib/call-header.ts'
-import { cancelSoon } from './cancel.ts'
 import { peerHeader } from './proof.ts'
 import { remoteErrorOf } from './status.ts'
 
@@ -120,28 +119,17 @@ export class Channel {
   }
 
   /** One request, one answer. Rejects with RemoteError, UNREACHABLE (it certainly was not executed), DEADLINE, OUTCOME_UNKNOWN. */
-  unary(path: string, request: Buffer, timeoutMs: number, signal?: AbortSignal): Promise<Buffer> {
+  unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       const { neverSent, end } = this.begin()
       const deadline = Date.now() + timeoutMs
-      const call = this.client.makeUnaryRequest(
-        path,
-        identity,
-        identity,
-        request,
-        { deadline },
-        (error, answer) => {
-          signal?.removeEventListener('abort', cancel)
-          if (error === null || remoteErrorOf(error) !== null) this.heard()
-          else if (error.code === status.DEADLINE_EXCEEDED) this.missed()
-          end()
-          if (error === null) resolve(answer!)
-          else reject(this.failure(error, neverSent(), path, timeoutMs))
-        },
-      )
-      const cancel = () => cancelSoon(call)
-      if (signal?.aborted) cancel()
-      else signal?.addEventListener('abort', cancel, { once: true })
+      this.client.makeUnaryRequest(path, identity, identity, request, { deadline }, (error, answer) => {
+        if (error === null || remoteErrorOf(error) !== null) this.heard()
+        else if (error.code === status.DEADLINE_EXCEEDED) this.missed()
+        end()
+        if (error === null) resolve(answer!)
+        else reject(this.failure(error, neverSent(), path, timeoutMs))
+      })
     })
   }
 

@@ -61,7 +61,7 @@ const blobBytes = (value: Bytes): number => (value.byteLength === 0 ? 0 : length
 
 export function messageBytes({ group, message: m }: PeerMessage): number {
   const kind = numberOfKind[m.kind]
-  assert(kind !== null, `${m.kind} does not travel between nodes`)
+  assert(kind !== null, () => `${m.kind} does not travel between nodes`)
   let bytes =
     numberBytes(group) +
     numberBytes(kind) +

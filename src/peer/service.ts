@@ -36,7 +36,11 @@ function rawMethod(method: { path: string; requestStream: boolean; responseStrea
   } satisfies MethodDefinition<Buffer, Buffer>
 }
 
-export const peerMethods = { frames: rawMethod(Contract.frames), ask: rawMethod(Contract.ask) }
+export const peerMethods = {
+  frames: rawMethod(Contract.frames),
+  ask: rawMethod(Contract.ask),
+  calls: rawMethod(Contract.calls),
+}
 
 /**
  * Without TLS, any caller may open a stream of frames or send requests in the name of a node. A node has one stream of each

@@ -18,6 +18,7 @@ import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../
 import type { PeerMessage } from '../shard/ports.ts'
 import { BulkStream } from './bulk.ts'
 import { readResponse, writeRequest } from './call-codec.ts'
+import { CallStream } from './call-stream.ts'
 import { Channels } from './channel.ts'
 import type { Lane } from './frames.ts'
 import { Link, type LinkCounters } from './link.ts'
@@ -54,6 +55,9 @@ export class GrpcPeers implements Peers {
   private readonly bulkChannels: Channels
   private readonly links = new Map<string, Link>()
   private readonly bulk = new Map<string, BulkStream>()
+  /** By address the newest; one before it may still wait for answers. */
+  private readonly callStreams = new Map<string, CallStream>()
+  private readonly unclosedCallStreams = new Set<CallStream>()
   private readonly refusedListeners: ((node: string) => void)[] = []
   private readonly counters: LinkCounters = { framesSent: 0, bytesSent: 0, messagesDropped: 0, connects: 0 }
   private cancelSweep: () => void = () => {}
@@ -118,10 +122,28 @@ export class GrpcPeers implements Peers {
   }
 
   execute(address: string, call: Call): Promise<CallResult> {
+    if (this.isClosed) return this.executeAlone(address, call)
+    const known = this.callStreams.get(address)
+    return (known === undefined || known.isSpent ? this.dialCalls(address) : known).execute(call)
+  }
+
+  private dialCalls(address: string): CallStream {
+    const { clock, proof = null } = this.options
+    const stream: CallStream = new CallStream({
+      ...{ address, clock, proof, credentials: this.credentials },
+      sendAlone: call => this.executeAlone(address, call),
+      onClosed: () => this.unclosedCallStreams.delete(stream),
+    })
+    this.callStreams.set(address, stream)
+    this.unclosedCallStreams.add(stream)
+    return stream
+  }
+
+  private executeAlone(address: string, call: Call): Promise<CallResult> {
     const request = encodeMessage(CommandRequest, writeRequest(call))
     return this.channels
       .to(address)
-      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs, call.signal)
+      .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs)
       .then(
         bytes => answered(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
         (error: unknown) => {
@@ -163,6 +185,7 @@ export class GrpcPeers implements Peers {
     this.cancelSweep()
     for (const link of this.links.values()) link.close()
     for (const stream of [...this.bulk.values()]) stream.close()
+    for (const stream of this.unclosedCallStreams) stream.close('this node stops')
     this.links.clear()
     this.channels.close()
     this.bulkChannels.close()
@@ -208,6 +231,7 @@ export class GrpcPeers implements Peers {
         this.links.delete(node)
       }
       for (const stream of [...this.bulk.values()]) if (stream.idleMs >= idleMs) stream.close()
+      for (const [address, stream] of this.callStreams) if (stream.isSpent) this.callStreams.delete(address)
       this.channels.closeUnused(idleMs)
       this.bulkChannels.closeUnused(idleMs)
       this.scheduleSweep()

@@ -1,5 +1,6 @@
 import type { Command, Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
+import { RoundhouseError } from '../errors.ts'
 import type { SessionUse } from '../keyspace/sessions.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
@@ -11,9 +12,19 @@ export interface Write {
   /** See `Envelope`. */
   readonly isWide?: boolean
   readonly isIndependent?: boolean
+  /** True once a write that it must not overtake was refused. */
+  readonly isWithdrawn?: (() => boolean) | undefined
   /** On the node's monotonic clock. */
   readonly deadline: number
   settle(result: Settled): void
+}
+
+/** Refuses the write if it is withdrawn, and answers whether it was. */
+export function withdraw(write: Write): boolean {
+  if (write.isWithdrawn?.() !== true) return false
+  const error = new RoundhouseError('NOT_READY', { why: 'the write before it was refused' })
+  write.settle({ ok: false, error, isDefinite: true })
+  return true
 }
 
 export interface Read {

@@ -29,7 +29,7 @@ import {
 } from './configuration.ts'
 import { EntryWriter } from './entry-writer.ts'
 import type { Journal, ReplicaState, RowsDigest } from './ports.ts'
-import type { Read, Settled, Write } from './proposal.ts'
+import { type Read, type Settled, type Write, withdraw } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 
 /**
@@ -173,6 +173,7 @@ export class Replica {
   /** Set once nothing will be settled any more: new callers are refused with it. */
   private closed: RoundhouseError | null = null
   private readonly senders = new Map<number, string>()
+  private voters: { readonly of: Configuration; readonly nodes: readonly string[] } | null = null
   private wasLeader = false
   /** The first full commit index that a leader sent since this start; stale reads wait until it is applied. */
   private freshFrom: number | null = null
@@ -400,6 +401,7 @@ export class Replica {
       const entries = new EntryWriter()
       let { bytesLeft } = room
       for (const write of writes) {
+        if (withdraw(write)) continue
         if (isOutOfRoom && !this.frees(write)) {
           const error = new RoundhouseError('DISK_FULL', { shard: this.group })
           write.settle({ ok: false, error, isDefinite: true })
@@ -433,7 +435,8 @@ export class Replica {
    */
   private hasRoomAtQuorum(): boolean {
     const { isNearlyFull } = this.options
-    if (isNearlyFull === undefined) return true
+    if (isNearlyFull === undefined || !this.configuration.members.some(({ node }) => isNearlyFull(node)))
+      return true
     const { voters, votersOutgoing } = this.configuration.confState
     return [voters, votersOutgoing].every(half => {
       const roomy = half.filter(id => !isNearlyFull(this.nodeOf(id) ?? ''))
@@ -485,7 +488,8 @@ export class Replica {
     } else if (this.lastRefusal === 'uncommittedFull' && !isOne) {
       const half = made.length >> 1
       this.proposeMade(made.slice(0, half))
-      this.proposeMade(made.slice(half))
+      const rest = made.slice(half).filter(({ write }) => !withdraw(write))
+      if (rest.length > 0) this.proposeMade(rest)
     } else {
       for (const { write } of made) write.settle({ ok: false, error: this.refusal(), isDefinite: true })
     }
@@ -536,7 +540,10 @@ export class Replica {
   }
 
   private clusterMs(): number {
-    return this.options.clusterMs(nodesOf(this.configuration, this.configuration.confState.voters))
+    const { configuration } = this
+    if (this.voters?.of !== configuration)
+      this.voters = { of: configuration, nodes: nodesOf(configuration, configuration.confState.voters) }
+    return this.options.clusterMs(this.voters.nodes)
   }
 
   /** A leader's housekeeping, now and then: expired rows go by a replicated sweep, one at a time. */

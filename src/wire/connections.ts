@@ -129,6 +129,11 @@ export class CallMemory {
     this.add(callBytes)
   }
 
+  /** Of one more call on the same connection. */
+  sibling(): CallMemory {
+    return new CallMemory(this.connections, this.connection)
+  }
+
   /** So many bytes more are held for this call; fewer, where it is negative. */
   add(bytes: number): void {
     if (this.connection === null || this.isClosed) return

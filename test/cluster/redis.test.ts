@@ -42,6 +42,18 @@ describe('clients of Redis Cluster, of three nodes', () => {
   )
 
   it(
+    'may send a long pipeline on one key to any node: it is applied in its order',
+    shared(async (cluster, t) => {
+      const counts = Array.from({ length: 1_500 }, (_, i) => i + 1)
+      for (const node of cluster.nodes) {
+        const redis = open(t, serverPortOf(node))
+        const key = `{counted}${node.id}`
+        assert.deepEqual(await Promise.all(counts.map(() => redis.incr(key))), counts)
+      }
+    }),
+  )
+
+  it(
     'hear messages that others send elsewhere',
     shared(async (cluster, t) => {
       const [one, two, three] = cluster.nodes.map(node => open(t, serverPortOf(node))) as [

@@ -1,6 +1,7 @@
 import { commandFamilies } from './command-families.ts'
 import { diskFamilies } from './disk-families.ts'
 import type { Family } from './family.ts'
+import { forwardingFamilies } from './forwarding-families.ts'
 import { httpFamilies } from './http-families.ts'
 import { http2Families } from './http2-families.ts'
 import { loggerheadFamilies } from './loggerhead-families.ts'
@@ -14,6 +15,7 @@ import { wireFamilies } from './wire-families.ts'
 /** Every decoder of bytes that may be bad. */
 export const families: readonly Family[] = [
   ...wireFamilies,
+  ...forwardingFamilies,
   ...http2Families,
   ...httpFamilies,
   ...loggerheadFamilies,

@@ -797,7 +797,7 @@ export const mutations: readonly Mutation[] = [
     name: 'memtable-unbounded',
     why: 'Checkpoints are due by age and number of entries only: with large values, the memtable grows without a limit.',
     file: 'src/shard/checkpointer.ts',
-    find: 'if (replica.state.memtableBytes >= memtableBytesMax) return replica',
+    find: 'if (replica.state.memtableBytes >= memtableBytesMax) return true',
     replace: '',
   },
 
@@ -915,5 +915,35 @@ export const mutations: readonly Mutation[] = [
     file: 'src/shard/replica.ts',
     find: '      write.settle({ ok: false, error, isDefinite: false })',
     replace: '      write.settle({ ok: false, error: this.notLeader(), isDefinite: true })',
+  },
+
+  // --- Pipelines ------------------------------------------------------------------------------------------------------
+  {
+    name: 'batch-passes-a-read',
+    why: 'A batch of writes takes along those behind a read: the read sees what was sent after it.',
+    file: 'src/node/write-batch.ts',
+    find: '|| isOver(write)) break',
+    replace: '|| isOver(write)) continue',
+  },
+  {
+    name: 'lost-batch-is-refused',
+    why: 'Of a batch without an answer only the first write counts as unknown: the others are called refused, and were applied.',
+    file: 'src/node/shard-calls.ts',
+    find: 'else if (isUnknown(outcome)) batch[i]!.unknown ??= outcome',
+    replace: '',
+  },
+  {
+    name: 'retry-leaves-the-line',
+    why: 'Writes of a pipeline that were refused together are tried again in any order.',
+    file: 'src/node/shard-calls.ts',
+    find: 'if (before !== null) await before',
+    replace: '',
+  },
+  {
+    name: 'any-row-retracted',
+    why: 'A row that is put and deleted between two checkpoints leaves no tombstone: the checkpointed one comes back.',
+    file: 'src/storage/state.ts',
+    find: 'isPutOnce(key) && ',
+    replace: '',
   },
 ]

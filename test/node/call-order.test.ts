@@ -19,8 +19,8 @@ function remembered(order: CallOrder): number {
 }
 
 /** A write to a shard that is led here, and any other call. */
-const write = true
-const other = false
+const write = 1
+const other = null
 
 describe('the order of a stream', () => {
   it('lets the first call of a shard begin at once', () => {
@@ -69,22 +69,31 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(read.previous), [true])
   })
 
+  it('lets no write follow one of an earlier leadership, which may yet be lost and tried again', async () => {
+    const order = new CallOrder()
+    const earlier = order.enter(1, 1)
+    const { previous } = order.enter(1, 2)
+    assert.deepEqual(await settled(previous), [false])
+    earlier.leave()
+    assert.deepEqual(await settled(previous), [true])
+  })
+
   it('lets reads go side by side, all of them after the writes before them', async () => {
     const order = new CallOrder()
-    const write = order.enter(1, true)
-    const reads = [order.enter(1, false, true), order.enter(1, false, true)]
+    const first = order.enter(1, write)
+    const reads = [order.enter(1, other, true), order.enter(1, other, true)]
     assert.deepEqual(await settled(...reads.map(read => read.previous)), [false, false])
-    write.leave()
+    first.leave()
     assert.deepEqual(await settled(...reads.map(read => read.previous)), [true, true])
-    assert.equal(order.enter(1, false, true).previous, null)
-    assert.deepEqual(await settled(order.enter(1, true).previous), [false])
+    assert.equal(order.enter(1, other, true).previous, null)
+    assert.deepEqual(await settled(order.enter(1, write).previous), [false])
   })
 
   it('holds reads behind one that is tried again', async () => {
     const order = new CallOrder()
-    const first = order.enter(1, false, true)
+    const first = order.enter(1, other, true)
     void first.retry()
-    const second = order.enter(1, false, true)
+    const second = order.enter(1, other, true)
     assert.deepEqual(await settled(second.previous), [false])
     first.leave()
     assert.deepEqual(await settled(second.previous), [true])

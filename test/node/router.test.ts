@@ -11,8 +11,9 @@ import { CallOrder } from '../../src/node/call-order.ts'
 import type { RegisteredNode } from '../../src/node/meta-register.ts'
 import type { Call, CallResult, Peers } from '../../src/node/ports.ts'
 import { Router } from '../../src/node/router.ts'
+import { batchCommand, batchLimits } from '../../src/node/write-batch.ts'
 import type { Host } from '../../src/shard/host.ts'
-import type { Read, Settled, Write } from '../../src/shard/proposal.ts'
+import { type Read, type Settled, type Write, withdraw } from '../../src/shard/proposal.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 
 const shardCount = 4
@@ -121,7 +122,14 @@ class Bench {
       const settled = answer(caller)
       if (settled !== null) caller.settle(settled)
     }
-    const made = { halted: null, isLeader: false, enqueueWrite: enqueue, enqueueRead: enqueue, ...replica }
+    const made = {
+      halted: null,
+      isLeader: false,
+      raft: { term: 1 },
+      enqueueWrite: enqueue,
+      enqueueRead: enqueue,
+      ...replica,
+    }
     this.replicas.set(shard, made as unknown as Replica)
     return this
   }
@@ -554,12 +562,12 @@ describe('an unknown outcome', () => {
     void calls[2]!.then(() => {
       isOver = true
     })
-    bench.router.forwarded.review()
+    bench.router.shards.forwarded.review()
     await new Promise<void>(resolve => void bench.clock.after(400, resolve))
-    bench.router.forwarded.review()
+    bench.router.shards.forwarded.review()
     assert.equal(bench.there.length, 3)
     bench.candidates = ['node3', 'node2']
-    bench.router.forwarded.review()
+    bench.router.shards.forwarded.review()
     await Promise.all(calls.slice(0, 2))
     assert.deepEqual(
       bench.there.slice(3).map(({ address, call: { command } }) => [address, command]),
@@ -581,13 +589,13 @@ describe('an unknown outcome', () => {
     const pass = (ms: number) => new Promise<void>(resolve => void bench.clock.after(ms, resolve))
     for (let i = 0; i < 10 && bench.there.length < 2; i++) await pass(10)
     await pass(400)
-    bench.router.forwarded.review()
+    bench.router.shards.forwarded.review()
     assert.deepEqual(
       bench.there.map(({ address }) => address),
       ['node2:peers', 'node3:peers'],
     )
     bench.leaderTerm = 2
-    bench.router.forwarded.review()
+    bench.router.shards.forwarded.review()
     assert.equal(text(await call), 'there')
     assert.equal(bench.there.length, 3)
   })
@@ -778,5 +786,92 @@ describe('the calls of one stream', () => {
     const calls = ['1', '2', '3', '4'].map(value => bench.run('SET', [key, value], { order }))
     await Promise.all(calls)
     assert.deepEqual(seen, ['1', '2', '3', '4'])
+  })
+})
+
+describe('writes of one stream and session, on a shard that is led elsewhere', () => {
+  /** Two nodes; the second one leads, and notes the values of the writes that it accepts. */
+  function pair(answer: (value: string) => Settled = answered) {
+    const [bench, leader, order] = [new Bench(), new Bench(), new CallOrder()]
+    bench.level = leader.level = 3
+    const accepted: string[] = []
+    leader.lead(1, caller => {
+      if (!('operations' in caller)) return answered(accepted.join(''))
+      if (withdraw(caller)) return null
+      const value = toUtf8(caller.operations[0]!.args[1]!)
+      const settled = answer(value)
+      if (settled.ok) accepted.push(value)
+      return settled
+    })
+    const deliver = (call: Call) =>
+      call.command === batchCommand ? leader.router.shards.answerBatch(call) : leader.router.execute(call)
+    bench.forwarded = (_, call) => deliver(call)
+    const send = (values: Iterable<string>) =>
+      Promise.all(
+        Array.from(values, (value, i) =>
+          (value === '?'
+            ? bench.run('GET', [keyOn(1)], { order })
+            : bench.run('SET', [keyOn(1), value], { order, session: { ...session, sequence: i + 1 } })
+          ).then(text, (error: RoundhouseError) => error.code),
+        ),
+      )
+    return { bench, accepted, deliver, send, sent: () => bench.there.map(({ call }) => call.command) }
+  }
+
+  it('go together as far as the next read, and each has its own answer', async () => {
+    const { send, sent } = pair()
+    assert.deepEqual(await send('abc?de'), ['a', 'b', 'c', 'abc', 'd', 'e'])
+    assert.deepEqual(sent(), [batchCommand, 'GET', batchCommand])
+  })
+
+  it('go in batches of a limited size', async () => {
+    const { send, sent } = pair()
+    await send('x'.repeat(2 * batchLimits.writesMax + 1))
+    assert.deepEqual(sent(), [batchCommand, batchCommand, 'SET'])
+  })
+
+  it('do not overtake one that is refused and tried again', async () => {
+    const second = inTurn(
+      () => refused(notLeader()),
+      () => answered('b'),
+    )
+    const { send, accepted } = pair(value => (value === 'b' ? second() : answered(value)))
+    assert.deepEqual(await send('abcd'), [...'abcd'])
+    assert.deepEqual(accepted, [...'abcd'])
+  })
+
+  it('go on behind one that is refused for good', async () => {
+    const { send } = pair(value =>
+      value === 'b' ? refused(fail('DISK_FULL', { shard: 1 })) : answered(value),
+    )
+    assert.deepEqual(await send('abc'), ['a', 'DISK_FULL', 'c'])
+  })
+
+  it('are all of unknown outcome when the answer was lost and no leader is found again', async () => {
+    const { bench, send } = pair()
+    bench.forwarded = inTurn(
+      () => Promise.reject(unknown()),
+      () => Promise.reject(notLeader()),
+    )
+    assert.deepEqual(await send('abc'), Array(3).fill('OUTCOME_UNKNOWN'))
+  })
+
+  it('are asked for again where their replies did not fit into the answer', async () => {
+    const { send, sent } = pair(value => answered(value.repeat(batchLimits.answerBytes)))
+    assert.deepEqual(
+      (await send('ab')).map(reply => reply?.at(-1)),
+      ['a', 'b'],
+    )
+    assert.deepEqual(sent(), [batchCommand, 'SET'])
+  })
+
+  it('go one by one to a node that knows no batches', async () => {
+    const { bench, deliver, send, accepted } = pair()
+    bench.forwarded = (_, call) =>
+      call.command === batchCommand
+        ? Promise.reject(fail('UNKNOWN_COMMAND', { command: batchCommand }))
+        : deliver(call)
+    await send('abc')
+    assert.deepEqual(accepted, [...'abc'])
   })
 })

@@ -447,20 +447,6 @@ describe('a peer', () => {
       assert.equal(codes.at(-1), 'UNREACHABLE')
       assert.ok(codes.length < 10, codes.join())
     })
-
-    it('stops waiting when the caller does', async () => {
-      let theirs: AbortSignal | undefined
-      h.service.onExecute = got => {
-        theirs = got.signal
-        return new Promise(() => {})
-      }
-      const abort = new AbortController()
-      const result = failing(peers.execute(h.address, call({ signal: abort.signal })))
-      await until('the call arrives', () => theirs !== undefined)
-      abort.abort()
-      assert.equal((await result).code, 'OUTCOME_UNKNOWN')
-      await until('the callee hears of it', () => theirs!.aborted)
-    })
   })
 
   describe('that holds a snapshot', () => {

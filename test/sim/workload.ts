@@ -16,6 +16,7 @@ import { Backups } from './backups.ts'
 import { type CallCounters, Client, History, itemsOf, type Outcome, Session } from './client.ts'
 import { CompactedStream } from './compacted.ts'
 import { ConsumerGroups } from './groups.ts'
+import { Pipelines } from './pipelines.ts'
 import { nextCommand, nextRelease } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { Streams } from './streams.ts'
@@ -97,6 +98,7 @@ export class Workload {
     this.groups = new ConsumerGroups(cluster, options.isTimely, text => this.violated(text))
     this.things = new Things(cluster, options.isTimely, text => this.violated(text))
     this.watchers = new Watchers(cluster, text => this.violated(text))
+    const pipelines = new Pipelines(cluster, text => this.violated(text))
     const all: readonly Act[] = [
       client => this.register(client),
       client => this.counter(client),
@@ -114,6 +116,7 @@ export class Workload {
       client => this.groups.act(client),
       client => this.things.act(client),
       client => this.backups.act(client),
+      client => pipelines.act(client),
     ]
     // Each run has its own mix, some families not at all; registers and counters always.
     this.families = all.map(

@@ -34,6 +34,7 @@ const matrix = {
   //        none expired stranger  root nobody admin node1 node2
   clients: ['U', 'U', 'U', /*  */ '+', '+', '+', '+', '+'],
   peers: ['U', 'U', 'U', /*    */ 'D', 'D', 'D', '+', 'D'],
+  nodes: ['U', 'U', 'U', /*    */ 'D', 'D', 'D', '+', '+'],
   admins: ['U', 'U', 'U', /*   */ 'D', 'D', '+', 'D', 'D'],
 } as const
 
@@ -64,6 +65,7 @@ const methods: readonly Method[] = [
 function rowOf(method: Method): keyof typeof matrix {
   const path = knownPath(method.path)
   if (path.startsWith('/roundhouse.v1.Admin/')) return 'admins'
+  if (path === '/roundhouse.v1.Peer/Calls') return 'nodes'
   if (path.startsWith('/roundhouse.v1.Peer/') || path === '/clusterpb.ClusterNode/Heartbeat') return 'peers'
   return 'clients'
 }
@@ -426,6 +428,7 @@ const matrixOfRules = {
   health: ['+', '+', '+', /*   */ '+', '+', '+', '+', '+'],
   clients: ['U', 'U', 'U', /*  */ '+', ' ', '+', ' ', ' '],
   peers: ['D', 'D', 'D', /*    */ 'D', 'D', 'D', 'D', 'D'],
+  nodes: ['D', 'D', 'D', /*    */ 'D', 'D', 'D', 'D', 'D'],
   admins: ['U', 'U', 'U', /*   */ 'D', 'D', '+', 'D', 'D'],
   reading: ['U', 'U', 'U', /*  */ 'D', '+', '+', 'D', 'D'],
 } as const

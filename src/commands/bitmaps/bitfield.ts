@@ -4,6 +4,7 @@ import { stringAt, withRoomFor } from '../shared/bits.ts'
 
 export const bitfield = write({
   name: 'BITFIELD',
+  isReplyLong: true,
   summary: "Reads, sets and adds to integers of any width within the key's value",
   usage:
     'key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset increment] …',

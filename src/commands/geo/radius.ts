@@ -10,6 +10,7 @@ export function radiusCommand(name: string, begins: 'position' | 'member', redis
   const parse = (args: readonly Bytes[]) => parseSearch(args.slice(1), form)
   return {
     name,
+    isReplyLong: true,
     summary: `Places within a circle around a ${begins}; GEOSEARCH does the same`,
     usage: `key ${begins === 'member' ? 'member' : 'longitude latitude'} radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]${isReadOnly ? '' : ' [STORE key | STOREDIST key]'}`,
     arity: { min: begins === 'member' ? 4 : 5, max: Number.POSITIVE_INFINITY },

@@ -4,6 +4,7 @@ import { parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
 
 export const sort = write({
   name: 'SORT',
+  isReplyLong: true,
   summary: 'Elements of a list, set or sorted set in order; STORE makes a list of them',
   usage:
     'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA] [STORE destination]',

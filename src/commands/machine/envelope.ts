@@ -4,7 +4,7 @@ import type { SessionUse } from '../../keyspace/sessions.ts'
 import { assert } from '../../lib/assert.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, toName } from '../../lib/bytes.ts'
 import type { Command, PrepareContext } from '../command.ts'
 
 /**
@@ -70,7 +70,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   )
   writer.varint(envelope.timestampMs)
   if (session !== null) {
-    assert(session.id.byteLength === sessionIdBytes, `session id of ${session.id.byteLength} bytes`)
+    assert(session.id.byteLength === sessionIdBytes, () => `session id of ${session.id.byteLength} bytes`)
     writer.raw(session.id)
     writer.varint(session.sequence)
     writer.varint(session.ackedBelow)
@@ -109,7 +109,7 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
         : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
     const operations: Operation[] = []
     for (let left = reader.varint(); left > 0; left--) {
-      const command = nameOf(reader.sized())
+      const command = toName(reader.sized())
       const args: Bytes[] = []
       for (let argsLeft = reader.varint(); argsLeft > 0; argsLeft--) args.push(reader.sized())
       operations.push({ command, args })
@@ -122,21 +122,4 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
     throw error
   }
-}
-
-/** Cache of recent names: entries name the same few commands, and a cached string need not be decoded and hashed. */
-const names: string[] = new Array(64).fill('')
-
-function nameOf(bytes: Bytes): string {
-  const { length } = bytes
-  const place = (length ^ (bytes[0] ?? 0) ^ ((bytes[length - 1] ?? 0) << 2)) & 63
-  const known = names[place]!
-  if (known.length === length) {
-    let at = 0
-    while (at < length && known.charCodeAt(at) === bytes[at]) at++
-    if (at === length) return known
-  }
-  const name = toLatin1(bytes)
-  names[place] = name
-  return name
 }

@@ -242,7 +242,7 @@ export class StateMachine {
     args: readonly Bytes[],
     { wallNowMs, nowMs = 0 }: { readonly wallNowMs: number | null; readonly nowMs?: number },
   ): ReadResult {
-    assert(command.access === 'read', `${command.name} run as a read`)
+    assert(command.access === 'read', () => `${command.name} run as a read`)
     this.keyspace.beginRead(this.revision, Math.max(this.clockMs, nowMs), wallNowMs)
     const result = this.answer(command, args)
     return this.keyspace.clockWanted ? { kind: 'clock-wanted' } : result

@@ -4,7 +4,7 @@ import type { ListItem, Reply } from '../command.ts'
 import { countOf } from '../shared/integer.ts'
 
 /**
- * Replies as bytes, for a session's rows.
+ * Replies as bytes, for a session's rows and for other nodes.
  *
  * ```
  *  kind 1 byte, then
@@ -66,9 +66,9 @@ export function readReply(reader: ByteReader): Reply {
       const items: ListItem[] = []
       for (let left = reader.varint(); left > 0; left--) {
         const flags = readFlags(reader, 3)
-        const key = (flags & 1) === 0 ? {} : { key: reader.sized() }
-        const value = (flags & 2) === 0 ? {} : { value: reader.sized() }
-        items.push({ ...key, ...value })
+        if (flags === 3) items.push({ key: reader.sized(), value: reader.sized() })
+        else if (flags === 2) items.push({ value: reader.sized() })
+        else items.push(flags === 1 ? { key: reader.sized() } : {})
       }
       return cursor === undefined ? { kind, items } : { kind, items, cursor }
     }

@@ -125,7 +125,10 @@ function textsOf({ key, value }: ListItem): readonly (Bytes | undefined)[] {
 
 function texts(items: readonly ListItem[]): RedisValue[] {
   const found: RedisValue[] = []
-  for (const item of items) for (const each of textsOf(item)) found.push(text(each))
+  for (const { key, value } of items) {
+    if (key !== undefined) found.push(text(key))
+    if (value !== undefined || key === undefined) found.push(text(value))
+  }
   return found
 }
 

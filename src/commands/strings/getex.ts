@@ -8,6 +8,7 @@ import { nil, valueOrNil } from '../shared/replies.ts'
 /** In an entry an expiry is PXAT, whichever way it was given. */
 export const getex = write({
   name: 'GETEX',
+  isReplyLong: true,
   summary: "The key's value; sets or removes its expiry",
   usage: 'key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]',
   arity: { min: 1, max: 3 },

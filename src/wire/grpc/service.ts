@@ -5,6 +5,7 @@
 import {
   logVerbosity,
   type Metadata,
+  type ServerDuplexStream,
   type ServiceDefinition,
   setLogVerbosity,
   type UntypedServiceImplementation,
@@ -24,6 +25,7 @@ import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { memoryOf } from './method.ts'
+import { PeerCalls } from './peer-calls.ts'
 import { addReflection } from './reflection.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
 import { WatchHandlers, watchMethods } from './watch.ts'
@@ -65,7 +67,10 @@ export class GrpcService implements RequestService {
     this.add(logMethods, log.handlers())
     this.add(streamsMethods, streamsHandlers(options))
     this.add(watchMethods, watches.handlers())
-    this.add(peerMethods, this.peers.handlers())
+    this.add(peerMethods, {
+      ...this.peers.handlers(),
+      calls: (stream: ServerDuplexStream<Buffer, Buffer>) => new PeerCalls(stream, options).serve(),
+    })
     this.health.addTo(this.calls)
     addReflection(this.calls)
     this.streaming = [clusterNode, log, watches, this.health]

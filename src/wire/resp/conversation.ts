@@ -2,7 +2,6 @@
  * One connection of a Redis client: commands begin as they come and are answered in their order. Calls on one shard keep
  * their order, too (node/call-order.ts), so a pipeline does what it would do one by one, and shards work concurrently.
  */
-import { setMaxListeners } from 'node:events'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Fifo } from '../../lib/fifo.ts'
 import { CallOrder } from '../../node/call-order.ts'
@@ -53,6 +52,7 @@ export class Conversation implements Session {
   private readonly slots = new Fifo<Slot>()
   /** Commands behind one that holds the others up. */
   private readonly later = new Fifo<Words>()
+  private hasSpoken = false
   private isHeld = false
   /** Ends the wait of a command that blocks. */
   private blocked: AbortController | null = null
@@ -73,8 +73,6 @@ export class Conversation implements Session {
     dispatcher.conversations.set(this.id, this)
     this.memory = connection.begin()
     this.signal = this.abort.signal
-    // Each command that is under way listens.
-    setMaxListeners(0, this.signal)
     this.parser = new RespParser(words => this.take(words))
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
@@ -142,7 +140,8 @@ export class Conversation implements Session {
 
   private take(words: Words): void {
     if (this.isEnding) return
-    this.connection.spoke()
+    if (!this.hasSpoken) this.connection.spoke()
+    this.hasSpoken = true
     if (this.isHeld) this.later.push(words)
     else this.begin(words)
   }

@@ -5,7 +5,7 @@ import { redisError, unknownCommandError } from '../../commands/redis/error.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { hasCode, isError } from '../../errors.ts'
-import type { Bytes } from '../../lib/bytes.ts'
+import { type Bytes, toName } from '../../lib/bytes.ts'
 import { type SequenceNumber, Sessions } from '../../lib/sessions.ts'
 import { slotOf } from '../../lib/slot.ts'
 import type { ServerOptions } from '../options.ts'
@@ -57,8 +57,10 @@ export class Dispatcher {
   }
 
   /** Throws, or rejects with, what `errorText` knows. */
-  run(conversation: Conversation, [first, ...args]: readonly Buffer[]): Answer | Promise<Answer> {
-    const name = first!.toString('latin1').toUpperCase()
+  run(conversation: Conversation, words: readonly Buffer[]): Answer | Promise<Answer> {
+    const written = toName(words[0]!)
+    const name = written.toUpperCase()
+    const args = words.slice(1)
     // A browser that was sent here to speak Redis with the words of a page.
     if (name === 'POST' || name === 'HOST:') conversation.cut()
     if (!beforeLogin.includes(name)) conversation.access.authorizeKnown()
@@ -77,7 +79,7 @@ export class Dispatcher {
       return own.run(conversation, args)
     }
     if (isListening && name === 'PING') return pongOf(args)
-    return this.execute(conversation, first!.toString('latin1'), args)
+    return this.execute(conversation, written, args)
   }
 
   /** `name` as the client wrote it. */
@@ -107,9 +109,18 @@ export class Dispatcher {
       const { reply } = await conversation.access.service.execute({
         command: name,
         args,
-        session: sequence && { ...sequence, ackedBelow: sequence.ackedBelow() },
-        ...{ read: 'linearizable', forward: true, hops: 0, shard: null },
-        ...{ order: conversation.order, timeoutMs: messageTimeoutMs, signal: conversation.signal },
+        session: sequence && {
+          id: sequence.id,
+          sequence: sequence.sequence,
+          ackedBelow: sequence.ackedBelow(),
+        },
+        read: 'linearizable',
+        forward: true,
+        hops: 0,
+        shard: null,
+        order: conversation.order,
+        timeoutMs: messageTimeoutMs,
+        signal: conversation.signal,
       })
       return reply
     } finally {

@@ -41,7 +41,7 @@ export class RespParser extends PieceReader {
 
   protected read(bytes: Buffer, at: number): number {
     if (this.skippedBytes > 0) return this.skip(bytes, at)
-    const end = bytes.indexOf(10, at)
+    const end = lineFeedFrom(bytes, at)
     if (end < 0) {
       if (bytes.byteLength - at > respLimits.lineBytesMax) throw new ProtocolError('too big inline request')
       return at
@@ -92,6 +92,13 @@ export class RespParser extends PieceReader {
     this.missing--
     if (this.missing === 0) this.onCommand(this.isTooLarge ? null : this.words)
   }
+}
+
+/** The head of an array or string is a few bytes long: a call of `indexOf` costs more than to look at them. */
+function lineFeedFrom(bytes: Buffer, from: number): number {
+  const near = Math.min(bytes.length, from + 8)
+  for (let at = from; at < near; at++) if (bytes[at] === 10) return at
+  return bytes.indexOf(10, near)
 }
 
 /** A decimal number; null: it is none. */

@@ -1,18 +1,17 @@
 /** Replies as RESP2 or RESP3. A client of RESP2 gets maps, sets and pairs as arrays, and doubles as texts. */
 import type { RedisValue } from '../../commands/redis/reply.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, toLatin1, writeLatin1 } from '../../lib/bytes.ts'
 
 export type RespVersion = 2 | 3
 
-/** Up to here a value is copied into the text around it; a longer one is handed on as it is. */
-const copiedBytesMax = 4_096
+const dollar = 36
+const noBytes = Buffer.alloc(0)
 
-/** The bytes of a reply, in pieces. */
+/** The bytes of a reply. */
 export class RespWriter {
   private readonly version: RespVersion
-  private readonly parts: Bytes[] = []
-  /** A char a byte. */
-  private text = ''
+  private bytes = noBytes
+  private length = 0
 
   constructor(version: RespVersion) {
     this.version = version
@@ -22,22 +21,22 @@ export class RespWriter {
     const { version } = this
     switch (value.kind) {
       case 'null':
-        this.text += version === 3 ? '_\r\n' : '$-1\r\n'
+        this.text(version === 3 ? '_\r\n' : '$-1\r\n')
         break
       case 'null-array':
-        this.text += version === 3 ? '_\r\n' : '*-1\r\n'
+        this.text(version === 3 ? '_\r\n' : '*-1\r\n')
         break
       case 'status':
-        this.text += `+${value.text}\r\n`
+        this.text(`+${value.text}\r\n`)
         break
       case 'error':
         this.error(value.text)
         break
       case 'integer':
-        this.text += `:${value.value}\r\n`
+        this.text(`:${value.value}\r\n`)
         break
       case 'double':
-        if (version === 3) this.text += `,${toLatin1(value.value)}\r\n`
+        if (version === 3) this.text(`,${toLatin1(value.value)}\r\n`)
         else this.bulk(value.value)
         break
       case 'bulk':
@@ -61,7 +60,7 @@ export class RespWriter {
   }
 
   error(line: string): this {
-    this.text += `-${line.replace(/[\r\n]/g, ' ')}\r\n`
+    this.text(`-${line.replace(/[\r\n]/g, ' ')}\r\n`)
     return this
   }
 
@@ -72,30 +71,47 @@ export class RespWriter {
   }
 
   finish(): Buffer {
-    const last = Buffer.from(this.text, 'latin1')
-    return this.parts.length === 0 ? last : Buffer.concat([...this.parts, last])
+    return this.length === this.bytes.length ? this.bytes : this.bytes.subarray(0, this.length)
   }
 
   private items(sign: string, count: number, items: readonly RedisValue[]): void {
-    this.text += `${sign}${count}\r\n`
+    this.text(`${sign}${count}\r\n`)
     for (const item of items) this.value(item)
   }
 
   private pairs(items: readonly RedisValue[]): void {
     if (this.version === 2) this.items('*', items.length, items)
     else {
-      this.text += `*${items.length / 2}\r\n`
+      this.text(`*${items.length / 2}\r\n`)
       for (let i = 0; i < items.length; i += 2) this.items('*', 2, items.slice(i, i + 2))
     }
   }
 
-  private bulk(bytes: Bytes): void {
-    this.text += `$${bytes.byteLength}\r\n`
-    if (bytes.byteLength <= copiedBytesMax) this.text += toLatin1(bytes)
-    else {
-      this.parts.push(Buffer.from(this.text, 'latin1'), bytes)
-      this.text = ''
-    }
-    this.text += '\r\n'
+  private bulk(value: Bytes): void {
+    const digits = String(value.length)
+    const bytes = this.room(digits.length + value.length + 5)
+    bytes[this.length] = dollar
+    const from = endLine(bytes, writeLatin1(digits, bytes, this.length + 1))
+    bytes.set(value, from)
+    this.length = endLine(bytes, from + value.length)
   }
+
+  /** A char a byte. */
+  private text(text: string): void {
+    this.length = writeLatin1(text, this.room(text.length), this.length)
+  }
+
+  private room(more: number): Buffer {
+    const { bytes, length } = this
+    if (length + more <= bytes.length) return bytes
+    this.bytes = Buffer.allocUnsafe(Math.max(2 * length, length + more))
+    if (length > 0) bytes.copy(this.bytes, 0, 0, length)
+    return this.bytes
+  }
+}
+
+function endLine(bytes: Buffer, at: number): number {
+  bytes[at] = 13
+  bytes[at + 1] = 10
+  return at + 2
 }

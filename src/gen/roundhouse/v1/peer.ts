@@ -10,9 +10,11 @@ import {
   type CallOptions,
   type ChannelCredentials,
   Client,
+  type ClientDuplexStream,
   type ClientOptions,
   type ClientUnaryCall,
   type ClientWritableStream,
+  type handleBidiStreamingCall,
   type handleClientStreamingCall,
   type handleUnaryCall,
   makeGenericClientConstructor,
@@ -20,6 +22,11 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
+
+export interface Packed {
+  /** src/peer/call-messages.ts has the form. */
+  packed: Buffer;
+}
 
 export interface Handshake {
   clusterId: string;
@@ -92,6 +99,61 @@ export interface AskRequest {
 export interface AskResponse {
   body: string;
 }
+
+function createBasePacked(): Packed {
+  return { packed: Buffer.alloc(0) };
+}
+
+export const Packed: MessageFns<Packed> = {
+  encode(message: Packed, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.packed.length !== 0) {
+      writer.uint32(10).bytes(message.packed);
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Packed {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePacked();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.packed = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Packed>): Packed {
+    return Packed.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Packed>): Packed {
+    const message = createBasePacked();
+    message.packed = object.packed ?? Buffer.alloc(0);
+    return message;
+  },
+};
 
 function createBaseHandshake(): Handshake {
   return { clusterId: "", nodeId: "", storeId: "", lane: "" };
@@ -1095,6 +1157,16 @@ export const PeerService = {
     responseSerialize: (value: AskResponse): Buffer => Buffer.from(AskResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AskResponse => AskResponse.decode(value),
   },
+  /** Forwarded calls, many in a message, and their outcomes in any order. */
+  calls: {
+    path: "/roundhouse.v1.Peer/Calls" as const,
+    requestStream: true as const,
+    responseStream: true as const,
+    requestSerialize: (value: Packed): Buffer => Buffer.from(Packed.encode(value).finish()),
+    requestDeserialize: (value: Buffer): Packed => Packed.decode(value),
+    responseSerialize: (value: Packed): Buffer => Buffer.from(Packed.encode(value).finish()),
+    responseDeserialize: (value: Buffer): Packed => Packed.decode(value),
+  },
 } as const;
 
 export interface PeerServer extends UntypedServiceImplementation {
@@ -1105,6 +1177,8 @@ export interface PeerServer extends UntypedServiceImplementation {
   frames: handleClientStreamingCall<Frame, FramesEnd>;
   /** A question to another node, e.g. a joiner's. `body` is JSON; `method` names what is asked. */
   ask: handleUnaryCall<AskRequest, AskResponse>;
+  /** Forwarded calls, many in a message, and their outcomes in any order. */
+  calls: handleBidiStreamingCall<Packed, Packed>;
 }
 
 export interface PeerClient extends Client {
@@ -1139,6 +1213,10 @@ export interface PeerClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: AskResponse) => void,
   ): ClientUnaryCall;
+  /** Forwarded calls, many in a message, and their outcomes in any order. */
+  calls(): ClientDuplexStream<Packed, Packed>;
+  calls(options: Partial<CallOptions>): ClientDuplexStream<Packed, Packed>;
+  calls(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<Packed, Packed>;
 }
 
 export const PeerClient = makeGenericClientConstructor(PeerService, "roundhouse.v1.Peer") as unknown as {

@@ -1,0 +1,106 @@
+/**
+ * Forwarded calls and their outcomes as bytes, for messages between nodes that carry many of them. Never stored.
+ *
+ * ```
+ *  call      flags 1 byte (bit 0: a session follows, bit 1: a shard follows, bit 2: a stale read)
+ *            [session 16 bytes · varint sequence · varint acked below] [varint shard]
+ *            sized command · varint count · each argument sized
+ *  outcome   0 · varint revision · varint lag ms · reply (reply-codec.ts)
+ *            1 · sized code · sized text · sized address of the leader
+ * ```
+ */
+import { hasCode, isError, isErrorCode, RemoteError, RoundhouseError } from '../../errors.ts'
+import type { SessionUse } from '../../keyspace/sessions.ts'
+import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
+import type { ByteWriter } from '../../lib/byte-writer.ts'
+import { type Bytes, fromUtf8, toName, toUtf8 } from '../../lib/bytes.ts'
+import type { Reply } from '../command.ts'
+import { readReply, writeReply } from './reply-codec.ts'
+
+export interface PackedCall {
+  readonly command: string
+  readonly args: readonly Bytes[]
+  readonly session: SessionUse | null
+  readonly read: 'linearizable' | 'stale'
+  readonly shard: number | null
+}
+
+export type Outcome = { readonly reply: Reply; readonly revision: number; readonly lagMs: number } | Error
+
+const flagSession = 1
+const flagShard = 2
+const flagStale = 4
+const sessionIdBytes = 16
+/** As many as a call of gRPC may have. */
+const argumentsMax = 100_000
+
+export function writeCall(writer: ByteWriter, { command, args, session, read, shard }: PackedCall): void {
+  writer.byte(
+    (session === null ? 0 : flagSession) |
+      (shard === null ? 0 : flagShard) |
+      (read === 'stale' ? flagStale : 0),
+  )
+  if (session !== null) {
+    writer.raw(session.id)
+    writer.varint(session.sequence)
+    writer.varint(session.ackedBelow)
+  }
+  if (shard !== null) writer.varint(shard)
+  writer.sizedLatin1(command)
+  writer.varint(args.length)
+  for (const arg of args) writer.sized(arg)
+}
+
+/** As its receiver runs it: it has come its one hop. Arguments are views of what is read. Throws Malformed. */
+export function readCall(
+  reader: ByteReader,
+  timeoutMs: number,
+): PackedCall & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
+  const flags = reader.byte()
+  if (flags > (flagSession | flagShard | flagStale)) throw new Malformed(`flags ${flags}`)
+  const session =
+    (flags & flagSession) === 0
+      ? null
+      : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
+  if (session?.sequence === 0) throw new Malformed('sequence 0')
+  const shard = (flags & flagShard) === 0 ? null : reader.varint()
+  const command = toName(reader.sized())
+  const count = reader.varint()
+  if (count > argumentsMax) throw new Malformed(`${count} arguments`)
+  const args: Bytes[] = []
+  while (args.length < count) args.push(reader.sized())
+  const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'
+  return { command, args, session, read, forward: false, hops: 1, shard, timeoutMs }
+}
+
+/** The text of an error that was not expected stays here. */
+export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
+  if (outcome instanceof Error) {
+    writer.byte(1)
+    writer.sizedLatin1(hasCode(outcome) ? outcome.code : '')
+    writer.sized(fromUtf8(hasCode(outcome) ? outcome.message : 'internal error: the leader logged the cause'))
+    writer.sized(fromUtf8(isError(outcome, 'NOT_LEADER') ? (outcome.facts.address ?? '') : ''))
+    return
+  }
+  writer.byte(0)
+  writer.varint(outcome.revision)
+  writer.varint(Math.ceil(outcome.lagMs))
+  writeReply(writer, outcome.reply)
+}
+
+/** An error that this release does not know says nothing of the call: it is OUTCOME_UNKNOWN. Throws Malformed. */
+export function readOutcome(reader: ByteReader): Outcome {
+  const kind = reader.byte()
+  if (kind > 1) throw new Malformed(`outcome of kind ${kind}`)
+  if (kind === 0) {
+    const revision = reader.varint()
+    const lagMs = reader.varint()
+    return { reply: readReply(reader), revision, lagMs }
+  }
+  const code = toName(reader.sized())
+  const text = toUtf8(reader.sized())
+  const leader = toUtf8(reader.sized())
+  return isErrorCode(code)
+    ? new RemoteError(code, text, leader || null)
+    : new RoundhouseError('OUTCOME_UNKNOWN', { why: text })
+}

@@ -1,0 +1,106 @@
+/**
+ * Peer.Calls, the leader's side (peer/call-stream.ts has the other). Each call in it counts as one of its connection, and waits
+ * for room like any other. The stream ends when its sender has ended it and all is answered.
+ */
+import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js'
+import type { Outcome } from '../../commands/machine/packed-calls.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { Call } from '../../node/ports.ts'
+import { decodeCalls, PackedWriter, unansweredMax } from '../../peer/call-messages.ts'
+import { isExpected, statusOf } from '../../peer/status.ts'
+import type { CallMemory } from '../connections.ts'
+import type { ServerOptions } from '../options.ts'
+import { memoryOf } from './method.ts'
+
+type CallsStream = ServerDuplexStream<Buffer, Buffer>
+
+interface Answer {
+  readonly id: number
+  readonly outcome: Outcome
+  readonly memory: CallMemory
+}
+
+export class PeerCalls {
+  private readonly stream: CallsStream
+  private readonly options: ServerOptions
+  /** Of the calls whose answers have not left yet. */
+  private readonly held = new Set<CallMemory>()
+  private unanswered = 0
+  private answers: Answer[] = []
+  private isEnding = false
+
+  constructor(stream: CallsStream, options: ServerOptions) {
+    this.stream = stream
+    this.options = options
+  }
+
+  serve(): void {
+    const { stream } = this
+    stream.on('data', (message: Buffer) => this.received(message))
+    stream.once('end', () => {
+      this.isEnding = true
+      this.flush()
+    })
+    stream.once('close', () => {
+      for (const memory of this.held) memory.close()
+    })
+    // The sender learns from these headers that it is served.
+    stream.sendMetadata(new Metadata())
+  }
+
+  private received(message: Buffer): void {
+    memoryOf(this.stream).handOver()
+    try {
+      const calls = decodeCalls(message)
+      if (this.unanswered + calls.length > unansweredMax)
+        throw new RoundhouseError('OVERLOADED', { what: 'calls of one stream', max: unansweredMax })
+      for (const { id, call, bytes } of calls) this.begin(id, call, bytes)
+    } catch (error) {
+      if (!isExpected(error)) this.options.onUnexpected(error)
+      this.stream.emit('error', statusOf(error))
+    }
+  }
+
+  private begin(id: number, call: Call, bytes: number): void {
+    const { service, messageTimeoutMs, onUnexpected } = this.options
+    const memory = memoryOf(this.stream).sibling()
+    memory.add(bytes)
+    this.held.add(memory)
+    this.unanswered++
+    const answer = (outcome: Outcome) => {
+      // A tick comes after all promises that are settled now: the answers of one turn leave together.
+      if (this.answers.push({ id, outcome, memory }) === 1) process.nextTick(() => this.flush())
+    }
+    const ended = (outcome: Outcome) => {
+      memory.ended()
+      if (outcome instanceof Error && !isExpected(outcome)) onUnexpected(outcome)
+      answer(outcome)
+    }
+    const run = () => {
+      memory.begun()
+      service.execute(call).then(ended, ended)
+    }
+    memory.admit(Math.min(call.timeoutMs, messageTimeoutMs), run, answer)
+  }
+
+  private flush(): void {
+    const { answers, stream } = this
+    this.answers = []
+    this.unanswered -= answers.length
+    for (let next = 0; next < answers.length && !stream.cancelled; ) {
+      const message = new PackedWriter()
+      const memories: CallMemory[] = []
+      while (next < answers.length && !message.isFull) {
+        const { id, outcome, memory } = answers[next++]!
+        const before = message.bytes
+        message.outcome(id, outcome)
+        memory.answered(message.bytes - before)
+        memories.push(memory)
+      }
+      stream.write(message.finish(), () => {
+        for (const memory of memories) if (this.held.delete(memory)) memory.close()
+      })
+    }
+    if (this.isEnding && this.unanswered === 0) stream.end()
+  }
+}

@@ -1,0 +1,81 @@
+/** Calls that nodes forward to each other many at a time, and their outcomes. */
+import assert from 'node:assert/strict'
+import { type Outcome, writeCall } from '../../src/commands/machine/packed-calls.ts'
+import { type ErrorCode, RoundhouseError } from '../../src/errors.ts'
+import { ByteWriter } from '../../src/lib/byte-writer.ts'
+import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
+import { type Call, plainCall } from '../../src/node/ports.ts'
+import { decodeBatch, decodeOutcomes, encodeOutcomes } from '../../src/node/write-batch.ts'
+import { decodeAnswers, decodeCalls, PackedWriter } from '../../src/peer/call-messages.ts'
+import { decodes, type Family } from './family.ts'
+import { Mutator } from './mutate.ts'
+
+const [key, value] = [fromUtf8('key'), fromUtf8('a value')]
+const calls: readonly Call[] = [
+  { ...plainCall('GET', [key], 1), read: 'stale' },
+  {
+    ...plainCall('SET', [key, value], 1),
+    shard: 300,
+    session: { id: new Uint8Array(16), sequence: 900, ackedBelow: 7 },
+  },
+]
+const outcomes: readonly Outcome[] = [
+  { reply: { kind: 'count', count: -1 }, revision: 2 ** 40, lagMs: 3 },
+  { reply: { kind: 'list', items: [{ key, value }, {}], cursor: key }, revision: 1, lagMs: 0 },
+  new RoundhouseError('NOT_LEADER', { shard: 1, leader: 'n2', address: 'n2:1' }),
+]
+
+function family(
+  name: string,
+  written: () => Bytes,
+  decode: (bytes: Bytes) => unknown,
+  refuses: ErrorCode = 'INVALID_ARGUMENT',
+): Family {
+  return {
+    name,
+    refuses,
+    share: 0.5,
+    async open() {
+      const mutator = new Mutator([written()])
+      return { run: random => decodes([refuses], () => decode(mutator.next(random))) }
+    },
+  }
+}
+
+function packed(write: (message: PackedWriter) => void): Bytes {
+  const message = new PackedWriter()
+  write(message)
+  return message.finish()
+}
+
+export const forwardingFamilies: readonly Family[] = [
+  family(
+    'forwarded-calls',
+    () => packed(message => calls.map((call, id) => message.call(id, 5_000, call))),
+    decodeCalls,
+  ),
+  family(
+    'forwarded-outcomes',
+    () => packed(message => outcomes.map((each, id) => message.outcome(id, each))),
+    decodeAnswers,
+  ),
+  family(
+    'write-batches',
+    () => {
+      const writer = new ByteWriter()
+      for (const call of calls) writeCall(writer, call)
+      return writer.finish()
+    },
+    bytes => decodeBatch({ args: [bytes], timeoutMs: 1 }),
+  ),
+  family(
+    'batch-outcomes',
+    () => (encodeOutcomes(outcomes).reply as { value: Bytes }).value,
+    value => {
+      const found = decodeOutcomes({ kind: 'value', value }, outcomes.length)
+      assert.equal(found.length, outcomes.length)
+      if (found.at(-1) instanceof RoundhouseError) throw found.at(-1)
+    },
+    'OUTCOME_UNKNOWN',
+  ),
+]

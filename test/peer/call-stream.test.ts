@@ -1,0 +1,157 @@
+import assert from 'node:assert/strict'
+import { describe, it, type TestContext } from 'node:test'
+import { credentials, Server, ServerCredentials } from '@grpc/grpc-js'
+import { RoundhouseError } from '../../src/errors.ts'
+import { Packed } from '../../src/gen/roundhouse/v1/peer.ts'
+import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { deferred } from '../../src/lib/deferred.ts'
+import { type CallResult, plainCall } from '../../src/node/ports.ts'
+import { PackedWriter, unansweredMax } from '../../src/peer/call-messages.ts'
+import { CallStream, callStreamLimits } from '../../src/peer/call-stream.ts'
+import { HandClock } from '../lib/hand-clock.ts'
+import { startServer, until } from '../wire/grpc/harness.ts'
+
+const resultOf = (text: string): CallResult => ({
+  reply: { kind: 'value', value: fromUtf8(text) },
+  revision: 1,
+  lagMs: 0,
+})
+
+/** `ask` gives the text of the reply, the code of the error, or `alone` where the call took the other way. */
+function dialled(t: TestContext, address: string) {
+  const clock = new HandClock()
+  const closed = deferred<void>()
+  const stream = new CallStream({
+    ...{ address, clock, credentials: credentials.createInsecure(), proof: null },
+    sendAlone: async () => resultOf('alone'),
+    onClosed: () => closed.resolve(),
+  })
+  t.after(() => stream.close('the test is over'))
+  const ask = (text: string, timeoutMs = 5_000) =>
+    stream.execute(plainCall('ECHO', [fromUtf8(text)], timeoutMs)).then(
+      ({ reply }) => (reply.kind === 'value' ? toUtf8(reply.value) : reply.kind),
+      (error: RoundhouseError) => error.code,
+    )
+  return { clock, stream, ask, closed: closed.promise }
+}
+
+/** To a node that echoes, and holds `slow` back until `release`. */
+async function opened(t: TestContext) {
+  const node = await startServer(60_000)
+  const released = deferred<void>()
+  let slow = 0
+  node.service.onExecute = async ({ args }) => {
+    const text = toUtf8(args[0]!)
+    if (text === 'slow' && ++slow > 0) await released.promise
+    return resultOf(text)
+  }
+  const made = dialled(t, node.address)
+  t.after(() => node.close())
+  await until('it is open', async () => (await made.ask('open')) === 'open')
+  const held = (count: number) => until('slow calls have come', () => slow === count)
+  return { ...made, node, held, release: () => released.resolve() }
+}
+
+describe('the stream of forwarded calls', () => {
+  it('has messages of its contract', () => {
+    const message = new PackedWriter()
+    message.outcome(1, resultOf('x'.repeat(200)))
+    const { bytes } = message
+    assert.equal(Packed.decode(message.finish()).packed.length, bytes)
+  })
+
+  it('brings a call as one that has come its hop, and an error with its code and leader', async t => {
+    const { node, stream } = await opened(t)
+    const session = { id: new Uint8Array(16).fill(3), sequence: 2 ** 40, ackedBelow: 5 }
+    const call = { ...plainCall('SET', [Uint8Array.of(255), new Uint8Array()], 700), session, shard: 9 }
+    const error = new RoundhouseError('NOT_LEADER', { shard: 9, leader: 'n3', address: 'n3:1' })
+    node.service.onExecute = () => Promise.reject(error)
+    await assert.rejects(stream.execute(call), {
+      code: 'NOT_LEADER',
+      message: error.message,
+      leaderAddress: 'n3:1',
+    })
+    assert.deepEqual(node.service.calls.at(-1), { ...call, hops: 1, forward: false })
+  })
+
+  it('calls the outcome unknown where the leader met a bug, which it logs', async t => {
+    const { node, ask } = await opened(t)
+    node.service.onExecute = () => Promise.reject(new TypeError('a bug'))
+    assert.equal(await ask('a'), 'OUTCOME_UNKNOWN')
+    assert.equal(node.unexpected.length, 1)
+  })
+
+  it('answers thousands at once and values of 8 MiB, past one that is slow, and holds nothing of them afterwards', async t => {
+    const { node, ask, release } = await opened(t)
+    const slow = ask('slow')
+    const texts = Array.from({ length: 2_500 }, (_, i) => (i < 3 ? `${i}`.repeat(8 * 2 ** 20) : `${i}`))
+    const answers = await Promise.all(texts.map(text => ask(text, 60_000)))
+    assert.ok(answers.every((answer, i) => answer === texts[i]))
+    release()
+    assert.equal(await slow, 'slow')
+    await until('all is let go', async () => (await node.counters()).calls_bytes! < 32 * 1024)
+  })
+
+  it('ends a call at its deadline and no other; one that was never sent is refused', async t => {
+    const { ask, clock, held, release } = await opened(t)
+    // Small answers show the node that it has room for many.
+    await Promise.all(Array.from({ length: 20 }, () => ask('small')))
+    const short = ask('slow', 100)
+    const long = Array.from({ length: unansweredMax - 1 }, () => ask('slow'))
+    const unsent = ask('slow', 100)
+    await held(unansweredMax)
+    await clock.pass(200)
+    assert.deepEqual([await short, await unsent], ['DEADLINE', 'NOT_READY'])
+    release()
+    assert.deepEqual(new Set(await Promise.all(long)), new Set(['slow']))
+  })
+
+  it('takes no more calls after a silence, and still waits for those that it has sent', async t => {
+    const { ask, clock, held, release, stream, closed } = await opened(t)
+    const slow = ask('slow')
+    await held(1)
+    await clock.pass(callStreamLimits.silentMsMax)
+    assert.deepEqual([await ask('next'), stream.isSpent], ['alone', true])
+    release()
+    assert.equal(await slow, 'slow')
+    await closed
+  })
+
+  it('lets a node that stops answer what it was sent, and then lets it go', async t => {
+    const { node, ask, held, release } = await opened(t)
+    const slow = ask('slow')
+    await held(1)
+    const drained = node.server.drain(600_000)
+    await until('calls take the other way', async () => (await ask('next')) === 'alone')
+    release()
+    assert.equal(await slow, 'slow')
+    await drained
+  })
+
+  it('never sends a call again when the connection breaks', async t => {
+    const { node, ask, held } = await opened(t)
+    const slow = ask('slow')
+    await held(1)
+    await node.server.close(0)
+    assert.deepEqual([await slow, await ask('next')], ['OUTCOME_UNKNOWN', 'alone'])
+  })
+
+  it('closes when it is not used, and leaves no timer', async t => {
+    const { clock, closed } = await opened(t)
+    await clock.pass(callStreamLimits.idleMsMax)
+    await closed
+    assert.equal(clock.pending, 0)
+  })
+
+  it('is not used with a node that does not know it', async t => {
+    const older = new Server()
+    t.after(() => older.forceShutdown())
+    const port = await new Promise(resolve =>
+      older.bindAsync('127.0.0.1:0', ServerCredentials.createInsecure(), (_, port) => resolve(port)),
+    )
+    const { ask, closed } = dialled(t, `127.0.0.1:${port}`)
+    assert.equal(await ask('first'), 'alone')
+    await closed
+    assert.equal(await ask('later'), 'alone')
+  })
+})

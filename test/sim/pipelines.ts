@@ -1,0 +1,93 @@
+/**
+ * A connection that sends calls on one key without waiting for their answers, as Redis's clients do. The node repeats them under
+ * their session. Never to be seen: acknowledged writes out of their order or twice, a refused one at all, and a read that lacks a
+ * write before it or has one behind it.
+ */
+import { hasCode } from '../../src/errors.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { CallOrder } from '../../src/node/call-order.ts'
+import { isUnknown } from '../../src/node/failed-calls.ts'
+import { plainCall } from '../../src/node/ports.ts'
+import { type Client, textOf } from './client.ts'
+import type { SimCluster } from './sim-cluster.ts'
+
+/** Each write appends its place, one digit. */
+const callsMax = 10
+const timeoutMs = 2_000
+/** Some are long: where room is short, one is refused and the next would fit. */
+const padding = '.'.repeat(1_500)
+
+interface Sent {
+  readonly isRead: boolean
+  outcome: 'done' | 'refused' | 'unknown'
+  text: string
+}
+
+export class Pipelines {
+  private readonly cluster: SimCluster
+  private readonly violated: (text: string) => void
+  private count = 0
+
+  constructor(cluster: SimCluster, violated: (text: string) => void) {
+    this.cluster = cluster
+    this.violated = violated
+  }
+
+  async act(client: Client): Promise<void> {
+    const key = `pipeline${++this.count}`
+    const sent = await this.send(client, key)
+    if (sent.length === 0) return
+    for (const [place, { isRead, outcome, text }] of sent.entries())
+      if (isRead && outcome === 'done') this.check(key, text, sent.slice(0, place))
+    const last = await client.read('GET', [key])
+    if (last.kind === 'done') this.check(key, last.text ?? '', sent)
+    await client.write('DEL', [key])
+  }
+
+  private async send({ random, session }: Client, key: string): Promise<readonly Sent[]> {
+    const { machines, world } = this.cluster
+    const machine = machines[random.below(machines.length)]!
+    const { node } = machine
+    if (node === null || session === null) return []
+    const pause = (ms: number) => new Promise<void>(resolve => world.at(ms, resolve))
+    const order = new CallOrder()
+    const sent: Sent[] = []
+    const answers: Promise<void>[] = []
+    const count = 2 + random.below(callsMax - 1)
+    for (let place = 0; place < count && machine.node === node && !machine.clock.isPaused; place++) {
+      const each: Sent = { isRead: random.next() < 0.15, outcome: 'unknown', text: '' }
+      const use = each.isRead ? null : session.begin()
+      const args = each.isRead ? [key] : [key, `${place}${random.next() < 0.1 ? padding : ''}`]
+      const call = plainCall(each.isRead ? 'GET' : 'APPEND', args.map(fromUtf8), timeoutMs)
+      const answer = node.execute({ ...call, session: use, order }).then(
+        ({ reply }) => Object.assign(each, { outcome: 'done', text: textOf(reply) ?? '' }),
+        (error: Error) => {
+          if (!hasCode(error)) this.violated(`${key}: ${error.stack}`)
+          else if (!isUnknown(error)) each.outcome = 'refused'
+        },
+      )
+      answers.push(
+        answer.then(() => (use !== null && each.outcome !== 'unknown' ? session.end(use) : undefined)),
+      )
+      sent.push(each)
+      if (random.next() < 0.2) await pause(200 * random.next() ** 4)
+    }
+    // A process that dies never settles its promises.
+    await Promise.race([Promise.all(answers), pause(timeoutMs + 50)])
+    if (sent.some(({ isRead, outcome }) => !isRead && outcome === 'unknown')) session.renew()
+    // As they are now: an answer that comes later says nothing of what is read before it.
+    return sent.map(each => ({ ...each }))
+  }
+
+  /** `text` was read behind these calls. */
+  private check(key: string, text: string, before: readonly Sent[]): void {
+    const places = [...text.replaceAll('.', '')].map(Number)
+    const certain = places.filter(place => before[place]?.outcome !== 'unknown')
+    const done = before.flatMap(({ isRead, outcome }, place) =>
+      !isRead && outcome === 'done' ? [place] : [],
+    )
+    if (new Set(places).size === places.length && certain.join() === done.join()) return
+    const calls = before.map(({ isRead, outcome }, place) => `${place} ${isRead ? 'read' : outcome}`)
+    this.violated(`${key} has the writes ${places.join(' ')} behind ${calls.join(', ')}`)
+  }
+}
