@@ -27,6 +27,8 @@ export interface OwnClusterOptions {
   readonly shardCount: number
   /** More flags of `serve`. */
   readonly flags?: readonly string[]
+  /** … and those of one node, by its id. */
+  readonly flagsOf?: (id: string) => readonly string[]
   readonly signal: AbortSignal
 }
 
@@ -164,10 +166,10 @@ export class OwnCluster {
   }
 
   private process(id: string, address: string, place: readonly string[]): OwnProcess {
-    const { program, shardCount, flags = [] } = this.options
+    const { program, shardCount, flags = [], flagsOf = () => [] } = this.options
     const [host, port] = address.split(':')
     const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', join(this.directory, id)]
-    const settings = ['--shard-count', String(shardCount), '--log-level', 'warn', ...flags]
+    const settings = ['--shard-count', String(shardCount), '--log-level', 'warn', ...flags, ...flagsOf(id)]
     return new OwnProcess({
       name: id,
       command: [...program, 'serve', ...own, ...settings, ...place],

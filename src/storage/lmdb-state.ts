@@ -97,6 +97,12 @@ class LmdbBase implements StateBase {
   private readonly partBytes: number
   private readonly isTemporary: boolean
   private readonly handles = new Map<number, Handle>()
+  /** What an entry deletes or moves is read twice, the second time for watches. Forgotten whenever a checkpoint is shown. */
+  private lastRead: {
+    readonly handle: Handle
+    readonly key: string
+    readonly value: Bytes | undefined
+  } | null = null
   /** The last generation that was used for a replica, be it in vain. */
   private readonly generations = new Map<number, number>()
   /** Named by the directory, and not there. */
@@ -208,6 +214,7 @@ class LmdbBase implements StateBase {
   record(replica: number): CheckpointRecord | null {
     // Reads share a transaction until it is reset: only a new one surely shows the last commit.
     this.root.resetReadTxn()
+    this.lastRead = null
     const bytes = this.directory.get(directoryKey(replica))
     if (bytes === undefined || isAbandoned(bytes)) return null
     return this.noticing(replica, () => {
@@ -220,10 +227,13 @@ class LmdbBase implements StateBase {
     const handle = this.handles.get(replica)
     if (handle === undefined || key.length === 0 || key.length > keyBytesMax) return undefined
     this.assertReadable(replica)
-    return this.noticing(replica, () => {
+    if (this.lastRead?.handle === handle && this.lastRead.key === key) return this.lastRead.value
+    const value = this.noticing(replica, () => {
       const stored = handle.rows.getBinary(key)
       return stored === undefined ? undefined : checkedValue(stored, key, replica, handle.salt)
     })
+    this.lastRead = { handle, key, value }
+    return value
   }
 
   /**

@@ -5,9 +5,9 @@ import type { Bytes } from '../lib/bytes.ts'
  * Rows put since the last checkpoint, in memory: what a replica's apply writes. A delete leaves a tombstone (null), since
  * the row may stand in a layer below.
  *
- * A Map answers point reads (the hot path: 50 ns against 300 ns of a tree). The tree holds each key once, only for order,
- * and is made when somebody asks for it: most memtables are written and never read by range. Keys compare as UTF-16 units,
- * which for latin1 strings is the order of their bytes and therefore LMDB's.
+ * A Map answers point reads (the hot path: 50 ns against 300 ns of a tree). Trees hold keys only for their order: one for each
+ * namespace of rows (a key's first char), made when somebody asks for a range of it. So a sweep of the expiry index costs the
+ * writes of keys nothing. Keys compare as UTF-16 units, which for latin1 strings is the order of their bytes and therefore LMDB's.
  */
 
 /** The package is CommonJS with an `exports.default`, which Node's ESM loader hands out as `.default`. */
@@ -23,10 +23,8 @@ export function compareKeys(a: string, b: string): number {
 
 export class Memtable {
   private readonly rows = new Map<string, Bytes | null>()
-  /** null: nobody has asked for a range. */
-  private order: BTree<string, undefined> | null = null
-  /** First chars of keys, which are the namespaces of rows: most ranges are of one in which nothing was written. */
-  private readonly namespaces = new Uint8Array(256)
+  /** By namespace; null: nobody has asked for a range of it; absent: nothing was written there. */
+  private readonly orders = new Map<number, BTree<string, undefined> | null>()
   private bytesHeld = 0
 
   /** Keys and values with an overhead a row. */
@@ -48,8 +46,9 @@ export class Memtable {
     this.rows.set(key, value)
     const length = value === null ? 0 : value.byteLength
     if (old === undefined) {
-      this.order?.set(key, undefined)
-      this.namespaces[key.charCodeAt(0)] = 1
+      const order = this.orders.get(key.charCodeAt(0))
+      if (order === undefined) this.orders.set(key.charCodeAt(0), null)
+      else order?.set(key, undefined)
       this.bytesHeld += key.length + length + rowOverheadBytes
     } else {
       this.bytesHeld += length - (old === null ? 0 : old.byteLength)
@@ -61,44 +60,47 @@ export class Memtable {
     const old = this.rows.get(key)
     if (old == null) return false
     this.rows.delete(key)
-    this.order?.delete(key)
+    this.orders.get(key.charCodeAt(0))?.delete(key)
     this.bytesHeld -= key.length + old.byteLength + rowOverheadBytes
     return true
   }
 
   /** Rows and tombstones with from ≤ key < to (null = no end), in key order. */
   *range(from: string, to: string | null): Generator<readonly [string, Bytes | null]> {
-    for (const key of this.ordered().keys(from)) {
-      if (to !== null && key >= to) return
-      yield [key, this.rows.get(key)!]
-    }
+    for (const order of this.ordersOf(from, to))
+      for (const key of order.keys(from)) {
+        if (to !== null && key >= to) return
+        yield [key, this.rows.get(key)!]
+      }
   }
 
   /** Whether a row or tombstone stands in [from, to): saves the merge where there is nothing to merge. */
   touches(from: string, to: string): boolean {
-    if (!this.touchesNamespaces(from, to)) return false
-    const first = this.ordered().getPairOrNextHigher(from)
-    return first !== undefined && first[0] < to
+    return this.ordersOf(from, to).some(order => (order.getPairOrNextHigher(from)?.[0] ?? to) < to)
   }
 
-  private touchesNamespaces(from: string, to: string): boolean {
-    const last = Math.min(to.charCodeAt(0), 255)
-    for (let char = from.charCodeAt(0) || 0; char <= last; char++)
-      if (this.namespaces[char] === 1) return true
-    return false
+  /** Of the namespaces that the range reaches into, in their order. */
+  private ordersOf(from: string, to: string | null): BTree<string, undefined>[] {
+    // A range that ends where a namespace begins has nothing of it.
+    const last = to === null ? 255 : Math.min(255, to.charCodeAt(0) - (to.length === 1 ? 1 : 0))
+    const found: BTree<string, undefined>[] = []
+    for (let namespace = from.charCodeAt(0) || 0; namespace <= last; namespace++) {
+      const order = this.orders.get(namespace)
+      if (order !== undefined) found.push(order ?? this.makeOrder(namespace))
+    }
+    return found
   }
 
-  private ordered(): BTree<string, undefined> {
-    this.order ??= new BTree<string, undefined>(
-      [...this.rows.keys()].sort().map(key => [key, undefined]),
-      compareKeys,
-    )
-    return this.order
+  private makeOrder(namespace: number): BTree<string, undefined> {
+    const order = new BTree<string, undefined>(undefined, compareKeys)
+    for (const key of this.rows.keys()) if (key.charCodeAt(0) === namespace) order.set(key, undefined)
+    this.orders.set(namespace, order)
+    return order
   }
 
   /** All rows and tombstones in key order, for one who reads them once. */
   *sorted(): Generator<readonly [string, Bytes | null]> {
-    for (const key of this.order?.keys() ?? [...this.rows.keys()].sort()) yield [key, this.rows.get(key)!]
+    for (const key of [...this.rows.keys()].sort()) yield [key, this.rows.get(key)!]
   }
 
   /** All rows and tombstones, in no order. */

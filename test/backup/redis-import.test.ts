@@ -8,7 +8,6 @@ import { type Cluster, startCluster } from '../../src/testing.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 import { freePort, RealRedis, RedisConnection } from '../commands/redis/real-redis.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
-import { until } from '../wire/grpc/harness.ts'
 
 const laterMs = 4_000_000_000_123
 const long = Array.from({ length: 2_500 }, (_, i) => `${i}`)
@@ -314,24 +313,11 @@ describe('an import from a Redis', () => {
   it(
     'asks all masters of a Redis Cluster, whichever node is named',
     withRedis(async t => {
-      const ports = await Promise.all(Array.from({ length: 3 }, freePort))
-      const nodes = await Promise.all(
-        ports.map(port => RealRedis.start('--cluster-enabled', 'yes', '--cluster-port', `${port}`)),
-      )
-      const connections = await Promise.all(nodes.map(node => RedisConnection.open(node!.port)))
+      const nodes = await RealRedis.cluster()
+      const connections = await Promise.all(nodes.map(node => RedisConnection.open(node.port)))
       t.after(async () => {
         for (const connection of connections) connection.close()
-        await Promise.all(nodes.map(node => node?.stop()))
-      })
-      for (const [i, connection] of connections.entries()) {
-        const range = [Math.ceil((i * 16_384) / 3), Math.ceil(((i + 1) * 16_384) / 3) - 1].map(String)
-        await connection.call(['CLUSTER', 'ADDSLOTSRANGE', ...range])
-        await connection.call(['CLUSTER', 'SET-CONFIG-EPOCH', `${i + 1}`])
-        if (i > 0) await connection.call(['CLUSTER', 'MEET', '127.0.0.1', `${nodes[0]!.port}`, `${ports[0]}`])
-      }
-      await until('the nodes know each other', async () => {
-        const all = await Promise.all(connections.map(each => each.call(['CLUSTER', 'INFO'])))
-        return all.every(info => /cluster_state:ok.*cluster_size:3/s.test(String(info)))
+        await Promise.all(nodes.map(node => node.stop()))
       })
       const names = Array.from({ length: 300 }, (_, i) => `key:${i}`)
       for (const connection of connections)

@@ -10,8 +10,9 @@ export interface AreaCursor extends KeyCursor {
   readonly view: number | null
 }
 
-export function writeAreaCursor({ view, ...place }: AreaCursor): Bytes {
-  const text = writeKeyCursor(place)
+export function writeAreaCursor(cursor: AreaCursor): Bytes {
+  const { view } = cursor
+  const text = writeKeyCursor(cursor)
   return view === null ? text : fromLatin1(`${toLatin1(text)}~${view}`)
 }
 
@@ -19,6 +20,6 @@ export function writeAreaCursor({ view, ...place }: AreaCursor): Bytes {
 export function readAreaCursor(bytes: Bytes): AreaCursor {
   const text = toLatin1(bytes)
   const [, place, view] = /^(.*)~(0|[1-9][0-9]{0,14})$/.exec(text) ?? []
-  if (place === undefined) return { ...readKeyCursor(bytes), view: null }
-  return { ...readKeyCursor(fromLatin1(place)), view: Number(view) }
+  const { shard, after } = readKeyCursor(place === undefined ? bytes : fromLatin1(place))
+  return { shard, after, view: view === undefined ? null : Number(view) }
 }

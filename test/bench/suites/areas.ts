@@ -10,10 +10,11 @@ import { type Cell, type Context, type Suite, withCluster } from './suite.ts'
 
 const inFlight = 64
 /** Writes are measured in so many rounds of so many calls, of each kind in turn. */
-const [rounds, roundCalls] = [5, 2_000] as const
+const [rounds, roundCalls] = [5, 5_000] as const
 const hits = [10, 1_000, 10_000] as const
 const queries = { 10: 400, 1000: 200, 10000: 100 } as const
-const warmUpQueries = 20
+/** Until the code is compiled. */
+const warmUpQueries = { 10: 2_000, 1000: 50, 10000: 20 } as const
 /** Things are spread evenly over so many degrees north and east of the equator's zero. */
 const degrees = 10
 const kmPerDegree = 111.226
@@ -180,13 +181,12 @@ async function writeRates(things: number, sides: readonly Side[], signal: AbortS
     }
     for (let round = 0; round <= rounds; round++)
       for (const [i, side] of sides.entries()) {
-        const move = (call: number) => {
-          // Neighbours have one hash tag, and writes of a connection to one shard wait for each other.
-          const thing = ((round * roundCalls + call) * 7_919) % things
-          return side.save(idOf(thing), ...placeOf(thing + 1))
-        }
-        const sets = await rateOf(connections[i]!, call => ['SET', `k${call}`, 'x'.repeat(32)])
-        const saves = await rateOf(connections[i]!, move)
+        // Far apart, for neighbours have one hash tag; SET takes the same names for its keys.
+        const thingOf = (call: number) => ((round * roundCalls + call) * 7_919) % things
+        const sets = await rateOf(connections[i]!, call => ['SET', idOf(thingOf(call)), 'x'.repeat(32)])
+        const saves = await rateOf(connections[i]!, call =>
+          side.save(idOf(thingOf(call)), ...placeOf(thingOf(call) + 1)),
+        )
         // The first round warms up what the next are measured with.
         if (round === 0) continue
         rates[i]!.sets.push(sets)
@@ -211,7 +211,7 @@ async function areaTimes(
   try {
     const length = degrees * Math.sqrt(wanted / things)
     const results = sides.map(() => ({ times: [] as number[], found: 0 }))
-    for (let i = -warmUpQueries; i < queries[wanted]; i++) {
+    for (let i = -warmUpQueries[wanted]; i < queries[wanted]; i++) {
       signal.throwIfAborted()
       const [south, west] = placeOf(Math.abs(i) * 7 + 3).map(each => (each * (degrees - length)) / degrees)
       for (const [j, side] of sides.entries()) {

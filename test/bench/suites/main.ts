@@ -17,6 +17,7 @@ import { keys, nodes, shards, values } from './growth.ts'
 import { type Part, sectionOf } from './markdown.ts'
 import { svgOf } from './plot.ts'
 import { quick, streams } from './quick.ts'
+import { redis } from './redis.ts'
 import { idle, move } from './rest.ts'
 import { restart } from './restart.ts'
 import { freeBytes, shortage, sparedBytes } from './room.ts'
@@ -37,6 +38,7 @@ const suites: readonly Suite[] = [
     idle,
     restart,
     move,
+    redis,
     areas,
     backup,
   ],
@@ -66,7 +68,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n'
   --limit 30m         a suite that takes longer is ended
   --out docs/plots    figures.json, figures.md and the plots go there; an earlier run's are replaced
 
-areas needs redis-server in PATH. etcd, failover and backup need etcd in PATH (Debian: etcd-server, etcd-client), and use h2load where it is (nghttp2-client).
+areas and redis need redis-server in PATH, redis also redis-benchmark. etcd, failover and backup need etcd in PATH (Debian: etcd-server, etcd-client), and use h2load where it is (nghttp2-client).
 Take figures on a machine that does nothing else.
 `
 

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { setTimeout as pause } from 'node:timers/promises'
 import { type RedisReply, RefusedReply, ReplyParser } from '../../../src/backup/redis-replies.ts'
 import type { RedisDoor, Seen } from './door.ts'
 
@@ -89,6 +90,36 @@ export class RealRedis {
     if (isUp) return new RealRedis(port, child, directory)
     rmSync(directory, { recursive: true })
     return null
+  }
+
+  /** Three masters that know each other. Throws where redis-server is not installed. */
+  static async cluster(...flags: readonly string[]): Promise<RealRedis[]> {
+    const nodes: RealRedis[] = []
+    const connections: RedisConnection[] = []
+    try {
+      const buses = await Promise.all(Array.from({ length: 3 }, freePort))
+      for (const [i, bus] of buses.entries()) {
+        const node = await RealRedis.start('--cluster-enabled', 'yes', '--cluster-port', `${bus}`, ...flags)
+        if (node === null) throw new Error('redis-server is not in PATH')
+        nodes.push(node)
+        const connection = await RedisConnection.open(node.port)
+        connections.push(connection)
+        const range = [Math.ceil((i * 16_384) / 3), Math.ceil(((i + 1) * 16_384) / 3) - 1].map(String)
+        await connection.call(['CLUSTER', 'ADDSLOTSRANGE', ...range])
+        await connection.call(['CLUSTER', 'SET-CONFIG-EPOCH', `${i + 1}`])
+        if (i > 0) await connection.call(['CLUSTER', 'MEET', '127.0.0.1', `${nodes[0]!.port}`, `${buses[0]}`])
+      }
+      for (const untilMs = performance.now() + 30_000; performance.now() < untilMs; await pause(20)) {
+        const all = await Promise.all(connections.map(each => each.call(['CLUSTER', 'INFO'])))
+        if (all.every(info => /cluster_state:ok.*cluster_size:3/s.test(String(info)))) return nodes
+      }
+      throw new Error('the nodes of Redis do not find each other')
+    } catch (error) {
+      await Promise.all(nodes.map(node => node.stop()))
+      throw error
+    } finally {
+      for (const connection of connections) connection.close()
+    }
   }
 
   async stop(): Promise<void> {

@@ -1,0 +1,72 @@
+/** `redis-benchmark` against three nodes, and against a Redis Cluster of three masters that sync every write, in turn. */
+import { execFile } from 'node:child_process'
+import { promisify } from 'node:util'
+import { OwnCluster } from '../../../src/bench/own-cluster.ts'
+import { freePort, RealRedis } from '../../commands/redis/real-redis.ts'
+import { roomOf } from './room.ts'
+import type { Cell, Context, Suite } from './suite.ts'
+
+const load = '-c 50 -r 100000 -d 128'
+/** As many calls as take some seconds. The first case comes twice: it warms up. */
+const cases = [
+  { command: 'SET', pipeline: 16, calls: 60_000 },
+  { command: 'SET', pipeline: 1, calls: 25_000 },
+  { command: 'GET', pipeline: 16, calls: 250_000 },
+  { command: 'GET', pipeline: 1, calls: 60_000 },
+]
+
+type Case = (typeof cases)[number]
+
+export const redis: Suite = {
+  name: 'redis',
+  summary: 'Redis’s own benchmark, beside Redis Cluster',
+  roomOf: () => 2 * roomOf(3, 400_000, 150),
+  async run(context) {
+    const { program, signal } = context
+    const theirs = await RealRedis.cluster('--appendonly', 'yes', '--appendfsync', 'always')
+    try {
+      const ports = await Promise.all(theirs.map(freePort))
+      const flagsOf = (id: string) => ['--redis-cluster-port', `${ports[Number(id.at(-1)) - 1]}`]
+      const ours = await OwnCluster.start({ program, nodes: 3, shardCount: 64, flagsOf, signal })
+      const sides = [
+        `-p ${ours.nodes[0]!.address.split(':')[1]}`,
+        `-p ${ports[0]} --cluster`,
+        `-p ${theirs[0]!.port} --cluster`,
+      ]
+      const rows = await measured(context, sides).finally(() => ours.stop())
+      const caption = `\`redis-benchmark ${load}\`, calls a second; means of ${context.options.rounds} runs of each, in turn`
+      const head = ['', '-P', 'all at one node', '--cluster', 'Redis Cluster', 'ratio of the last two']
+      const notes = [
+        'Redis has `appendfsync always` and no replicas: it writes each value once, and confirms no read.',
+      ]
+      return { tables: [{ caption, head, rows }], charts: [], notes, data: rows }
+    } finally {
+      await Promise.all(theirs.map(node => node.stop()))
+    }
+  },
+}
+
+async function measured(context: Context, sides: readonly string[]): Promise<Cell[][]> {
+  const { rounds } = context.options
+  for (const side of sides) await rateOf(context, side, cases[0]!)
+  const rows: Cell[][] = []
+  for (const each of cases) {
+    const rates = sides.map(() => 0)
+    for (let round = 0; round < rounds; round++)
+      for (const [i, side] of sides.entries()) rates[i]! += (await rateOf(context, side, each)) / rounds
+    rows.push([each.command, each.pipeline, ...rates, rates[1]! / rates[2]!])
+  }
+  return rows
+}
+
+async function rateOf(context: Context, side: string, { command, pipeline, calls }: Case): Promise<number> {
+  const { say, signal } = context
+  const line = `${side} ${load} -t ${command} -P ${pipeline} -n ${calls} --csv`
+  const { stdout } = await promisify(execFile)('redis-benchmark', line.split(' '), { signal })
+  const rate = Number(new RegExp(`^"${command}","([\\d.]+)"`, 'm').exec(stdout)?.[1])
+  if (Number.isNaN(rate)) throw new Error(`redis-benchmark ${line} says: ${stdout}`)
+  // With --cluster it looks only four times a second whether it has ended.
+  if (calls / rate < 2) return rateOf(context, side, { command, pipeline, calls: Math.ceil(4 * rate) })
+  say(`${line}: ${Math.round(rate)} a second`)
+  return rate
+}
