@@ -666,12 +666,14 @@ export class Replica {
       this.halt(error.message, error.code !== 'UNSUPPORTED_ENTRY')
       return
     }
+    const isNewTerm = entry.term !== this.appliedTerm
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
     if (this.machine.marked === entry.index) this.markedAt = entry.index
     this.noteCaughtUp()
     if (this.clockEntryIndex !== null && entry.index >= this.clockEntryIndex) this.clockEntryIndex = null
     if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) this.sweepEntryIndex = null
+    if (isNewTerm) this.refuseOvertaken(entry)
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
     if (waiting.write === null) return
@@ -679,6 +681,15 @@ export class Replica {
     if (waiting.term !== entry.term || settled === null)
       waiting.write.settle({ ok: false, error: this.notLeader(), isDefinite: true })
     else waiting.write.settle(settled)
+  }
+
+  /** Terms never fall along a log: behind this committed entry, none of an earlier term is ever committed (Raft §5.3). */
+  private refuseOvertaken(committed: Entry): void {
+    for (const [index, { term, write }] of this.proposed) {
+      if (index <= committed.index || term >= committed.term) continue
+      this.proposed.delete(index)
+      write?.settle({ ok: false, error: this.notLeader(), isDefinite: true })
+    }
   }
 
   private applyChange(entry: Entry): void {

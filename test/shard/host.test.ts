@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Command } from '../../src/commands/command.ts'
 import { commands } from '../../src/commands/table.ts'
-import { draft, type Entry } from '../../src/raft/types.ts'
+import { encodePosition } from '../../src/raft/position.ts'
+import { draft, type Entry, type Message } from '../../src/raft/types.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
 import { firstSegment, LoneHost } from './lone-host.ts'
 
@@ -535,5 +536,40 @@ describe('a committed entry that rots between the start and its apply', () => {
     assert.match(whyUnfit(lone) ?? '', /index 11: a wrong checksum/)
     assert.equal((await lone.put(17, 'k', 'v')).ok, true)
     assert.deepEqual([lone.life.fatal, lone.life.sent], [[], []])
+  })
+})
+
+describe('a leader that is deposed before its writes are replicated', () => {
+  it('refuses them all for certain once the next leader has committed, however short that log is', async () => {
+    const lone = new LoneHost()
+    lone.open()
+    const empty = entries(1, 2, 11).map(entry => ({ ...entry, data: new Uint8Array() }))
+    await lone.write({
+      replica: 7,
+      hardState: hardState(1, 10),
+      entries: empty,
+      configuration: configuration(8, 9),
+      reset: born,
+    })
+    await lone.restart()
+    const replica = lone.host.replica(7)!
+    const receive = (message: Message) => lone.host.receive('n8', [{ group: 3, message }])
+    replica.raft.campaign()
+    lone.host.touch(replica)
+    for (const kind of ['MsgPreVoteResp', 'MsgVoteResp'] as const) {
+      await lone.run(10)
+      receive({ ...draft(kind, 7, 8, 2), context: encodePosition(10, 1) })
+    }
+    await lone.led(7)
+    const told = ['a', 'b', 'c'].map(value => lone.propose(7, 'SET', 'k', value))
+    await lone.run(10)
+    assert.deepEqual(told.flat(), [])
+    const first: Entry = { term: 3, index: 11, kind: 'normal', data: new Uint8Array() }
+    receive({ ...draft('MsgApp', 7, 8, 3), index: 10, logTerm: 1, entries: [first], commit: 11 })
+    await lone.run(10)
+    assert.deepEqual(
+      told.flat().map(each => !each.ok && each.isDefinite),
+      [true, true, true],
+    )
   })
 })
