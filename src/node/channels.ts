@@ -144,6 +144,9 @@ interface Waiting extends Message {
   readonly settle: (count: number) => void
 }
 
+/** With what each costs by itself, so that a call of many short ones stays within the arguments that a call may have. */
+const bytesOf = ({ channel, message }: Message) => 64 + channel.byteLength + message.byteLength
+
 /** Messages to one node, in their order: while a call is under way the next ones gather for another. */
 class Lane {
   private readonly address: string
@@ -162,7 +165,7 @@ class Lane {
     if (this.waitingBytes > waitingBytesMax) return Promise.resolve(0)
     return new Promise(settle => {
       this.waiting.push({ ...message, settle })
-      this.waitingBytes += message.message.byteLength
+      this.waitingBytes += bytesOf(message)
       if (!this.isSending) void this.run()
     })
   }
@@ -193,7 +196,7 @@ class Lane {
     let bytes = 0
     let count = 0
     while (count < this.waiting.length && (count === 0 || bytes < batchBytesMax))
-      bytes += this.waiting[count++]!.message.byteLength
+      bytes += bytesOf(this.waiting[count++]!)
     this.waitingBytes -= bytes
     return this.waiting.splice(0, count)
   }

@@ -151,7 +151,7 @@ export class ShardCalls {
     }
   }
 
-  /** While a call waits its caller may go, or its time: what it does not ask for any more must not be done. */
+  /** While a call waits its caller may go, or its time: what it does not ask for any more is not begun, nor forwarded. */
   private isOver({ call, deadline }: LocatedCall): boolean {
     return call.signal?.aborted === true || this.options.clock.now() >= deadline
   }

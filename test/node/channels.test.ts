@@ -40,6 +40,15 @@ describe('channels', () => {
     assert.equal(await publish('a', 'other', 'x'), 0)
   })
 
+  it('send a burst of short messages in calls that have no more arguments than a call may have', async () => {
+    const { publish, calls } = cluster('a', 'b')
+    await Promise.all(Array.from({ length: 34_000 }, () => publish('a', 'c', '')))
+    assert.ok(
+      calls.every(call => 3 * Number(call.split(' ')[1]) <= 100_000),
+      calls.join(),
+    )
+  })
+
   it('keep the order of messages, and send those together that wait', async () => {
     const { node, publish, calls } = cluster('a', 'b')
     const heard: string[] = []
