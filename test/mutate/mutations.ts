@@ -98,6 +98,27 @@ export const mutations: readonly Mutation[] = [
     replace: 'longitude >= west && longitude < east\n}',
   },
   {
+    name: 'box-ends-at-antimeridian',
+    why: 'An area over the antimeridian has only its western part.',
+    file: 'src/geo/area.ts',
+    find: '{ west: -180, east },',
+    replace: '',
+  },
+  {
+    name: 'polygon-without-edges',
+    why: 'What lies on an edge of a polygon is inside or not, depending on the side.',
+    file: 'src/geo/area.ts',
+    find: 'if (side === 0 && isBeside) return true',
+    replace: '',
+  },
+  {
+    name: 'circle-searched-in-part',
+    why: 'The cells that are searched for a circle are narrower than it is.',
+    file: 'src/geo/area.ts',
+    find: 'const side = width * (1 + slackDegrees)',
+    replace: 'const side = width / 2',
+  },
+  {
     name: 'area-without-its-rim',
     why: 'Cells that an area covers in part are left out of the search.',
     file: 'src/geo/cover.ts',
@@ -895,6 +916,13 @@ export const mutations: readonly Mutation[] = [
   },
 
   // --- The log of a node ----------------------------------------------------------------------------------------------
+  {
+    name: 'log-waited-for',
+    why: 'A line that does not fit into the queue is written at once: a log that hangs stops the node.',
+    file: 'src/lib/log-writer.ts',
+    find: 'this.dropped++',
+    replace: 'this.dropped += 1 + this.sink.writeNow(new Uint8Array())',
+  },
   {
     name: 'log-gap-miscounted',
     why: 'Lines that a full disk cost are not all counted: a reader of the log believes that nothing happened.',

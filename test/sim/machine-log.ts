@@ -84,7 +84,10 @@ export class MachineLog {
         else if (this.trouble === 'hung') this.held.push(() => done(null, take(bytes)))
         else done(null, take(bytes))
       },
-      writeNow: take,
+      writeNow: bytes => {
+        if (this.trouble === 'hung') this.violated('it waits for its log, which hangs')
+        return take(bytes)
+      },
     }
   }
 

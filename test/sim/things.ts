@@ -4,9 +4,11 @@
  * twice or in another order; nor two things apart that every entry moves together. Each thing is written by one client at a time; one whose write is of unknown outcome is left alone
  * from then on, with what may or may not have happened at its end.
  */
+import { shapeWords } from '../../src/keyspace/fences.ts'
 import { decodeKept } from '../../src/keyspace/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/lib/slot.ts'
+import { type DrawnArea, Road, wholeEarth } from './areas.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
@@ -24,9 +26,6 @@ const pair = ['{pair}a', '{pair}b'] as const
 /** No stream of the catalogue's, and none of streams.ts. */
 const stream = 1
 const partition = 90
-/** Of the fence, degrees: things are saved on a line that goes through it. */
-const [west, east] = [0, 1] as const
-const places = [-1, 0, 0.5, 1, 2] as const
 
 interface Thing {
   readonly id: string
@@ -52,11 +51,16 @@ export class Things {
   private fence: 'none' | 'asked' | 'perhaps' | 'there' = 'none'
   private isInitial: boolean | null = null
   private tokens = 0
+  private readonly road: Road
+  private readonly fenced: DrawnArea
 
   constructor(cluster: SimCluster, isTimely: boolean, violated: (text: string) => void) {
     this.cluster = cluster
     this.isTimely = isTimely
     this.violated = violated
+    const random = cluster.world.random.fork()
+    this.road = new Road(random)
+    this.fenced = this.road.drawArea(random)
   }
 
   /** One thing that a client may do. */
@@ -80,7 +84,7 @@ export class Things {
     const { isInitial } = this
     const fence = {
       ...{ id: 1, namespace, name: 'f', detect: ['enter', 'exit', 'inside'], isInitial },
-      shape: { kind: 'box', latitudes: [-1, 1], west, east },
+      shape: this.fenced.shape,
       events: { stream, partition, key: 'x' },
     }
     const outcome = await client.write('FENCE.SET', [fencesVersion, JSON.stringify([fence])])
@@ -88,7 +92,7 @@ export class Things {
     if (outcome.kind !== 'done') return this.refused(outcome, 'a fence')
     for (const thing of this.all) {
       const { place, events, perhaps, isUnsure } = thing
-      const told = isInitial && place !== null && isInside(place) ? [`enter ${place}`] : []
+      const told = isInitial && place !== null && this.fenced.has(place) ? [`enter ${place}`] : []
       // What nobody knows to be there may have entered, or be on its way.
       if (isUnsure)
         perhaps.push(...perhaps.splice(0).flatMap(each => [each, each.replace(/^\w+/, 'enter')]), ...told)
@@ -113,13 +117,13 @@ export class Things {
     thing.version++
     if (was !== null && random.next() < 0.15) {
       const outcome = await client.write('GEO.DELETE', [namespace, thing.id])
-      this.written(thing, null, outcome, isInside(was) ? [`exit ${was}`] : [])
+      this.written(thing, null, outcome, this.fenced.has(was) ? [`exit ${was}`] : [])
       if (outcome.kind === 'done' && outcome.text !== '1')
         this.violated(`a thing that was there is deleted, and ${outcome.text} is answered`)
       return
     }
     // The latitude tells one write from another.
-    const place = `${++this.tokens / 1e6} ${places[random.below(places.length)]!}`
+    const place = `${++this.tokens / 1e6} ${this.road.drawLongitude(random)}`
     const ttlMs =
       this.fence !== 'there' || random.next() < 0.8
         ? null
@@ -130,7 +134,7 @@ export class Things {
     const { world } = this.cluster
     const begunMs = world.nowMs
     const outcome = await client.write('GEO.SAVE', [namespace, thing.id, ...place.split(' '), ...expiry])
-    this.written(thing, place, outcome, eventsOf(was, place))
+    this.written(thing, place, outcome, this.eventsOfMove(was, place))
     if (ttlMs !== null) await this.outlive(client, thing, place, { fromMs: begunMs + ttlMs, ttlMs })
   }
 
@@ -145,7 +149,7 @@ export class Things {
     { fromMs, ttlMs }: { readonly fromMs: number; readonly ttlMs: number },
   ): Promise<void> {
     const { world } = this.cluster
-    const exits = isInside(place) ? [`exit ${place}`] : []
+    const exits = this.fenced.has(place) ? [`exit ${place}`] : []
     if (!this.isTimely || thing.isUnsure || thing.place !== place) {
       thing.isUnsure = true
       thing.perhaps.push(...exits)
@@ -158,19 +162,19 @@ export class Things {
       thing.events.push(...exits)
       thing.place = null
     }
-    const next = `${++this.tokens / 1e6} ${places[client.random.below(places.length)]!}`
+    const next = `${++this.tokens / 1e6} ${this.road.drawLongitude(client.random)}`
     const outcome = await client.write('GEO.SAVE', [namespace, thing.id, ...next.split(' ')])
     const was = isOver ? null : place
     // Stamps may be half a second ahead of the median clock, and clocks drift.
     const isInTime = isOver || world.nowMs + 600 + 0.05 * world.nowMs < fromMs
-    this.written(thing, next, isInTime ? outcome : { kind: 'unknown' }, eventsOf(was, next))
+    this.written(thing, next, isInTime ? outcome : { kind: 'unknown' }, this.eventsOfMove(was, next))
     if (!isOver && outcome.kind === 'refused') thing.isUnsure = true
-    if (thing.isUnsure) thing.perhaps.push(...exits, ...eventsOf(null, next))
+    if (thing.isUnsure) thing.perhaps.push(...exits, ...this.eventsOfMove(null, next))
   }
 
   /** Both at once, to one place. */
   private async movePair(client: Client): Promise<void> {
-    const place = [String(++this.tokens / 1e6), String(places[client.random.below(places.length)]!)]
+    const place = [String(++this.tokens / 1e6), String(this.road.drawLongitude(client.random))]
     const saves = pair.flatMap(id => ['GEO.SAVE', '4', namespace, id, ...place])
     const outcome = await client.write('ATOMIC', [pair[0], ...saves])
     if (outcome.kind !== 'done') this.refused(outcome, 'a write to two things')
@@ -223,17 +227,16 @@ export class Things {
     this.compare(versions, found, () => true, 'the list of the nearest')
   }
 
-  /** All pages of the fence's area, or of the whole earth. */
+  /** All pages of an area, or of the whole earth. */
   private async ask(client: Client): Promise<boolean> {
     const { random } = client
-    const isWhole = random.next() < 0.3
-    const box = isWhole ? ['-90', '-180', '90', '180'] : ['-1', String(west), '1', String(east)]
+    const area = random.next() < 0.3 ? wholeEarth : this.road.drawArea(random)
     const versions = this.all.map(({ version }) => version)
     const electionsBefore = this.cluster.invariants?.elections
     const limit = random.next() < 0.5 ? ['LIMIT', String(1 + random.below(4))] : []
     const found = new Map<string, string>()
     for (let cursor = '0'; ; ) {
-      const args = [namespace, 'BOX', ...box, ...limit, 'CURSOR', cursor]
+      const args = [namespace, ...shapeWords(area.shape), ...limit, 'CURSOR', cursor]
       const outcome = await client.read('GEO.WITHIN', args)
       if (outcome.kind !== 'done' || outcome.reply.kind !== 'list') {
         this.refused(outcome, 'an area')
@@ -251,7 +254,7 @@ export class Things {
     const [one, other] = pair.map(id => found.get(id))
     if (one !== other && electionsBefore === this.cluster.invariants?.elections)
       this.violated(`an area has two things at ${one} and ${other}, which are always together`)
-    this.compare(versions, found, place => isWhole || isInside(place), 'an area')
+    this.compare(versions, found, area.has, 'an area')
     return true
   }
 
@@ -326,22 +329,17 @@ export class Things {
     }
   }
 
+  /** What the fence tells when a thing is saved at `place` and was at `was`. */
+  private eventsOfMove(was: string | null, place: string): string[] {
+    const wasInside = was !== null && this.fenced.has(was)
+    if (this.fenced.has(place)) return [`${wasInside ? 'inside' : 'enter'} ${place}`]
+    return wasInside ? [`exit ${place}`] : []
+  }
+
   private refused(outcome: Outcome, what: string): void {
     if (outcome.kind !== 'refused' || outcome.error === null) return
     const { code, message } = outcome.error
     if (!code.startsWith('SESSION_') && !['LEVEL_TOO_LOW', 'UNKNOWN_COMMAND'].includes(code))
       this.violated(`${what} is refused: ${message}`)
   }
-}
-
-/** What the fence tells when a thing is saved at `place` and was at `was`. */
-function eventsOf(was: string | null, place: string): string[] {
-  const wasInside = was !== null && isInside(was)
-  if (isInside(place)) return [`${wasInside ? 'inside' : 'enter'} ${place}`]
-  return wasInside ? [`exit ${place}`] : []
-}
-
-function isInside(place: string): boolean {
-  const longitude = Number(place.split(' ')[1])
-  return longitude >= west && longitude <= east
 }

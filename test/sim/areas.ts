@@ -1,0 +1,66 @@
+/**
+ * Where things of a simulation are saved, and areas around them. All places lie next to the equator, at five longitudes; an area has
+ * some neighbouring ones of them. So what is inside is known without geometry.
+ */
+import type { Shape } from '../../src/geo/area.ts'
+import type { Prng } from '../../src/lib/prng.ts'
+
+export interface DrawnArea {
+  readonly shape: Shape
+  /** `place`: latitude and longitude, with a space between them. */
+  has(place: string): boolean
+}
+
+/** Where cells of all sizes meet, smaller ones, none, and the antimeridian under both of its names. */
+const middles = [0, 11.25, -112.375, 180, -180]
+const steps = [-1.5, -0.5, 0, 0.5, 1.5]
+const metersADegree = 111_226
+
+const turned = (longitude: number) =>
+  Math.abs(longitude) > 180 ? longitude - 360 * Math.sign(longitude) : longitude
+
+export class Road {
+  /** From west to east, on past the antimeridian. */
+  private readonly longitudes: readonly number[]
+
+  constructor(random: Prng) {
+    const middle = middles[random.below(middles.length)]!
+    this.longitudes = steps.map(step => middle + step)
+  }
+
+  drawLongitude(random: Prng): number {
+    return turned(this.longitudes[random.below(steps.length)]!)
+  }
+
+  /** Edges of boxes and polygons go right through places. One in five has no width. */
+  drawArea(random: Prng): DrawnArea {
+    const ends = [random.below(steps.length), random.below(steps.length)]
+    const inside = this.longitudes.slice(Math.min(...ends), Math.max(...ends) + 1)
+    const [west, east] = [inside[0]!, inside.at(-1)!]
+    const [middle, reach] = [(west + east) / 2, (east - west) / 2 + 0.2]
+    const corners = [
+      [-1, west],
+      [1, west],
+      [0.5, middle],
+      [1, east],
+      [-1, east],
+    ] as const
+    const shapes: readonly Shape[] = [
+      {
+        kind: 'box',
+        latitudes: random.next() < 0.5 ? [-1, 1] : [1, -1],
+        west: turned(west),
+        east: turned(east),
+      },
+      { kind: 'circle', latitude: 0, longitude: turned(middle), meters: reach * metersADegree },
+      { kind: 'polygon', corners: corners.map(([latitude, longitude]) => ({ latitude, longitude })) },
+    ]
+    const has = (place: string) => inside.map(turned).includes(Number(place.split(' ')[1]))
+    return { shape: shapes[random.below(shapes.length)]!, has }
+  }
+}
+
+export const wholeEarth: DrawnArea = {
+  shape: { kind: 'box', latitudes: [-90, 90], west: -180, east: 180 },
+  has: () => true,
+}
