@@ -104,6 +104,9 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   }
 }
 
+const pulledBytes = ({ machines }: SimCluster) =>
+  machines.reduce((sum, { node }) => sum + (node?.host.snapshotReceiver.counters.bytesReceived ?? 0), 0)
+
 async function run(
   seed: number,
   swarm: Swarm,
@@ -196,7 +199,15 @@ async function run(
   const settle = async (after: string) => {
     const eventsMax = world.eventCount + eventsOfHealingMax
     const isLong = () => world.eventCount > eventsMax
-    const isEnded = await world.runPatiently(world.nowMs + healMs, () => isLong() || isWell())
+    const pulledBefore = pulledBytes(cluster)
+    const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isWell())
+    let isEnded = await wait(healMs)
+    const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
+    // Moves are as slow as they were told to be, and clients write faster: they must end once the clients do.
+    if (!isEnded && !isBroken() && pullMs > healMs / 4) {
+      workload!.stop()
+      isEnded = await wait(4 * healMs)
+    }
     if (isBroken() || (isEnded && !isLong())) return
     const what = isLong() ? `${eventsOfHealingMax} events` : `${healMs} ms`
     violations.push(`not settled ${what} after ${after}: ${JSON.stringify(cluster.describe())}`)
