@@ -23,11 +23,11 @@ const floors: Record<string, readonly string[]> = {
   shard: ['raft', 'commands', 'keyspace', 'lib', 'errors.ts'],
   node: ['shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geo', 'lib', 'errors.ts'],
   json: ['gen', 'lib'],
-  backup: ['shard', 'keyspace', 'json', 'lib', 'errors.ts'],
+  backup: ['shard', 'log', 'keyspace', 'json', 'lib', 'errors.ts'],
   http2: ['lib'],
   wire: ['access', 'json', 'http2', 'node', 'peer', 'commands', 'keyspace', 'geo', 'gen', 'lib', 'errors.ts'],
   web: ['json', 'lib'],
-  client: ['gen', 'lib', 'errors.ts'],
+  client: ['json', 'gen', 'lib', 'errors.ts'],
   linearizability: ['gen', 'lib', 'errors.ts'],
   cli: [
     'backup',

@@ -1,16 +1,17 @@
 /** `geo …`: things with a position, one by one and by the file. */
 import { createReadStream } from 'node:fs'
-import type { GeoArea, GeoThing } from '../client/geo.ts'
-import { jsonOf, utf8Of } from '../json/bytes.ts'
+import type { GeoThing } from '../client/geo.ts'
+import { type GeoFormat, geoFormats } from '../client/geo-export.ts'
+import { readThings, UnknownFormat } from '../client/geo-file.ts'
+import { jsonOf } from '../json/bytes.ts'
 import { textOf } from '../lib/saved-text.ts'
 import { systemReason } from '../lib/system-reason.ts'
 import { parseAge } from '../lib/units.ts'
 import { connectionOptions, outputOption, withClient } from './connection.ts'
 import { fence } from './geo-fence.ts'
-import { readThings, UnknownFormat } from './geo-file.ts'
 import { areaOf, areaOptions, idText, metersOf, positionOf } from './geo-text.ts'
 import { watch } from './geo-watch.ts'
-import { isJson, printAnswer, printJson, quoted } from './print.ts'
+import { isJson, printAnswer, printJson } from './print.ts'
 import { exitCodes, type Input, type OptionSpec, type Shell, UsageError, type Verb } from './shell.ts'
 import { integerOf } from './streams.ts'
 
@@ -22,10 +23,7 @@ const position = [
   { name: 'longitude', kind: 'required', describe: 'Degrees, -180 to 180' },
 ] as const
 const common = { ...outputOption, ...connectionOptions }
-/** Concurrent saves of an import. */
-const savesAtOnce = 256
 const mistakesShownMax = 20
-const world: GeoArea = { box: { south: -90, west: -180, north: 90, east: 180 } }
 
 const save: Verb = {
   path: ['geo', 'save'],
@@ -98,36 +96,23 @@ const nearest: Verb = {
     }),
 }
 
-const formats = ['csv', 'geojson', 'jsonl'] as const
-
 const exportAll: Verb = {
   path: ['geo', 'export'],
   summary: 'Write all things of a namespace to standard output',
   group,
   positionals: [namespace],
   options: {
-    format: { kind: 'text', describe: 'Of the file', choices: formats, fallback: 'csv' },
+    format: { kind: 'text', describe: 'Of the file', choices: geoFormats, fallback: 'csv' },
     ...connectionOptions,
   },
   examples: [['geo export fleet --format geojson > fleet.geojson', 'for maps and GIS programs']],
   run: (input, shell) =>
     withClient(input, shell, async client => {
-      const { format = 'csv' } = input.options
-      const { stdout } = shell
-      if (format === 'csv') stdout.write('id,latitude,longitude\n')
-      if (format === 'geojson') stdout.write('{"type":"FeatureCollection","features":[')
-      let isFirst = true
-      for await (const { id, latitude, longitude } of client.geo.within(input.positionals[0]!, world)) {
-        if (format === 'csv') stdout.write(`${csvCell(id)},${latitude},${longitude}\n`)
-        else if (format === 'jsonl') printJson(stdout, { id: jsonOf(id), latitude, longitude })
-        else {
-          const geometry = { type: 'Point', coordinates: [longitude, latitude] }
-          const feature = { type: 'Feature', id: utf8Of(id) ?? quoted(id), geometry, properties: {} }
-          stdout.write(`${isFirst ? '' : ','}\n${JSON.stringify(feature)}`)
-        }
-        isFirst = false
+      const format = input.options.format as GeoFormat | undefined
+      for await (const text of client.geo.export(input.positionals[0]!, { format })) {
+        shell.stdout.write(text)
+        await shell.stdout.drained?.()
       }
-      if (format === 'geojson') stdout.write('\n]}\n')
     }),
 }
 
@@ -162,11 +147,7 @@ const importAll: Verb = {
       return exitCodes.failed
     }
     return await withClient(input, shell, async client => {
-      const left = things.values()
-      const work = async () => {
-        for (const { id, ...place } of left) await client.geo.save(input.positionals[0]!, id, place)
-      }
-      await Promise.all(Array.from({ length: savesAtOnce }, work))
+      await client.geo.saveAll(input.positionals[0]!, things.values())
       const json = { outcome: 'applied', things: things.size }
       printAnswer(
         input,
@@ -186,11 +167,6 @@ function show(input: Input, shell: Shell, thing: GeoThing<Buffer>, meters?: numb
   const far = meters === undefined ? '' : ` ${meters.toFixed(1)}`
   const json = { id: jsonOf(id), latitude, longitude, ...distance }
   printAnswer(input, shell, json, `${idText(id)} ${latitude} ${longitude}${far}`)
-}
-
-function csvCell(id: Buffer): string {
-  const text = id.toString()
-  return /[",;\t\r\n|]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
 }
 
 /** Throws UsageError. */

@@ -18,12 +18,14 @@ export type {
   GeoFence,
   GeoFenceEvent,
   GeoFenceOptions,
+  GeoImportOptions,
   GeoNearestOptions,
   GeoPosition,
   GeoSaveOptions,
   GeoThing,
   NearThing,
 } from './geo.ts'
+export type { GeoFormat } from './geo-export.ts'
 export type { GeoEvent, GeoWatcher, GeoWatchOptions } from './geo-watch.ts'
 export type { Pipeline } from './pipeline.ts'
 export type { Produced } from './producer.ts'

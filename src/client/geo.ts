@@ -1,6 +1,9 @@
 /** Located things: what `client.geo` does. Positions are exact; distances are metres. */
+import { textOf } from '../lib/saved-text.ts'
+import { exportThings, type GeoFormat, geoFormats } from './geo-export.ts'
+import { readThings } from './geo-file.ts'
 import { GeoWatcher, type GeoWatchOptions } from './geo-watch.ts'
-import { amount, integer, optionsOf, wordsOf } from './options.ts'
+import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from './options.ts'
 import type { Page, Value } from './reply.ts'
 import type { Duration, Input } from './table.ts'
 import type { Watcher } from './watch.ts'
@@ -44,6 +47,13 @@ export interface GeoNearestOptions {
   readonly within?: number | undefined
 }
 
+export interface GeoImportOptions {
+  /** The column or property with the ids; else `id`, `name` or `key`. */
+  readonly id?: string | undefined
+  /** Leaves out what can't be read, and saves the rest. */
+  readonly skipBad?: boolean | undefined
+}
+
 export type GeoFenceEvent = 'enter' | 'exit' | 'inside'
 
 export interface GeoFenceOptions {
@@ -65,6 +75,11 @@ export interface GeoFence {
   readonly stream: string
   readonly detect: readonly GeoFenceEvent[]
 }
+
+/** Concurrent saves of many things. */
+const savesAtOnce = 256
+const mistakesNamedMax = 20
+const world: GeoArea = { box: { south: -90, west: -180, north: 90, east: 180 } }
 
 const meters = {
   accepted: 'a number of metres',
@@ -97,6 +112,47 @@ export class Geo<Data> {
   ): Promise<void> {
     const words = wordsOf([options], { ex: amount(1_000) }, 'GEO.SAVE')
     await this.run('GEO.SAVE', namespace, id, degrees(latitude), degrees(longitude), ...words)
+  }
+
+  /** Side by side, in no order. */
+  async saveAll(namespace: Input, things: Iterable<GeoThing<Input>>): Promise<void> {
+    // A generator, so that the first failure ends the others' loops too.
+    const left = (function* () {
+      yield* things
+    })()
+    const work = async () => {
+      for (const thing of left) await this.save(namespace, thing.id, thing)
+    }
+    await Promise.all(Array.from({ length: savesAtOnce }, work))
+  }
+
+  /**
+   * Saves the things of a file's content: CSV, GeoJSON, or JSON as an array or as lines. Lines that can't be read are named in a
+   * TypeError, and nothing is saved; with `skipBad` they are the `mistakes`.
+   */
+  async import(
+    namespace: Input,
+    content: string | Uint8Array,
+    options?: GeoImportOptions,
+  ): Promise<{ readonly things: number; readonly mistakes: readonly string[] }> {
+    const { id = null, skipBad = false } = optionsOf(options, { id: text, skipBad: flag }, 'geo.import')
+    const { things, mistakes } = readThings(
+      textOf(typeof content === 'string' ? Buffer.from(content) : content),
+      id,
+    )
+    if (mistakes.length > 0 && !skipBad)
+      throw new TypeError(`geo.import: nothing was saved: ${mistakes.slice(0, mistakesNamedMax).join('; ')}`)
+    await this.saveAll(namespace, things.values())
+    return { things: things.size, mistakes }
+  }
+
+  /** All things of a namespace as pieces of a file, CSV by default: `await writeFile(path, client.geo.export('fleet'))`. */
+  export(
+    namespace: Input,
+    options?: { readonly format?: GeoFormat | undefined },
+  ): AsyncGenerator<string, void, void> {
+    const { format = 'csv' } = optionsOf(options, { format: oneOf(...geoFormats) }, 'geo.export')
+    return exportThings(this.within(namespace, world), format)
   }
 
   /** null: there is no such thing. */

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { geoVerbs } from '../../src/cli/geo.ts'
-import { readThings, UnknownFormat } from '../../src/cli/geo-file.ts'
 import { areaOf, metersOf } from '../../src/cli/geo-text.ts'
 import { plainLine } from '../../src/cli/plain-line.ts'
 import { yargsLine } from '../../src/cli/yargs-line.ts'
+import { readThings, UnknownFormat } from '../../src/client/geo-file.ts'
 
 const things = (text: string, column: string | null = null) =>
   [...readThings(text, column).things.values()].map(({ id, latitude, longitude }) => [

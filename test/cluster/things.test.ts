@@ -8,7 +8,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import { type Member, Members } from '../chaos/members.ts'
 import { eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { LoggerheadClient } from '../lib/loggerhead-client.ts'
-import { scale } from '../lib/scale.ts'
+import { isFull, scale } from '../lib/scale.ts'
 
 const portFlags = { read: '--loggerhead-read-port', write: '--loggerhead-write-port' } as const
 const many = 1_000
@@ -53,25 +53,39 @@ describe('things with a position, on three nodes', () => {
     for (const each of opened.splice(0)) each.close()
   }
 
-  /** Every node has those of the first test. */
+  /** Where the things of `saveAll` are. */
+  let longitude = 0
+  const saveAll = async () => {
+    longitude++
+    const answers = await open(members.all[0]!, 'write').askAll(
+      numbered(many, i => `SAVE n t${i} ${i / 100} ${longitude}`),
+    )
+    assert.deepEqual([...new Set(answers)], ['1.0,saved'])
+  }
+
+  /** Every node has them. */
   const assertAllThere = async () => {
-    const wanted = numbered(many, i => `1.0,n,t${i},${(i / 100).toFixed(6)},0.000000`).flatMap(line => [
-      line,
-      '1.0,done',
-    ])
+    const wanted = numbered(many, i => `1.0,n,t${i},${(i / 100).toFixed(6)},${longitude}.000000`).flatMap(
+      line => [line, '1.0,done'],
+    )
     const gets = numbered(many, i => `GET n t${i}`)
     for (const each of members.all) assert.deepEqual(await open(each, 'read').askAll(gets), wanted, each.id)
   }
 
-  it('are at once where one node was told, for whoever asks another', async () => {
-    const saves = numbered(many, i => `SAVE n t${i} ${i / 100} 0`)
-    const answers = await open(members.all[0]!, 'write').askAll(saves)
-    assert.deepEqual([...new Set(answers)], ['1.0,saved'])
+  /** `npm run test:full` checks these once more when each node was killed, and there are five. */
+  const facts: (() => Promise<void>)[] = []
+  const fact = (name: string, check: () => Promise<void>) => {
+    facts.push(check)
+    it(name, check)
+  }
+
+  fact('are at once where one node was told, for whoever asks another', async () => {
+    await saveAll()
     await assertAllThere()
     closeAll()
   })
 
-  it('are found on edges and corners, at poles and over the antimeridian', async () => {
+  fact('are found on edges and corners, at poles and over the antimeridian', async () => {
     const points = { a: '0 0', b: '0 11.25', c: '90 180', d: '-90 -180', e: '5 180', f: '5 -180' }
     const saves = Object.entries(points).map(([id, at]) => `SAVE edges ${id} ${at}`)
     await open(members.all[1]!, 'write').askAll(saves)
@@ -89,7 +103,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  it('have ids of any bytes but space and line end, and are not moved by what is no line', async () => {
+  fact('have ids of any bytes but space and line end, and are not moved by what is no line', async () => {
     const lines = {
       'SAVE odd a,b 1 2': 'saved',
       'SAVE odd crlf 3 4\r': 'saved',
@@ -113,7 +127,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  it('are served after garbage and connections by the thousand, of which none is left', async () => {
+  fact('are served after garbage and connections by the thousand, of which none is left', async () => {
     const random = new Prng(5)
     const [member] = members.all
     const openFiles = () => readdirSync(`/proc/${member!.process.pid}/fd`).length
@@ -135,11 +149,25 @@ describe('things with a position, on three nodes', () => {
       await Promise.all(numbered(50, () => '').map((_, j) => talk(i + j)))
     // Of a thousand; nodes open some files by themselves.
     await eventually('all are closed', 20_000, () => openFiles() < filesBefore + 20)
-    assert.deepEqual(await open(member!, 'read').ask('GET n t1'), ['1.0,n,t1,0.010000,0.000000', '1.0,done'])
+    const look = async () => ({
+      atS: performance.now() / 1_000,
+      ...(await members.client.stats(member!.process.address)),
+    })
+    let last = await look()
+    await eventually('it is idle', 20_000, async () => {
+      if (performance.now() / 1_000 < last.atS + 0.5) return false
+      const before = last
+      last = await look()
+      return last.cpuS - before.cpuS < 0.25 * (last.atS - before.atS)
+    })
+    assert.deepEqual(await open(member!, 'read').ask('GET n t1'), [
+      `1.0,n,t1,0.010000,${longitude}.000000`,
+      '1.0,done',
+    ])
     closeAll()
   })
 
-  it('are in every answer exactly once while they move', async () => {
+  fact('are in every answer exactly once while they move', async () => {
     const moves = scale(200, 10_000)
     const writer = open(members.all[2]!, 'write')
     await writer.ask('SAVE one x 0 0')
@@ -158,7 +186,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  it('that were moved for long, and questions for what is not there, leave nothing behind', async () => {
+  fact('that were moved for long, and questions for what is not there, leave nothing behind', async () => {
     const [member] = members.all
     const { address } = member!.process
     const stored = async () =>
@@ -199,6 +227,7 @@ describe('things with a position, on three nodes', () => {
           assert.deepEqual(await writer.ask('DELETE m gone'), ['1.0,deleted'])
           assert.deepEqual(await writer.ask('SAVE m moved 2 2'), ['1.0,saved'])
           await eventually('all move again', settledMsMax, () => moved() > before + 10 * things)
+          await saveAll()
           begin()
           const isBack = () => open(member, 'read').ask('GET m gone')
           assert.doesNotMatch(`${await eventually('it listens', settledMsMax, isBack)}`, /gone/)
@@ -206,6 +235,7 @@ describe('things with a position, on three nodes', () => {
           const back = open(member, 'read')
           assert.deepEqual(await back.ask('GET m gone'), ['1.0,done'])
           assert.deepEqual(await back.ask('GET m moved'), ['1.0,m,moved,2.000000,2.000000', '1.0,done'])
+          await assertAllThere()
         }
         const pairs = [first, second].flatMap(({ id }) => [[third.id, id] as const, [id, third.id] as const])
         await without(
@@ -258,6 +288,14 @@ describe('things with a position, on three nodes', () => {
     await members.settled(settledMsMax)
     await assertAllThere()
     closeAll()
+  })
+
+  it('are all that again after those kills, on five nodes', {
+    skip: !isFull && 'npm run test:full',
+  }, async () => {
+    await members.add()
+    await members.settled(settledMsMax)
+    for (const check of facts) await check()
   })
 })
 

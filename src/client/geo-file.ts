@@ -2,6 +2,8 @@
  * Things with a position as people have them in files: CSV with any usual separator, GeoJSON, an array or lines of JSON. What
  * can't be read is named with its line.
  */
+import { isFormula } from './geo-export.ts'
+
 export interface ReadThing {
   readonly id: string
   readonly latitude: number
@@ -76,6 +78,8 @@ function placeOf(names: readonly string[], columns: readonly string[]): number {
 
 // --- CSV ------------------------------------------------------------------------------------------------------------
 
+const unguarded = (cell: string) => (cell.startsWith("'") && isFormula(cell) ? cell.slice(1) : cell)
+
 function* csvRows(text: string, idColumn: string | null): Generator<Row> {
   for (const separator of [',', ';', '\t', '|']) {
     const records = csvRecords(text, separator)
@@ -93,7 +97,7 @@ function* csvRows(text: string, idColumn: string | null): Generator<Row> {
       for (const { line, cells } of records)
         if (cells.some(cell => cell.trim() !== ''))
           yield {
-            ...{ where: `line ${line}`, id: cells[id] },
+            ...{ where: `line ${line}`, id: unguarded(cells[id] ?? '') },
             ...{ latitude: cells[latitude], longitude: cells[longitude] },
           }
       return
