@@ -1,12 +1,15 @@
-import { copyFile, link, mkdir, readdir, rm } from 'node:fs/promises'
+import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isError, RoundhouseError } from '../errors.ts'
+import { programVersion } from '../lib/version.ts'
 import type { StateStore } from '../shard/ports.ts'
-import { clockOf, dump, revisionOf } from './dump.ts'
+import { clockOf, densePartitions, dump, everything, revisionOf } from './dump.ts'
 import {
+  filesOf,
   finishedManifest,
   type Manifest,
   manifestName,
+  type RangeEntry,
   readManifest,
   type ShardEntry,
   type StreamEntry,
@@ -15,7 +18,8 @@ import {
 } from './manifest.ts'
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
-import { checkFile, writeLines } from './shard-file.ts'
+import { writeRanges } from './record-ranges.ts'
+import { checkFiles, takeOver, writeLines } from './shard-file.ts'
 
 /** The cluster, as a backup needs it. */
 export interface BackupSource {
@@ -44,7 +48,7 @@ export interface BackupRun {
   readonly signal: AbortSignal
   /** All shards as of one moment: writes are held for it, and an interrupted backup starts over. */
   readonly isCut: boolean
-  /** A complete backup: files of shards that have not changed since are taken from there. null: there is none. */
+  /** A complete backup: files of shards that have not changed since, and of records, are taken from there. null: there is none. */
   readonly since: string | null
   /** For copies of shards that are being read, on a disk of this machine; absent: in `directory`. */
   readonly work?: string
@@ -75,7 +79,14 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
   const { started, shards } = await begin(source, directory, run.isCut)
   const cut = run.isCut ? await source.cut() : null
   const { clusterId: cluster_id, shardCount: shard_count } = source
-  const facts = { format: 1, cluster_id, shard_count, started, held_ms: cut?.heldMs ?? null } as const
+  const facts = {
+    format: 2,
+    version: programVersion(),
+    cluster_id,
+    shard_count,
+    started,
+    held_ms: cut?.heldMs ?? null,
+  } as const
   const done = new Map(shards.map(each => [each.shard, each]))
   const inOrder = () => [...done.values()].sort((one, other) => one.shard - other.shard)
   const { work = join(directory, workName) } = run
@@ -89,21 +100,19 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
     let noting = Promise.resolve()
     const failed = new AbortController()
     const either = AbortSignal.any([signal, failed.signal])
+    const ofAll = { ...run, signal: either }
     const take = async () => {
       for (let shard = waiting.shift(); shard !== undefined; shard = waiting.shift()) {
         either.throwIfAborted()
-        const old = earlier?.shards.get(shard)
-        const isSame = old !== undefined && (await source.revisionOf(shard)) === old.revision
-        const isTaken = isSame && (await takeOver(earlier!.directory, old, directory, either))
-        const entry = isTaken
-          ? old
-          : await backUpShard(source, puller, { ...run, signal: either }, shard, cut?.shards[shard] ?? null)
+        const entry =
+          (await unchanged(source, earlier, shard, ofAll)) ??
+          (await backUpShard(source, puller, ofAll, shard, cut?.shards[shard] ?? null, earlier))
         done.set(shard, entry)
         run.onProgress(inOrder())
         noting = noting.then(async () => {
           const shards = inOrder()
           await writeManifest(directory, unfinishedName, { ...facts, finished: null, streams: [], shards })
-          await run.onFile?.(entry.file)
+          for (const { file } of filesOf(entry)) await run.onFile?.(file)
         })
         await noting
       }
@@ -120,6 +129,10 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
   }
   const finished = new Date().toISOString()
   const manifest = { ...facts, finished, streams: await source.streams(), shards: inOrder() }
+  // An interrupted run may have cut the records of a shard at other offsets.
+  const kept = new Set([unfinishedName, ...manifest.shards.flatMap(filesOf).map(({ file }) => file)])
+  for (const name of await readdir(directory))
+    if (isOurs(name) && !kept.has(name)) await rm(join(directory, name))
   await writeManifest(directory, manifestName, manifest)
   await run.onFile?.(manifestName)
   await rm(join(directory, unfinishedName), { force: true })
@@ -134,24 +147,18 @@ async function earlierOf({ clusterId, shardCount }: BackupSource, directory: str
   return { directory, shards: new Map(shards.map(each => [each.shard, each])) }
 }
 
-/** The same file under a second name: either backup may be deleted. False: it is damaged, and has to be written anew. */
-async function takeOver(
-  from: string,
-  entry: ShardEntry,
-  directory: string,
-  signal: AbortSignal,
-): Promise<boolean> {
-  const [old, path] = [join(from, entry.file), join(directory, entry.file)]
-  try {
-    await checkFile(from, entry, signal)
-    await rm(path, { force: true })
-    // Another file system takes no links.
-    await link(old, path).catch(() => copyFile(old, path))
-    return true
-  } catch {
-    signal.throwIfAborted()
-    return false
-  }
+/** The shard as the earlier backup has it, with its files taken over; null: it has changed, or one of them is damaged. */
+async function unchanged(
+  source: BackupSource,
+  earlier: Earlier | null,
+  shard: number,
+  { directory, signal }: BackupRun,
+): Promise<ShardEntry | null> {
+  const old = earlier?.shards.get(shard)
+  if (old === undefined || (await source.revisionOf(shard)) !== old.revision) return null
+  for (const file of filesOf(old))
+    if (!(await takeOver(earlier!.directory, file, directory, signal))) return null
+  return old
 }
 
 /** A new directory, or one that an interrupted backup of this cluster left less than an hour ago. */
@@ -183,7 +190,7 @@ async function begin(
   const signal = new AbortController().signal
   const kept: ShardEntry[] = []
   for (const shard of unfinished.shards)
-    await checkFile(directory, shard, signal).then(
+    await checkFiles(directory, shard, signal).then(
       () => kept.push(shard),
       // It is written again.
       () => undefined,
@@ -193,7 +200,7 @@ async function begin(
 
 /** Whether a backup may have a file of that name. */
 export const isOurs = (name: string) =>
-  /^(shard-\d{4}\.jsonl\.gz|unfinished\.json|manifest\.json)(\.new)?$/.test(name)
+  /^((shard-\d{4}|records(-\d+){3})\.jsonl\.gz|unfinished\.json|manifest\.json)(\.new)?$/.test(name)
 
 async function backUpShard(
   source: BackupSource,
@@ -201,6 +208,7 @@ async function backUpShard(
   { directory, signal, pace }: BackupRun,
   shard: number,
   cut: ShardCut | null,
+  since: Earlier | null,
 ): Promise<ShardEntry> {
   await pace(0)
   const copy = await source.copy(shard, cut)
@@ -219,10 +227,29 @@ async function backUpShard(
     return await puller.with(shard, copy, source.read, async rows => {
       await drop()
       await pace(0)
+      const earlier = since && { directory: since.directory, ranges: since.shards.get(shard)?.ranges ?? [] }
+      const ranges: RangeEntry[] = []
+      for (const partition of densePartitions(rows, streams))
+        ranges.push(...(await writeRanges(partition, { directory, signal, pace, earlier })))
       const counts = { keys: 0, places: 0, records: 0, groups: 0 }
-      const written = await writeLines(directory, file, dump(rows, streams, counts), signal, pace)
+      const written = await writeLines(
+        directory,
+        file,
+        dump(rows, streams, counts, everything, ranges),
+        signal,
+        pace,
+      )
       const time = new Date(clockOf(rows)).toISOString()
-      return { shard, file, ...written, index: copy.index, revision: revisionOf(rows), time, ...counts }
+      return {
+        shard,
+        file,
+        ...written,
+        index: copy.index,
+        revision: revisionOf(rows),
+        time,
+        ...counts,
+        ranges,
+      }
     })
   } finally {
     await drop()
@@ -239,7 +266,7 @@ export async function verifyBackup(
   const damaged = new Map<number, string>()
   for (const [i, entry] of manifest.shards.entries()) {
     onProgress(i)
-    await checkFile(directory, entry, signal).catch((error: Error) => {
+    await checkFiles(directory, entry, signal).catch((error: Error) => {
       signal.throwIfAborted()
       damaged.set(entry.shard, error.message)
     })

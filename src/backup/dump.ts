@@ -20,6 +20,7 @@ import {
 } from '../keyspace/rows.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import type { Element, FenceLine, GroupLine, KeyLine, PartitionLine, PlaceLine } from './lines.ts'
+import type { RangeEntry } from './manifest.ts'
 
 /**
  * A shard's rows as lines of a backup (lines.ts): what users stored, and nothing of how it is stored. Rows can't be restored
@@ -55,14 +56,18 @@ export interface DumpChoice {
   readonly hasOthers: boolean
 }
 
-const everything: DumpChoice = { hasKey: () => true, hasOthers: true }
+export const everything: DumpChoice = { hasKey: () => true, hasOthers: true }
 
-/** `streams`: names by id. A partition of a stream that is not among them was deleted meanwhile. */
+/**
+ * `streams`: names by id. A partition of a stream that is not among them was deleted meanwhile. `ranges`: records that are in files
+ * of their own, for each of which one line stands.
+ */
 export function* dump(
   rows: RowStore,
   streams: ReadonlyMap<number, string>,
   counts: DumpCounts,
   choice = everything,
+  ranges: readonly RangeEntry[] = [],
 ): Generator<string> {
   const nowMs = clockOf(rows)
   const keyspace = new Keyspace(rows)
@@ -87,7 +92,7 @@ export function* dump(
   for (const partition of keyspace.partitions.all()) {
     const stream = streams.get(partition.stream)
     if (stream === undefined) continue
-    counts.records += yield* partitionLines(keyspace, stream, partition)
+    counts.records += yield* partitionLines(keyspace, stream, partition, ranges)
   }
   for (const { name, namespace, events, shape, detect } of choice.hasOthers ? keyspace.fences.all() : []) {
     const stream = streams.get(events.stream)
@@ -176,9 +181,10 @@ function scoreText(score: number): string {
 
 /** Answers how many records there are. */
 function* partitionLines(
-  { partitions }: Keyspace,
+  keyspace: Keyspace,
   stream: string,
   found: PartitionId & Partition,
+  ranges: readonly RangeEntry[],
 ): Generator<string, number> {
   const { start, end, timestampMs, partition, compacted } = found
   yield JSON.stringify({
@@ -186,8 +192,62 @@ function* partitionLines(
     ...(compacted === null ? {} : { compacted: true as const }),
   } satisfies PartitionLine)
   let count = 0
+  let next = start
+  for (const range of ranges) {
+    if (range.stream_id !== found.stream || range.partition !== partition) continue
+    count += (yield* recordLines(keyspace, stream, found, next, range.from)) + range.to - range.from
+    yield JSON.stringify({ records_in: range.file })
+    next = range.to
+  }
+  return count + (yield* recordLines(keyspace, stream, found, next, end))
+}
+
+export interface DumpedPartition {
+  readonly streamId: number
+  readonly partition: number
+  readonly start: number
+  readonly end: number
+  /** One for each offset. */
+  readonly lines: (from: number, to: number) => Iterable<string>
+}
+
+/** Those that were never compacted: the others change in their middle. */
+export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, string>): DumpedPartition[] {
+  const keyspace = new Keyspace(rows)
+  keyspace.beginRead(0, clockOf(rows), null)
+  return [...keyspace.partitions.all()].flatMap(found => {
+    const { stream: streamId, partition, start, end, compacted } = found
+    const stream = streams.get(streamId)
+    if (stream === undefined || compacted !== null) return []
+    return [
+      {
+        streamId,
+        partition,
+        start,
+        end,
+        lines: (from, to) => recordLines(keyspace, stream, found, from, to),
+      },
+    ]
+  })
+}
+
+/** Answers how many there are. */
+function* recordLines(
+  { partitions }: Keyspace,
+  stream: string,
+  found: PartitionId & Partition,
+  start: number,
+  end: number,
+): Generator<string, number> {
+  const { partition } = found
+  let count = 0
   for (let next = start; next < end; ) {
-    const { records, offsets } = partitions.read(found, next, recordReadCount, recordReadBytes)
+    const { records, offsets } = partitions.read(
+      found,
+      next,
+      Math.min(recordReadCount, end - next),
+      recordReadBytes,
+    )
     const from = next
     for (const [i, kept] of records.entries()) {
       const offset = offsets === null ? from + i : offsets[i]!

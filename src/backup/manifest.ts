@@ -10,11 +10,14 @@ import { RoundhouseError } from '../errors.ts'
  *  manifest.json     written last: a directory without one is no backup yet
  *  unfinished.json   the same form, of the shards that are done; a backup that was interrupted goes on from it
  *  shard-0017.jsonl.gz   lines (lines.ts)
+ *  records-3-0-500.jsonl.gz   of stream 3, partition 0, from offset 500 on (record-ranges.ts); since format 2
  * ```
- * Both begin with the checksum of what follows in them.
+ * Manifests begin with the checksum of what follows in them.
  */
 export interface Manifest {
-  readonly format: 1
+  readonly format: 1 | 2
+  /** Of the program that wrote it; since format 2. */
+  readonly version?: string
   readonly cluster_id: string
   readonly shard_count: number
   /** ISO 8601, by the clock of who made it. */
@@ -35,11 +38,25 @@ export interface StreamEntry {
   readonly compact_after_ms: number | null
 }
 
-export interface ShardEntry {
-  readonly shard: number
+export interface FileEntry {
   readonly file: string
   readonly bytes: number
   readonly sha256: string
+}
+
+export interface RangeEntry extends FileEntry {
+  readonly stream_id: number
+  readonly partition: number
+  readonly from: number
+  readonly to: number
+  /** A digest of its last line. */
+  readonly last: string
+}
+
+export interface ShardEntry extends FileEntry {
+  readonly shard: number
+  /** The files that lines of its own one refer to. */
+  readonly ranges?: readonly RangeEntry[]
   /** The committed entry as of which it is, its revision, and its time. */
   readonly index: number
   readonly revision: number
@@ -49,6 +66,11 @@ export interface ShardEntry {
   readonly records: number
   readonly groups: number
 }
+
+export const filesOf = (shard: ShardEntry): readonly FileEntry[] => [...(shard.ranges ?? []), shard]
+
+export const bytesOf = (shards: readonly ShardEntry[]) =>
+  shards.flatMap(filesOf).reduce((sum, { bytes }) => sum + bytes, 0)
 
 export const manifestName = 'manifest.json'
 export const unfinishedName = 'unfinished.json'
@@ -95,10 +117,10 @@ export async function readManifest(directory: string, name: string): Promise<Man
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
     throw corrupt('its checksum')
-  if (backup.format !== 1)
+  if (backup.format !== 1 && backup.format !== 2)
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, and this release reads 1: take a newer one`,
+      why: `it has format ${String(backup.format)}, and this release reads 1 and 2: take a newer one`,
     })
   return backup
 }

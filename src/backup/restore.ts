@@ -14,6 +14,7 @@ export interface RestoreTarget extends WriteTarget {
   deleteStream(name: string): Promise<void>
   /** Of all shards. */
   keyCount(): Promise<number>
+  hasPlaces(): Promise<boolean>
   hasKeysWith(prefix: string): Promise<boolean>
   /** The last text of `writeNote`; '': no restore is under way. */
   readNote(): Promise<string>
@@ -57,6 +58,10 @@ interface Note {
 }
 
 const filesAtOnce = 8
+/** More than a shard keeps up. Of streams, one a second is assumed. */
+const entriesASecondMax = 100_000
+/** By how much this machine's clock may be behind that of the one that made the backup. */
+const clocksApartS = 86_400
 
 export async function restore(
   directory: string,
@@ -90,13 +95,15 @@ export async function restore(
   await note(hasStreams ? [] : streams.map(({ name }) => wanted.streamName(name)!))
   // Before the first key is written: ETags and cursors that clients still hold must match none of them.
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision))
-  await target.run('KEY.RAISE', [String(revision)])
-  const leastId = 1 + Math.max(0, ...manifest.streams.map(({ id }) => id))
+  // The lost cluster went on after its backup, and gave out more.
+  const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
+  await target.run('KEY.RAISE', [String(revision + seconds * entriesASecondMax)])
+  const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
   const ids = await makeStreams(streams, target, wanted, !hasStreams, leastId)
   hasStreams = true
   await note()
 
-  const selection = selectionOf(streams, wanted)
+  const selection = { ...selectionOf(streams, wanted), keepsPlaces: !overwrite }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
   const groups: GroupLine[] = []
   const fences: FenceLine[] = []
@@ -113,7 +120,8 @@ export async function restore(
       const writer = new WriteBack(
         target,
         isDone ? { ...selection, key: () => null, hasPlaces: false } : selection,
-        'replace',
+        // Beside chosen keys clients go on writing, and what they write is newer.
+        overwrite || wanted.isAll ? 'replace' : 'new',
         counts,
       )
       await writer.write(interruptible(readLines(directory, file), signal))
@@ -207,6 +215,8 @@ async function requireNoConflicts(
         directory,
         `not restored, for the cluster has ${keys} keys and ${there.size} streams: ${advice}, --prefix and --stream choose`,
       )
+    if (await target.hasPlaces())
+      throw refusal(directory, `not restored, for the cluster has things with a position: ${advice}`)
   }
   for (const { name } of streams)
     if (there.has(wanted.streamName(name)!))

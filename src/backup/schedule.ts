@@ -1,11 +1,12 @@
-import { mkdir, readdir, rm, statfs } from 'node:fs/promises'
+import { mkdir, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Clock, sleep } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
+import { freeBytes } from '../log/free-bytes.ts'
 import type { BackupRecord } from '../node/ports.ts'
 import type { StateStore } from '../shard/ports.ts'
 import { type BackupSource, backUp } from './backup.ts'
-import { type Manifest, manifestName, readManifest, unfinishedName } from './manifest.ts'
+import { bytesOf, type Manifest, manifestName, readManifest, unfinishedName } from './manifest.ts'
 import { sharingThread } from './pace.ts'
 
 /**
@@ -85,7 +86,7 @@ export class BackupSchedule {
       const source = this.options.source()
       await mkdir(directory, { recursive: true, mode: 0o700 })
       const complete = await this.complete(source.clusterId)
-      await this.requireNoConflicts(complete.at(-1)?.manifest ?? null)
+      this.requireRoom(complete.at(-1)?.manifest ?? null)
       manifest = await backUp(source, {
         ...{
           directory: path,
@@ -103,9 +104,9 @@ export class BackupSchedule {
       if (this.stop.signal.aborted) return
       error = (cause as Error).message.slice(0, 300)
     }
-    const sum = (field: 'keys' | 'records' | 'bytes') =>
+    const sum = (field: 'keys' | 'records') =>
       (manifest?.shards ?? []).reduce((all, each) => all + each[field], 0)
-    const sums = { keys: sum('keys'), records: sum('records'), bytes: sum('bytes') }
+    const sums = { keys: sum('keys'), records: sum('records'), bytes: bytesOf(manifest?.shards ?? []) }
     if (error === '') log.info('a backup is complete', { path, ...sums })
     else log.error('a backup failed', { path, why: error })
     const made = { directory: path, startedMs, finishedMs: Math.floor(clock.wall()), ...sums, error }
@@ -130,13 +131,13 @@ export class BackupSchedule {
   }
 
   /** None begins that would leave less than the reserve, if it grew by a quarter. */
-  private async requireNoConflicts(before: Manifest | null): Promise<void> {
+  private requireRoom(before: Manifest | null): void {
     const { directory, reserveBytes } = this.options
-    const { bavail, bsize } = await statfs(directory)
-    const expected = 1.25 * (before?.shards ?? []).reduce((all, { bytes }) => all + bytes, 0)
-    if (bavail * bsize < expected + reserveBytes)
+    const free = freeBytes(directory)
+    const expected = 1.25 * bytesOf(before?.shards ?? [])
+    if (free < expected + reserveBytes)
       throw new Error(
-        `${directory} has room for ${bavail * bsize} bytes, ${Math.ceil(expected + reserveBytes)} are needed`,
+        `${directory} has room for ${free} bytes, ${Math.ceil(expected + reserveBytes)} are needed`,
       )
   }
 

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto'
 import { createReadStream, createWriteStream } from 'node:fs'
-import { open, rename } from 'node:fs/promises'
+import { copyFile, link, open, rename, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { Readable, Transform } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { createGunzip, createGzip } from 'node:zlib'
 import { RoundhouseError } from '../errors.ts'
-import type { ShardEntry } from './manifest.ts'
+import { type FileEntry, filesOf, type ShardEntry } from './manifest.ts'
 import type { Pace } from './pace.ts'
 
 /** A shard's lines in a file: compressed, with a checksum over what lies on the disk. */
@@ -20,7 +20,7 @@ export async function writeLines(
   lines: Iterable<string>,
   signal: AbortSignal,
   pace: Pace,
-): Promise<Pick<ShardEntry, 'bytes' | 'sha256'>> {
+): Promise<Pick<FileEntry, 'bytes' | 'sha256'>> {
   const path = join(directory, file)
   const sum = createHash('sha256')
   let bytes = 0
@@ -39,14 +39,18 @@ export async function writeLines(
     out,
     { signal },
   )
-  const written = await open(`${path}.new`, 'r+')
-  try {
-    await written.sync()
-  } finally {
-    await written.close()
-  }
+  await syncFile(`${path}.new`)
   await rename(`${path}.new`, path)
   return { bytes, sha256: sum.digest('hex') }
+}
+
+async function syncFile(path: string): Promise<void> {
+  const file = await open(path, 'r+')
+  try {
+    await file.sync()
+  } finally {
+    await file.close()
+  }
 }
 
 /** Lines by the hundred: one a chunk would cost more than what is in it. */
@@ -65,8 +69,32 @@ async function* blocks(lines: Iterable<string>, pace: Pace): AsyncGenerator<stri
   if (block !== '') yield block
 }
 
-/** Throws CORRUPT, with the file's name, where it is not what was written. */
-export async function checkFile(directory: string, entry: ShardEntry, signal: AbortSignal): Promise<void> {
+/** The same file under a second name: either backup may be deleted. False: it is damaged, and has to be written anew. */
+export async function takeOver(
+  from: string,
+  entry: FileEntry,
+  directory: string,
+  signal: AbortSignal,
+): Promise<boolean> {
+  const [old, path] = [join(from, entry.file), join(directory, entry.file)]
+  try {
+    await checkFile(from, entry, signal)
+    await rm(path, { force: true })
+    // Another file system takes no links.
+    await link(old, path).catch(() => copyFile(old, path).then(() => syncFile(path)))
+    return true
+  } catch {
+    signal.throwIfAborted()
+    return false
+  }
+}
+
+/** Throws CORRUPT, with the file's name, where one of a shard's is not what was written. */
+export async function checkFiles(directory: string, shard: ShardEntry, signal: AbortSignal): Promise<void> {
+  for (const file of filesOf(shard)) await checkFile(directory, file, signal)
+}
+
+async function checkFile(directory: string, entry: FileEntry, signal: AbortSignal): Promise<void> {
   const path = join(directory, entry.file)
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: path, what })
   const sum = createHash('sha256')
@@ -84,8 +112,19 @@ export async function checkFile(directory: string, entry: ShardEntry, signal: Ab
   if (sum.digest('hex') !== entry.sha256) throw corrupt('its checksum')
 }
 
-/** The lines of a file that was checked. */
+/** Stands for the lines of a file of records. */
+const referenceLine = /^\{"records_in":"(records(?:-\d+){3}\.jsonl\.gz)"\}$/
+
+/** The lines of a shard whose files were checked, with all its records. */
 export async function* readLines(directory: string, file: string): AsyncGenerator<string> {
+  for await (const line of linesOfFile(directory, file)) {
+    const records = referenceLine.exec(line)?.[1]
+    if (records === undefined) yield line
+    else yield* linesOfFile(directory, records)
+  }
+}
+
+async function* linesOfFile(directory: string, file: string): AsyncGenerator<string> {
   const packed = createReadStream(join(directory, file), { highWaterMark: 256 * 1024 })
   const unpacked = createGunzip({ chunkSize: 256 * 1024 })
   packed.on('error', error => unpacked.destroy(error))

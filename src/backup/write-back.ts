@@ -47,6 +47,8 @@ export interface Selection {
   /** Before anything of a stream in an export. */
   readonly makeStream?: (line: StreamLine) => Promise<void>
   readonly hasPlaces: boolean
+  /** Places that are there stay as they are. */
+  readonly keepsPlaces?: boolean
   readonly hasGroups: boolean
 }
 
@@ -56,7 +58,7 @@ export interface WrittenCounts {
   records: number
   /** Keys and places whose time was over before they were written. */
   expired: number
-  /** Keys that were there and stayed as they were. */
+  /** Keys and places that were there and stayed as they were. */
   kept: number
 }
 
@@ -180,11 +182,20 @@ export class WriteBack {
       this.counts.expired++
       return
     }
-    this.counts.places++
     const expiry = expiresAtMs === undefined ? [] : ['PXAT', String(expiresAtMs)]
     const position = [String(latitude), String(longitude)]
-    const args = [bytesOf(namespace), bytesOf(place), ...position, ...expiry]
-    await this.calls.begin(async () => void (await this.target.run('GEO.SAVE', args)), bytes, number)
+    const args = [
+      bytesOf(namespace),
+      bytesOf(place),
+      ...position,
+      ...expiry,
+      ...(this.selection.keepsPlaces ? ['NX'] : []),
+    ]
+    const save = async () => {
+      const isKept = (await this.target.run('GEO.SAVE', args)) === false
+      this.counts[isKept ? 'kept' : 'places']++
+    }
+    await this.calls.begin(save, bytes, number)
   }
 
   // --- Records --------------------------------------------------------------------------------------------------------

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../backup/backup.ts'
-import { finishedManifest, type Manifest, type StreamEntry } from '../backup/manifest.ts'
+import { bytesOf, finishedManifest, type Manifest, type StreamEntry } from '../backup/manifest.ts'
 import { fullSpeed, sharingMachine } from '../backup/pace.ts'
 import { endOfArchive, packFile, unpack } from '../backup/tar.ts'
 import { isError, RoundhouseError } from '../errors.ts'
@@ -49,7 +49,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
     since: {
       kind: 'text',
       isFile: true,
-      describe: 'An earlier backup: what has not changed since is taken from there, without room or time',
+      describe: 'An earlier backup: what has not changed since is taken from there and needs no room',
       elsewhere: ['incremental', 'base', 'parent'],
     },
     barrier: {
@@ -99,7 +99,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
         ...(isPiped ? { onFile: name => passOn(place, name, shell.stdout) } : {}),
         onProgress: shards => {
           if (!shell.stderr.isTerminal) return
-          const detail = bytesText(shards.reduce((sum, { bytes }) => sum + bytes, 0))
+          const detail = bytesText(bytesOf(shards))
           progress.show({ done: shards.length, total: source.shardCount, detail })
         },
       })
@@ -181,17 +181,17 @@ async function verify(directory: string, input: Input, shell: Shell): Promise<nu
 
 function report(output: Output, isJson: boolean, manifest: Manifest, what: string): void {
   const { shards, streams, started, finished, cluster_id, held_ms } = manifest
-  const sum = (name: 'keys' | 'places' | 'records' | 'groups' | 'bytes') =>
+  const sum = (name: 'keys' | 'places' | 'records' | 'groups') =>
     shards.reduce((all, each) => all + each[name], 0)
   const counts = { keys: sum('keys'), places: sum('places'), records: sum('records'), groups: sum('groups') }
   if (isJson) {
     const facts = { cluster_id, started, finished, shards: shards.length, streams: streams.length }
-    printJson(output, { ...facts, ...counts, bytes: sum('bytes'), held_ms })
+    printJson(output, { ...facts, ...counts, bytes: bytesOf(shards), held_ms })
     return
   }
   const places = counts.places === 0 ? '' : `${counts.places} places, `
   output.write(
-    `${what}: ${counts.keys} keys, ${places}${counts.records} records of ${streams.length} streams, ${counts.groups} groups; ${shards.length} shards, ${bytesText(sum('bytes'))}, begun ${started}${held_ms === null ? '' : `; writes were held for ${held_ms} ms`}\n`,
+    `${what}: ${counts.keys} keys, ${places}${counts.records} records of ${streams.length} streams, ${counts.groups} groups; ${shards.length} shards, ${bytesText(bytesOf(shards))}, begun ${started}${held_ms === null ? '' : `; writes were held for ${held_ms} ms`}\n`,
   )
 }
 

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { type DumpChoice, dump } from '../backup/dump.ts'
+import { ExportFile } from '../backup/export-file.ts'
 import type { StreamLine } from '../backup/lines.ts'
 import { Puller } from '../backup/pull.ts'
 import { type OpenCopies, sourceOf } from './backup.ts'
@@ -19,6 +20,11 @@ export const exportVerb = (openState: OpenCopies): Verb => ({
   options: {
     prefix: { kind: 'list', describe: 'Only keys that begin so' },
     stream: { kind: 'list', describe: 'Only this stream', elsewhere: ['streams', 'topic'] },
+    file: {
+      kind: 'text',
+      isFile: true,
+      describe: 'Write into this new file; the same line goes on where it was interrupted',
+    },
     ...connectionOptions,
   },
   examples: [
@@ -38,11 +44,15 @@ export const exportVerb = (openState: OpenCopies): Verb => ({
         hasOthers: isAll,
       }
       const source = await sourceOf(nodes)
-      const told = new Set<string>()
+      const subject = JSON.stringify([source.clusterId, list('prefix'), names])
+      const file =
+        input.options.file === undefined ? null : await ExportFile.open(String(input.options.file), subject)
+      const output = file ?? shell.stdout
+      const told = new Set(file?.begun.streams)
       const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
       const puller = new Puller(await openState(work), work)
       try {
-        for (let shard = 0; shard < source.shardCount; shard++) {
+        for (let shard = file?.begun.shard ?? 0; shard < source.shardCount; shard++) {
           shell.signal.throwIfAborted()
           const copy = await source.copy(shard, null)
           const streams = (await source.streams()).filter(({ name }) => isAll || names.includes(name))
@@ -53,24 +63,31 @@ export const exportVerb = (openState: OpenCopies): Verb => ({
               ...(compact_after_ms === null ? {} : { compact_after_ms }),
             } satisfies StreamLine),
           )
-          await write(shell.stdout, heads, shell.signal)
+          await write(output, heads, shell.signal)
           const ids = new Map(streams.map(({ id, name }) => [id, name]))
           const counts = { keys: 0, places: 0, records: 0, groups: 0 }
           await puller.with(shard, copy, source.read, async rows => {
             await source.drop(copy).catch(() => undefined)
-            await write(shell.stdout, dump(rows, ids, counts, choice), shell.signal)
+            await write(output, dump(rows, ids, counts, choice), shell.signal)
           })
+          await file?.reached({ shard: shard + 1, streams: [...told] })
         }
+        await file?.finish()
       } finally {
+        await file?.close()
         await puller.close()
       }
     }),
 })
 
-async function write(output: Output, lines: Iterable<string>, signal: AbortSignal): Promise<void> {
+interface Sink extends Pick<Output, 'drained'> {
+  write(text: string): Promise<void> | void
+}
+
+async function write(output: Sink, lines: Iterable<string>, signal: AbortSignal): Promise<void> {
   let block = ''
   const flush = async () => {
-    output.write(block)
+    await output.write(block)
     block = ''
     await output.drained?.()
     await nextTurn()

@@ -32,7 +32,7 @@ export const importVerb: Verb = {
   options: {
     overwrite: {
       kind: 'boolean',
-      describe: 'Replace keys and streams that are there',
+      describe: 'Replace keys, places and streams that are there',
       elsewhere: ['force', 'replace'],
     },
     'from-line': {
@@ -94,6 +94,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
       )
     },
     hasPlaces: true,
+    keepsPlaces: !overwrite,
     hasGroups: true,
   }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
@@ -116,7 +117,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
   for (const group of writer.groups) await restoreGroup(group, target, made, writer.ends)
   await restoreFences(writer.fences, target, overwrite)
   const { keys, places, records, expired, kept } = counts
-  const stayed = kept > 0 ? `; ${kept} keys were there and stay` : ''
+  const stayed = kept > 0 ? `; ${kept} were there and stay` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
   const text = `imported: ${keys} keys, ${places} places, ${records} records${stayed}${over}`
   printAnswer(input, shell, counts, text)

@@ -101,13 +101,15 @@ async function restoreFrom(
       shell.stderr.write(`left out: ${why}\n`)
     }
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
-    const counts = await restore(directory, whole, targetOf(nodes, client), {
+    const isChosen = prefixes.length + streams.length > 0
+    const target = { ...targetOf(nodes, client), ...(isChosen ? { staging: stagingOf(client) } : {}) }
+    const counts = await restore(directory, whole, target, {
       ...{ prefixes, streams, as, overwrite: input.options.overwrite === true },
       ...{ signal: shell.signal, onProgress: done => show(done, '') },
     })
     progress.stop()
     if (input.options.output === 'json') printJson(shell.stdout, counts)
-    else report(shell, manifest, counts, prefixes.length + streams.length === 0 ? null : streams, as)
+    else report(shell, manifest, counts, isChosen ? streams : null, as)
     return exitCodes.done
   } catch (error) {
     throw shell.signal.aborted ? interrupted(shell.signal) : shellError(error, shell.signal)
@@ -121,13 +123,14 @@ async function restoreFrom(
 function report(
   { stdout }: Shell,
   manifest: Manifest,
-  { keys, places, records, expired }: WrittenCounts,
+  { keys, places, records, expired, kept }: WrittenCounts,
   chosen: readonly string[] | null,
   as: string | null,
 ): void {
   const over = expired === 0 ? '' : `; ${expired} had expired`
+  const stayed = kept === 0 ? '' : `; ${kept} were there and stay`
   stdout.write(
-    `restored: ${keys} keys, ${places === 0 ? '' : `${places} places, `}${records} records${over}\n`,
+    `restored: ${keys} keys, ${places === 0 ? '' : `${places} places, `}${records} records${stayed}${over}\n`,
   )
   const limited = manifest.streams.filter(
     ({ name, retention_ms, retention_bytes }) =>
@@ -173,6 +176,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
     },
     deleteStream: name => client.streams.delete(name),
     keyCount: async () => Number(await client.run('DBSIZE')),
+    hasPlaces: async () => ((await client.run('GEO.LIST')) as unknown[]).length > 0,
     hasKeysWith: async prefix => {
       for await (const _ of client.scan({ match: `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*` })) return true
       return false

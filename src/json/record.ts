@@ -55,7 +55,8 @@ export function recordOf(given: unknown): GivenRecord {
   const bytesOf = (each: unknown, what: string): Buffer =>
     bytesOfJson(each) ?? refuse(`its ${what} is no bytes`)
   return {
-    value: bytesOf(value, 'value'),
+    // In a compacted stream an empty value deletes its key, and other tools write that as null.
+    value: bytesOf(value ?? '', 'value'),
     key: key === undefined || key === null ? undefined : bytesOf(key, 'key'),
     headers: headerPairs(headers).map(([name, one]) => ({ name, value: bytesOf(one, `header ${name}`) })),
     type,

@@ -1,14 +1,15 @@
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { text } from 'node:stream/consumers'
 import { after, before, describe, it } from 'node:test'
-import { readManifest } from '../../src/backup/manifest.ts'
+import { readManifest, writeManifest } from '../../src/backup/manifest.ts'
 import { readLines } from '../../src/backup/shard-file.ts'
+import { endOfArchive, packFile, unpack } from '../../src/backup/tar.ts'
 import { backupVerb } from '../../src/cli/backup.ts'
 import { runCli } from '../../src/cli/cli.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
@@ -36,7 +37,7 @@ describe('a backup', () => {
 
   const run = async (...args: string[]) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
-    const exit = await runCli(args, shell, verbs)
+    const exit = await runCli([...args, '--full-speed'], shell, verbs)
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
   const linesOf = async (directory: string) => {
@@ -195,7 +196,6 @@ describe('a backup', () => {
     const directory = join(home, 'interrupted')
     assert.equal((await run('backup', directory)).exit, 0)
     const manifest = (await readManifest(directory, 'manifest.json'))!
-    const { writeManifest } = await import('../../src/backup/manifest.ts')
     await writeManifest(directory, 'unfinished.json', {
       ...{ ...manifest, finished: null, streams: [] },
       shards: manifest.shards.slice(0, 2),
@@ -212,6 +212,84 @@ describe('a backup', () => {
     const isSame = (await written()).map(({ ino }, i) => ino === before[i]!.ino)
     assert.deepEqual(isSame, [true, true, false])
     assert.equal((await run('backup', 'verify', directory)).exit, 0)
+  })
+
+  it('is refused as an archive wherever that is cut off', async () => {
+    const pieces: Uint8Array[] = []
+    const directory = join(home, 'first')
+    for (const name of await readdir(directory))
+      for await (const piece of packFile(directory, name)) pieces.push(piece)
+    const archive = Buffer.concat([...pieces, endOfArchive])
+    async function* upTo(length: number) {
+      yield archive.subarray(0, length)
+    }
+    await unpack(upTo(archive.length), home, () => false)
+    for (let length = 0; length < archive.length; length++)
+      await assert.rejects(
+        unpack(upTo(length), home, () => false),
+        { code: 'CORRUPT' },
+      )
+  })
+
+  it('is refused, and then completed, after whichever file it broke off', async () => {
+    const directory = join(home, 'cut-off')
+    assert.equal((await run('backup', directory)).exit, 0)
+    const whole = await linesOf(directory)
+    for (let done = 0; done <= 4; done++) {
+      const manifest = (await readManifest(directory, 'manifest.json'))!
+      await rename(join(directory, 'manifest.json'), join(directory, 'manifest.json.new'))
+      if (done > 0)
+        await writeManifest(directory, 'unfinished.json', {
+          ...manifest,
+          finished: null,
+          shards: manifest.shards.slice(0, done),
+        })
+      for (const { file } of manifest.shards.slice(done)) {
+        await rm(join(directory, file))
+        await writeFile(join(directory, `${file}.new`), 'the beginning')
+      }
+      assert.equal((await run('backup', 'verify', directory)).exit, 1)
+      assert.equal((await run('backup', directory)).exit, 0)
+      assert.deepEqual([await linesOf(directory), (await readdir(directory)).length], [whole, 5])
+    }
+  })
+
+  it('writes only the records that came since an earlier one, and none that were trimmed', async () => {
+    await client.streams.create('long', { partitions: 1 })
+    const produce = (count: number) => client.produce('long', Array(count).fill('x'.repeat(10_000)))
+    let day = 0
+    const dayOf = (number: number) => join(home, `day-${number}`)
+    /** Its files of records, and whether each is shared with the day before. */
+    const next = async (start: number, end: number) => {
+      const since = day === 0 ? [] : ['--since', dayOf(day)]
+      const directory = dayOf(++day)
+      assert.equal((await run('backup', directory, ...since)).exit, 0)
+      assert.equal((await run('backup', 'verify', directory)).exit, 0)
+      const offsets = (await linesOf(directory)).flatMap(({ stream, offset }) =>
+        stream === 'long' ? (offset ?? []) : [],
+      )
+      assert.deepEqual(
+        offsets,
+        Array.from({ length: end - start }, (_, i) => start + i),
+      )
+      const ranges = (await readManifest(directory, 'manifest.json'))!.shards.flatMap(
+        each => each.ranges ?? [],
+      )
+      const links = await Promise.all(ranges.map(({ file }) => stat(join(directory, file))))
+      return ranges.map(({ from, to }, i) => `${from}-${to} ${links[i]!.nlink > 1 ? 'shared' : 'new'}`)
+    }
+    await produce(40)
+    assert.deepEqual(await next(0, 40), ['0-40 new'])
+    await produce(40)
+    assert.deepEqual(await next(0, 80), ['0-40 shared', '40-80 new'])
+    await produce(2)
+    await client.streams.truncate('long', { partition: 0, before: 35 })
+    assert.deepEqual(await next(35, 82), ['40-80 shared'])
+    const file = (await readdir(dayOf(day))).find(name => name.startsWith('records-'))!
+    await writeFile(join(dayOf(day), file), 'rotten')
+    assert.ok((await run('backup', 'verify', dayOf(day))).out.includes(file))
+    assert.deepEqual(await next(35, 82), ['35-82 new'])
+    await client.streams.delete('long')
   })
 
   it('does not touch a directory with a whole backup or with other files', async () => {

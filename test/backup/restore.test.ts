@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { appendFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -16,6 +16,7 @@ import { importVerb } from '../../src/cli/import.ts'
 import { restoreVerb } from '../../src/cli/restore.ts'
 import { statusVerb } from '../../src/cli/status.ts'
 import { type Client, connect } from '../../src/client/entry.ts'
+import { RoundhouseError } from '../../src/errors.ts'
 import { AdminClient, type RestoreRequest } from '../../src/gen/roundhouse/v1/admin.ts'
 import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
@@ -39,7 +40,7 @@ describe('a restore', () => {
     source = await connect(from.addresses)
     target = await connect(to.addresses)
     await fill(source)
-    await run(from, 'backup', directory)
+    await run(from, 'backup', directory, '--full-speed')
   })
   after(async () => {
     await Promise.all([source?.close(), target?.close()])
@@ -75,12 +76,52 @@ describe('a restore', () => {
     await writeFile(path, whole)
   })
 
+  it('does not take a cluster for empty that has only things with a position; `import` keeps them', async () => {
+    const [here, lines] = [{ latitude: 1, longitude: 2 }, join(home, 'places.jsonl')]
+    await target.geo.save('own', 'a', here)
+    assert.match((await attempt(to, 'restore', directory)).err, /has things with a position/)
+    const line = (place: string) =>
+      `${JSON.stringify({ namespace: 'own', place, latitude: 5, longitude: 6, expires_at_ms: 4e12 })}\n`
+    await writeFile(lines, line('a') + line('b'))
+    assert.match(await run(to, 'import', lines), /1 places, 0 records; 1 /)
+    assert.deepEqual(await target.geo.get('own', 'a'), here)
+    await run(to, 'import', lines, '--overwrite')
+    assert.deepEqual(await target.geo.get('own', 'a'), { latitude: 5, longitude: 6 })
+    await target.geo.drop('own')
+  })
+
+  it('has an export into a file that goes on behind its last whole shard', async () => {
+    const path = join(home, 'export.jsonl')
+    const opened: number[] = []
+    const failing = async (directory: string) => {
+      const store = await openState(directory)
+      const open = store.open.bind(store)
+      store.open = replica => {
+        if (opened.push(replica - 1) === 3)
+          throw new RoundhouseError('NO_SPACE', { what: 'state', why: 'for the test' })
+        return open(replica)
+      }
+      return store
+    }
+    const exported = () =>
+      runCli(['export', '--file', path], fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! }), [
+        exportVerb(failing),
+      ])
+    assert.notEqual(await exported(), 0)
+    await assert.rejects(readFile(path), { code: 'ENOENT' })
+    await appendFile(`${path}.part`, '{"key":"half a li')
+    assert.equal(await exported(), 0)
+    assert.deepEqual(opened, [0, 1, 2, 2, 3])
+    assert.equal(await readFile(path, 'utf8'), await run(from, 'export'))
+    assert.match((await attempt(from, 'export', '--file', path)).err, /it exists/)
+  })
+
   it('gives a cluster with other shards every key, expiry, record, place and offset that was there', async () => {
     const out = await run(to, 'restore', directory)
     assert.match(out, /^restored: 58 keys, 1 places, 55 records\n/)
     assert.match(out, /stream change orders --retention 168h\n/)
     const copied = join(home, 'copied')
-    await run(to, 'backup', copied)
+    await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
     assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
     assert.equal((await target.streams.describe('yard')).parts.length, 8, 'one in each shard')
@@ -88,7 +129,8 @@ describe('a restore', () => {
 
   it('gives out no revision and no id of a stream again that was known before', async () => {
     const { shards, streams } = (await readManifest(directory, 'manifest.json'))!
-    const before = Math.max(...shards.map(({ revision }) => revision))
+    // With what the old cluster may have written after its backup.
+    const before = Math.max(...shards.map(({ revision }) => revision)) + 2 ** 32
     for (const key of ['key:1', 'key:2', 'hash'])
       assert.ok(Number(await target.run('KEY.REVISION', key)) > before, key)
     const oldIds = streams.map(({ id }) => id)
@@ -150,7 +192,7 @@ describe('a restore', () => {
     await writeFile(file, await run(from, 'export'))
     assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 places, 55 records\n/)
     const copied = join(home, 'imported')
-    await run(to, 'backup', copied)
+    await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
 
     const chosen = (await run(from, 'export', '--prefix', 'key:1')).trim().split('\n')
@@ -164,7 +206,7 @@ describe('a restore', () => {
     await writeFile(file, lines.map(line => `${JSON.stringify(line)}\n`).join(''))
     assert.match(
       await run(to, 'import', file),
-      /^imported: 1 keys, 0 places, 1 records; 1 keys were there and stay/,
+      /^imported: 1 keys, 0 places, 1 records; 1 were there and stay/,
     )
     assert.equal(await target.get('key:1'), 'value 1')
     assert.equal((await target.streams.describe('orders')).parts[0]!.end, 6)
@@ -202,7 +244,7 @@ describe('a restore', () => {
     assert.match(await run(to, 'import', file), /^imported: 1 keys/)
     assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['a', 'b', 'c', 'd'])
     assert.equal(await target.run('PEXPIRETIME', 'l'), 4000000000123)
-    assert.match(await run(to, 'import', file), /^imported: 0 keys.*; 1 keys were there and stay/)
+    assert.match(await run(to, 'import', file), /^imported: 0 keys.*; 1 were there and stay/)
     await writeFile(file, [part(['e'], { more: true }), part(['f'], {})].join('\n'))
     assert.match(await run(to, 'import', file, '--overwrite'), /^imported: 1 keys/)
     assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['e', 'f'])
@@ -230,7 +272,7 @@ describe('a restore', () => {
     const whole = await piped(archive)
     assert.equal(whole.exit, 0, whole.text)
     const copied = join(home, 'piped')
-    await run(to, 'backup', copied)
+    await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
   })
 
@@ -253,7 +295,7 @@ describe('a restore', () => {
     await run(to, 'restore', directory)
     assert.equal(await target.get('key:1'), 'value 1')
     const copied = join(home, 'resumed')
-    await run(to, 'backup', copied)
+    await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
   })
 })
@@ -302,6 +344,7 @@ async function fill(client: Client): Promise<void> {
 async function clear(client: Client): Promise<void> {
   await client.geo.deleteFence('bikes', 'yard')
   await client.run('FLUSHALL')
+  await client.geo.drop('bikes')
   for (const { name } of await client.streams.list()) await client.streams.delete(name)
   await client.run('GROUP.DELETE', 'billing')
 }

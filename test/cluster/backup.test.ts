@@ -225,6 +225,7 @@ describe('a cluster that was destroyed', { skip: isFull ? false : 'npm run test:
     it(`is restored into ${nodes} nodes with ${shardCount} shards, value by value`, async t => {
       await Cluster.with({ ...options, nodes, shardCount }, async cluster => {
         await roundhouse(t, 'restore', directory, '--node', cluster.node(1).address)
+        await roundhouse(t, 'verify', '--node', cluster.node(1).address)
         await withClient(cluster, async client => {
           const beganMs = performance.now()
           await compare(client)

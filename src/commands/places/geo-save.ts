@@ -4,15 +4,16 @@ import { write } from '../command.ts'
 import { absoluteMs, expiryUnits, parseExpiry, readAbsoluteMs } from '../shared/expiry.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { refuseSyntax } from '../shared/refusals.ts'
-import { done } from '../shared/replies.ts'
+import { done, notDone } from '../shared/replies.ts'
 import { checkNamespace, degreesText, readPosition } from './arguments.ts'
 
 /** An entry carries the expiry as PXAT, whichever way it was given. A thing that is saved without one has none. */
 export const geoSave = write({
   name: 'GEO.SAVE',
-  summary: 'Saves the position of a thing, exactly; replaces an earlier one',
-  usage: 'namespace id latitude longitude [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds]',
-  arity: { min: 4, max: 6 },
+  summary: 'Saves the position of a thing, exactly; replaces an earlier one, with NX keeps it',
+  usage:
+    'namespace id latitude longitude [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds] [NX]',
+  arity: { min: 4, max: 7 },
   keys: 'second',
   since: 3,
   check(args) {
@@ -25,12 +26,9 @@ export const geoSave = write({
     // As few digits as needed: no replica rounds them otherwise.
     const place = [args[0]!, args[1]!, fromLatin1(degreesText(latitude)), fromLatin1(degreesText(longitude))]
     const expiry = readExpiry(args)
-    if (expiry === null) return place
-    return [
-      ...place,
-      fromLatin1('PXAT'),
-      integerBytes(absoluteMs('geo.save', expiry.amount, expiry.unit, wallMs)),
-    ]
+    if (expiry !== null)
+      place.push(fromLatin1('PXAT'), integerBytes(absoluteMs('geo.save', expiry.amount, expiry.unit, wallMs)))
+    return hasNx(args) ? [...place, args.at(-1)!] : place
   },
   run(keyspace, args) {
     const [namespace, id, latitude, longitude, unit, expiry] = args as [
@@ -41,18 +39,23 @@ export const geoSave = write({
       Bytes?,
       Bytes?,
     ]
-    assert(unit === undefined || toLatin1(unit) === 'PXAT', 'an entry with a relative expiry')
+    if (hasNx(args) && keyspace.places.get(toLatin1(namespace), toLatin1(id)) !== undefined) return notDone
+    assert(expiry === undefined || toLatin1(unit!) === 'PXAT', 'an entry with a relative expiry')
     const expiresAtMs = expiry === undefined ? null : readAbsoluteMs(expiry)
     keyspace.places.save(toLatin1(namespace), toLatin1(id), readPosition(latitude, longitude), expiresAtMs)
     return done
   },
 })
 
+const hasNx = (args: readonly Bytes[]) =>
+  args.length % 2 === 1 && toLatin1(args.at(-1)!).toUpperCase() === 'NX'
+
 /** Throws SYNTAX, NOT_INTEGER, INVALID_EXPIRE. */
 function readExpiry(args: readonly Bytes[]) {
-  if (args.length === 4) return null
+  const count = args.length - (hasNx(args) ? 1 : 0)
+  if (count === 4) return null
   const name = toLatin1(args[4]!).toUpperCase()
   const unit = Object.hasOwn(expiryUnits, name) ? expiryUnits[name] : undefined
-  if (unit === undefined || args.length !== 6) refuseSyntax('behind the longitude may stand EX and seconds')
+  if (unit === undefined || count !== 6) refuseSyntax('behind the longitude may stand EX and seconds, and NX')
   return { unit: unit!, amount: parseExpiry('geo.save', args[5]!) }
 }
