@@ -11,8 +11,13 @@ export function isUnknown(error: Error): boolean {
   return hasCode(error) && (error.kind === 'outcome_unknown' || error.code === 'STORAGE_FAILED')
 }
 
-export function isUnavailable(error: Error): boolean {
+function isUnavailable(error: Error): boolean {
   return hasCode(error) && (error.kind === 'unavailable' || error.kind === 'exhausted')
+}
+
+/** It did not reach the shard's sessions, so it says nothing of an earlier attempt. A node of an older release refuses early, too. */
+export function isRefusedEarly(error: Error): boolean {
+  return isUnavailable(error) || hasCode(error, 'QUARANTINED', 'UNKNOWN_COMMAND', 'LEVEL_TOO_LOW')
 }
 
 /** Nothing was appended: another try does no harm. */

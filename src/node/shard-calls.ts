@@ -11,7 +11,7 @@ import type { Settled } from '../shard/proposal.ts'
 import type { Replica } from '../shard/replica.ts'
 import type { Turn } from './call-order.ts'
 import type { ShardContext } from './context.ts'
-import { isTransient, isUnavailable, isUnknown, isWithoutLeader } from './failed-calls.ts'
+import { isRefusedEarly, isTransient, isUnknown, isWithoutLeader } from './failed-calls.ts'
 import { refuseAbove } from './feature-level.ts'
 import { ForwardedCalls } from './forwarded-calls.ts'
 import { type LocatedCall, locate } from './located-call.ts'
@@ -131,7 +131,7 @@ export class ShardCalls {
           const { unknown } = located
           // An earlier try may have been applied: that a later one was refused before it began does not undo that.
           const isBehind = this.isBehind(error, located)
-          const reported = unknown !== null && (isUnavailable(error) || isBehind) ? unknown : error
+          const reported = unknown !== null && isRefusedEarly(error) ? unknown : error
           if (!isTransient(error, isRead || call.session !== null) && !isBehind) throw reported
           if (!call.forward && !this.leadsHere(shard)) throw reported
           if (this.isCutOff(shard))

@@ -875,3 +875,14 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
     assert.deepEqual(accepted, [...'abc'])
   })
 })
+
+describe('a write that may have been applied', () => {
+  it('stays of unknown outcome when the next leader is of a release that does not know its command', async () => {
+    const bench = new Bench()
+    bench.forwarded = inTurn(
+      () => Promise.reject(unknown()),
+      () => Promise.reject(fail('UNKNOWN_COMMAND', { command: 'SET' })),
+    )
+    await assert.rejects(bench.run('SET', [keyOn(1), 'v'], { session }), { code: 'OUTCOME_UNKNOWN' })
+  })
+})
