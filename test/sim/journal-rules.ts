@@ -189,6 +189,14 @@ export class JournalRules {
       if (configuration !== null) ledger.group ??= decodeConfiguration(configuration).group
       if (damaged !== null) {
         ledger.isLost = true
+        // Where its checkpoint covers the damage it goes on, with what has survived of a write that was under way.
+        if (ledger.isWriteInFlight && damaged.to <= lastIndex + 1) {
+          ledger.durableLast = Math.max(ledger.durableLast, Math.min(lastIndex, ledger.last))
+          if (hardState.term >= ledger.durableTerm) {
+            ledger.term = ledger.durableTerm = hardState.term
+            ledger.vote = ledger.durableVote = hardState.vote
+          }
+        }
         continue
       }
       // What it promised may be lost, and the damage that told so be written over: it is mute for good, see `sent`.
