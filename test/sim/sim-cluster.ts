@@ -490,7 +490,15 @@ export class SimCluster {
       if (!(machine instanceof SimMachine) || machine.node === null) return
       invariants.look(machine.node)
       this.lookAtLevel(machine.node)
+      // While the cluster heals there is no census.
+      if (this.world.eventCount % 32 === 0) this.notePins(machine, machine.node)
     }
+  }
+
+  /** What a snapshot's receiver will need is kept beside the journal's budget. */
+  private notePins(machine: SimMachine, { host }: Node): void {
+    if ([...host.all()].some(each => host.snapshotter.pinnedIndex(each) !== null))
+      machine.pinnedAtMs = this.world.nowMs
   }
 
   /** It rises when every member supports more: whatever is written from then on, all of them can read. */
@@ -634,9 +642,7 @@ export class SimCluster {
       const stats = machine.journalStats()
       const { journalSegmentBytes, journalBudgetBytes } = this.settings
       const { nowMs } = this.world
-      // What a snapshot's receiver will need is kept beside the budget.
-      if ([...node.host.all()].some(each => node.host.snapshotter.pinnedIndex(each) !== null))
-        machine.pinnedAtMs = nowMs
+      this.notePins(machine, node)
       const isFree = nowMs - machine.pinnedAtMs > pinReleaseMs
       if (stats !== null && isFree && stats.usedBytes > 4 * journalBudgetBytes + 4 * journalSegmentBytes)
         invariants.violated(`${nodeId}: the journal takes ${stats.usedBytes} bytes`)
