@@ -177,6 +177,7 @@ export class Replica {
   private wasLeader = false
   /** The first full commit index that a leader sent since this start; stale reads wait until it is applied. */
   private freshFrom: number | null = null
+  private readonly lastAtStart: { readonly index: number; readonly term: number }
   /** The term whose leader is known to have committed in it: its commit index is all that there is. */
   private freshTerm = 0
   /** A received commit index that is not applied yet, and when it came. */
@@ -215,6 +216,8 @@ export class Replica {
       },
       storage,
     )
+    const { lastIndex } = this.raft
+    this.lastAtStart = { index: lastIndex, term: storage.term(lastIndex) ?? options.applied.term }
   }
 
   get isLeader(): boolean {
@@ -255,7 +258,10 @@ export class Replica {
    * may be, until all is applied that a leader has committed since.
    */
   get isFresh(): boolean {
-    return this.leadsKnowingly || (this.freshFrom !== null && this.appliedIndex >= this.freshFrom)
+    if (this.leadsKnowingly) return true
+    // A leader's message may be older than this start. Nothing was shown but what the log had then: it is applied, or replaced.
+    const isReplayed = this.appliedIndex >= this.lastAtStart.index || this.appliedTerm > this.lastAtStart.term
+    return isReplayed && this.freshFrom !== null && this.appliedIndex >= this.freshFrom
   }
 
   get waitsForDeadlines(): boolean {

@@ -589,7 +589,7 @@ export const mutations: readonly Mutation[] = [
     name: 'stale-read-after-restart',
     why: 'After a restart, a replica answers stale reads with older rows than before.',
     file: 'src/shard/replica.ts',
-    find: 'return this.leadsKnowingly || (this.freshFrom !== null && this.appliedIndex >= this.freshFrom)',
+    find: 'return isReplayed && this.freshFrom !== null && this.appliedIndex >= this.freshFrom',
     replace: 'return true',
   },
   {

@@ -573,3 +573,29 @@ describe('a leader that is deposed before its writes are replicated', () => {
     )
   })
 })
+
+describe('a follower that has just started', () => {
+  it('is not fresh by a heartbeat from before its start, for it may have shown all of its log', async () => {
+    const lone = new LoneHost()
+    lone.open()
+    const empty = entries(1, 2, 11).map(entry => ({ ...entry, data: new Uint8Array() }))
+    await lone.write({
+      replica: 7,
+      hardState: hardState(1, 5),
+      entries: empty,
+      configuration: configuration(8, 9),
+      reset: born,
+    })
+    await lone.restart()
+    for (const [commit, isFresh] of [
+      [6, false],
+      [10, true],
+    ] as const) {
+      lone.host.receive('n8', [
+        { group: 3, message: { ...draft('MsgHeartbeat', 7, 8, 1), commit, leaderCommit: commit } },
+      ])
+      await lone.run(10)
+      assert.equal(lone.host.replica(7)!.isFresh, isFresh)
+    }
+  })
+})
