@@ -66,6 +66,8 @@ export interface Recovered {
   readonly freeFiles: File[]
   /** A torn frame that was cut: its file and position. */
   readonly torn: { file: File; position: number } | null
+  /** The last frame that counts: the only one that may never have been synced. */
+  readonly last: { file: File; position: number; length: number } | null
   readonly nextSequence: number
   readonly previousCrc: number
   readonly frames: number
@@ -130,6 +132,9 @@ export function* recoverJournal(
     segments,
     freeFiles: files.filter(other => !used.has(other)),
     torn,
+    last: previous?.isValid
+      ? { file, position: previous.header.position, length: previous.header.length }
+      : null,
     nextSequence: torn !== null && skipped === 1 ? begun.header.sequence : replay.sequence + 1 + skipped,
     previousCrc: skipped === 1 ? 0 : replay.previousCrc,
     frames: replay.frames,

@@ -11,7 +11,7 @@ import { emptyBytes } from '../lib/bytes.ts'
 import { isNoSpace } from '../lib/no-space.ts'
 import type { Disk, File } from '../log/ports.ts'
 import { zeroFill } from '../log/store.ts'
-import { frameAlignment } from './frame.ts'
+import { align, frameAlignment } from './frame.ts'
 
 const prefix = 'segment-'
 /** Zeroes go out in commits of this size, so that a batch's sync never waits behind a whole file. */
@@ -172,6 +172,20 @@ export class SegmentFiles {
     this.whenPrepared?.()
     this.whenPrepared = null
   }
+}
+
+/**
+ * Makes a frame durable that an earlier process wrote. If its sync failed, the kernel shows it from the cache and takes its
+ * pages for clean: another sync would skip them, and the next power cut would tear a hole into what was built on it.
+ */
+export function rewriteFrame(file: File, position: number, length: number): void {
+  try {
+    file.write(position, file.read(position, align(length)))
+  } catch (error) {
+    // A full copy-on-write file system must not keep the node from starting. Such a hole is found as rot, never served.
+    if (!isNoSpace(error as Error)) throw error
+  }
+  file.sync()
 }
 
 /** Makes sure that a frame which was begun at `position`, torn, is never taken for one again. */

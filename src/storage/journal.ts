@@ -34,7 +34,7 @@ import { Copier, type Relocation } from './journal-copies.ts'
 import { SegmentReferences, segmentKey } from './journal-index.ts'
 import { isStoredAt, type ReplicaLog, ReplicaLogs } from './journal-log.ts'
 import { type Damage, type Recovered, recoverJournal } from './journal-recovery.ts'
-import { eraseFrame, type Segment, SegmentFiles } from './journal-segments.ts'
+import { eraseFrame, rewriteFrame, type Segment, SegmentFiles } from './journal-segments.ts'
 
 /** How long the last frame may be mistaken for a torn one, if it rots and the node crashes. */
 export const sealAfterMs = 50
@@ -633,6 +633,8 @@ export class Journal {
   private begin(recovered: Recovered | null, all: readonly Segment['file'][]): void {
     for (const segment of recovered?.segments ?? [])
       this.files.inUse.push({ ...segment, bytes: this.files.bytesOf(segment.file) })
+    if (recovered?.last != null)
+      rewriteFrame(recovered.last.file, recovered.last.position, recovered.last.length)
     if (recovered?.torn != null) eraseFrame(recovered.torn.file, recovered.torn.position)
     for (const file of recovered?.freeFiles ?? all) this.files.release(file)
     if (!this.isSealed) {

@@ -469,8 +469,10 @@ function putBytes(file: FileNode, position: number, bytes: Bytes): void {
     const pageIndex = Math.floor((position + at - count) / pageBytes)
     if (!file.pages.has(pageIndex) && zeroSector.compare(piece, 0, count, 0, count) === 0) continue
     const page = pageFor(file, pageIndex)
-    if (Buffer.compare(page.subarray(inPage, inPage + count), piece) === 0) continue
     const sector = Math.floor((position + at - count) / sectorBytes)
+    // The same bytes again change nothing, unless the device lacks them.
+    const isSame = Buffer.compare(page.subarray(inPage, inPage + count), piece) === 0
+    if (isSame && !file.below.some(layer => layer.has(sector))) continue
     const known = file.dirty.get(sector)
     if (known === undefined) {
       const start = inPage - inSector

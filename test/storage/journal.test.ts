@@ -192,13 +192,13 @@ describe('the seal of the journal', () => {
     assert.equal(harness.journal.stats().seals, seals)
   })
 
-  it('is written at a clean stop, so that the next start changes nothing', () => {
+  it('is written at a clean stop, so that the next start adds no frame', () => {
     const harness = opened()
     harness.write(record(1, { hardState: state(1) }))
     harness.close()
-    const { bytesWritten } = harness.disk.counts
     harness.restart()
-    assert.equal(harness.disk.counts.bytesWritten, 0, `before ${bytesWritten}`)
+    assert.equal(harness.journal.stats().frames, 0)
+    assert.equal(harness.disk.counts.bytesWritten, 512, 'the seal itself, once more')
   })
 
   it('lets a batch that comes meanwhile follow it', () => {
@@ -386,6 +386,18 @@ describe('a failed sync of the journal', () => {
     assert.equal((errors[0] as { code: string }).code, 'STORAGE_FAILED')
     assert.ok(errors.every(error => error === errors[0]))
     assert.equal(harness.disk.counts.writes, writes)
+  })
+
+  it('leaves a frame in the cache alone, which the next process makes durable before it builds on it', () => {
+    const harness = opened()
+    harness.write(record(1, { hardState: state(1) }))
+    harness.disk.failOnce('sync')
+    const entries = harness.entriesOf(1, 3, 1)
+    assert.throws(() => harness.write(record(1, { entries })), { code: 'STORAGE_FAILED' })
+    harness.open()
+    harness.settle()
+    assert.equal(harness.journal.lastIndex(1), 3)
+    assert.deepEqual(harness.disk.unsynced(), [])
   })
 
   it('of a seal or of the spare is final too', () => {
