@@ -14,6 +14,7 @@ import type { Inflights } from '../../src/raft/tracker.ts'
 import { type HostLimits, hostLimits } from '../../src/shard/host-options.ts'
 import { nodeUncommittedBytesMax, queuedMax, type Replica, sendersMax } from '../../src/shard/replica.ts'
 import { incomingMax } from '../../src/shard/snapshot-receiver.ts'
+import { ownEntryBytesMax } from './journal-rules.ts'
 
 /** A checkpoint that is due is made in this time, ms, on a disk that works. */
 const checkpointMsMax = 4_000
@@ -101,14 +102,17 @@ export class Bounds {
     this.within(nodeId, 'calls under way', underWay, callsMax)
     this.within(nodeId, 'bytes of calls under way', bytesUnderWay, callBytesMax)
     let uncommitted = 0
+    let own = 0
     for (const replica of host.all()) {
       if (replica.halted !== null) continue
       uncommitted += replica.raft.uncommittedBytes
+      if (replica.isLeader) own += ownEntryBytesMax
       this.lookAt(nodeId, replica)
     }
-    // What each group's own limit lets through is checked above; all together one proposal may pass it.
+    // What each group's own limit lets through is checked above; all together one proposal may pass it, and the clock
+    // entry or sweep of each leader, which waits for no room.
     const max = inside.options.uncommittedBytesMax ?? nodeUncommittedBytesMax
-    this.within(nodeId, 'uncommitted bytes of all groups', uncommitted, max + this.largestProposal)
+    this.within(nodeId, 'uncommitted bytes of all groups', uncommitted, max + this.largestProposal + own)
   }
 
   private lookAt(node: string, replica: Replica): void {

@@ -18,7 +18,7 @@ import { bornHash, entryHash, type GroupTruth, type ReplicaLedger } from './ledg
 import { asRead } from './releases.ts'
 
 /** A clock entry or a sweep takes less. */
-const ownEntryBytesMax = 64
+export const ownEntryBytesMax = 64
 
 /** How far a stamp may be ahead of the median of the voters' clocks, and what a heartbeat may be late. */
 const stampOffMsMax = 500 + 250

@@ -324,6 +324,13 @@ export class SimMachine {
     return this.rememberedMs !== null && (this.node === null || clusterClockOf(this.node).greetingMs > 0)
   }
 
+  /** Its node last heard of a clock that was set ahead, and not yet that it is right again. */
+  get remembersWrongClock(): boolean {
+    if (this.node === null) return false
+    const { heard } = clusterClockOf(this.node) as unknown as { heard: Map<string, { wall: number }> }
+    return [...heard.values()].some(({ wall }) => wall + this.clock.now() > this.clock.wall() + 500)
+  }
+
   /** While no process runs: the next one is reached there, and nobody where it was. */
   moveTo(address: string): void {
     assert(this.node === null, `${this.nodeId}: a process runs`)

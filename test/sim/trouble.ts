@@ -490,6 +490,7 @@ export class Trouble {
       case 'wall-step': {
         // One clock at a time: of three, two must be right for anybody to know the time. One voter starts with its own alone.
         if (this.hasSingleVoters || machines.some(each => each.wallOffsetMs !== 0)) return false
+        if (machines.some(each => each.remembersWrongClock)) return false
         const size = [1_000, 4_000, 30_000, dayMs, 365 * dayMs * 3][Math.floor(pick / 64) % 5]!
         machine.setWall(size * (amount - 0.5) * 2)
         this.later(forMs, () => machine.setWall(0))
@@ -673,6 +674,12 @@ export class Trouble {
       if (![...its.voters, ...its.votersOutgoing].some(isHere)) continue
       isVoter = true
       if (its.votersOutgoing.length > 0 || its.voters.length < 3) return false
+      // A voter goes by a joint configuration until it hears that its end is committed, and so needs the old majority.
+      const heard = Math.min(...its.voters.map(id => invariants.ledgers.get(id)?.commit ?? 0))
+      const isNeeded = (old: readonly number[]) => old.length < 3 && old.some(isHere)
+      const from = Math.max(...[...configurations.keys()].filter(index => index <= heard))
+      if ([...configurations].some(([index, { voters }]) => index >= from && isNeeded(voters.votersOutgoing)))
+        return false
     }
     return isVoter && this.leaver === null
   }
