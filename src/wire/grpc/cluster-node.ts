@@ -2,6 +2,7 @@
  * clusterpb.ClusterNode: decodes requests into calls for the node, and encodes their results. What a command means and where
  * it runs is decided by the layers below.
  */
+import { setMaxListeners } from 'node:events'
 import type {
   ServerDuplexStream,
   ServerUnaryCall,
@@ -172,6 +173,8 @@ export class ClusterNodeHandlers {
   private streamCommand(stream: CommandStream): void {
     let use: 'commands' | 'bulk' | null = null
     const abort = new AbortController()
+    // Each call of the window may listen.
+    setMaxListeners(0, abort.signal)
     const order = new CallOrder()
     const caller = this.callerOf(stream.metadata)
     const memory = memoryOf(stream)
@@ -292,6 +295,8 @@ class UnaryCall implements Call {
   get signal(): AbortSignal {
     if (this.controller === null) {
       const controller = new AbortController()
+      // Each part of a call that is scattered over shards may listen.
+      setMaxListeners(0, controller.signal)
       this.controller = controller
       if (this.arrival.isCancelled) controller.abort()
       else this.arrival.onCancelled(() => this.isAnswered || controller.abort())

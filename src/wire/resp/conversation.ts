@@ -2,6 +2,7 @@
  * One connection of a Redis client: commands begin as they come and are answered in their order. Calls on one shard keep
  * their order, too (node/call-order.ts), so a pipeline does what it would do one by one, and shards work concurrently.
  */
+import { setMaxListeners } from 'node:events'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Fifo } from '../../lib/fifo.ts'
 import { CallOrder } from '../../node/call-order.ts'
@@ -73,6 +74,8 @@ export class Conversation implements Session {
     dispatcher.conversations.set(this.id, this)
     this.memory = connection.begin()
     this.signal = this.abort.signal
+    // Each command that is under way may listen.
+    setMaxListeners(0, this.signal)
     this.parser = new RespParser(words => this.take(words))
     const { socket } = connection
     socket.on('data', (chunk: Buffer) => this.received(chunk))
