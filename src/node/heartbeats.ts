@@ -94,8 +94,10 @@ export class Heartbeats {
     const { detector } = this.options
     this.exchange(address).then(
       answer => {
-        // Another node may have this address now.
-        detector.noteCall(nodeId, answer.view[0]?.nodeId === nodeId)
+        // Another node may have this address now, or one of this name that has lost its directory: the member is gone.
+        const [sender] = answer.view
+        const { storeId } = detector.view.member(nodeId) ?? {}
+        detector.noteCall(nodeId, sender?.nodeId === nodeId && sender.storeId === storeId)
         this.receive(answer)
       },
       () => detector.noteCall(nodeId, false),

@@ -383,3 +383,15 @@ describe('a simulated cluster', () => {
     assert.deepEqual([...cluster.violations, ...invariants!.violations], [])
   })
 })
+
+describe('a node that has lost its directory', () => {
+  it('is found dead although an empty process answers under its name', async () => {
+    const cluster = new SimCluster(7)
+    assert.ok(await cluster.boot(3))
+    const [first, second] = cluster.machines as [SimMachine, SimMachine]
+    second.wipe()
+    void second.start({ seeds: ['nowhere:1'] })
+    await cluster.world.run(cluster.world.nowMs + 20_000)
+    assert.equal(first.node?.status().nodes.find(each => each.nodeId === second.nodeId)?.state, 'dead')
+  })
+})
