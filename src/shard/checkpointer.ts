@@ -60,8 +60,9 @@ export class Checkpointer {
     for (const id of this.options.journal.pinnedBy()) {
       const replica = this.replicas.get(id)
       if (replica === undefined || replica.halted !== null) continue
-      if (this.isBehind(replica, 1) && this.snapshotter.pinnedIndex(replica) === null) return replica
+      // First: under steady writes a replica is always behind its checkpoint, and would keep its entries past any budget.
       this.compact(replica, 0)
+      if (this.isBehind(replica, 1) && this.snapshotter.pinnedIndex(replica) === null) return replica
     }
     // The one that has waited longest: on a slow disk the first few would be due again and again, and the others grow for ever.
     let oldest: Replica | null = null

@@ -155,7 +155,6 @@ export class Host implements Loop {
     const replica = this.replicas.get(id)
     const destroyed = this.replicas.destroy(id)
     if (replica !== undefined) {
-      this.dirty.delete(replica)
       this.elections.forget(replica)
       this.snapshotter.forget(replica)
       this.snapshotReceiver.forget(replica)
@@ -301,7 +300,10 @@ export class Host implements Loop {
     this.elections.replaceDeadLeaders()
     const isTick = this.isTickDue
     if (isTick) this.tickAll()
-    const dirty = [...this.dirty].sort((a, b) => a.id - b.id)
+    // A checkpoint may end after its replica was destroyed, whose entries have left the journal by then.
+    const dirty = [...this.dirty]
+      .filter(each => this.replicas.get(each.id) === each)
+      .sort((a, b) => a.id - b.id)
     this.dirty.clear()
     const left = dirty.some(replica => replica.hasQueued) ? this.uncommittedRoom() : noRoomNeeded
     const { isHolding: isHeld } = this

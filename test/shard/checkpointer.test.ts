@@ -24,6 +24,28 @@ describe('checkpoints of a node', () => {
     assert.ok(Math.max(...behind) < 100, behind.join())
   })
 
+  it('keep the journal within its budget while writes never pause', async () => {
+    const lone = await started({})
+    for (let round = 0; round < 1_000; round++) {
+      lone.propose(1, 'SET', 'k', 'v'.repeat(2_000))
+      await lone.run(0.25)
+    }
+    const { usedBytes, budgetBytes } = lone.life.journal.stats()
+    assert.ok(usedBytes <= 2 * budgetBytes, `${usedBytes} of ${budgetBytes} bytes`)
+  })
+
+  it('give no further turn to a replica that was destroyed meanwhile', async ({ mock }) => {
+    const lone = await started({ checkpointAgeMsMax: 500 })
+    await lone.put(1, 'k', 'v')
+    const replica = lone.host.replica(1)!
+    const { checkpointedAtMs } = replica
+    assert.ok(await lone.run(1_000, () => replica.checkpointedAtMs > checkpointedAtMs))
+    const asked = mock.method(replica.raft, 'hasReady')
+    await lone.waitFor(lone.host.destroy(1))
+    await lone.run(100)
+    assert.equal(asked.mock.callCount(), 0)
+  })
+
   it('are spread over half of the age at which they are due', async () => {
     const lone = await started({ checkpointAgeMsMax: 8_000 })
     for (const id of replicas) await lone.put(id, 'k', 'v')

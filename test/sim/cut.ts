@@ -46,6 +46,7 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
     )
     return outcome
   }
+  const askedNode = asked.node
   const underWay = read(asked)
   // It answers from its first commit on.
   const isElected = () => {
@@ -55,7 +56,8 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
   }
   await world.run(beganMs + callMs, () => isElected() || underWay.isOver)
   await world.run(world.nowMs + answerMsMax, () => underWay.isOver)
-  if (!underWay.isOver)
+  // A process that was still stopping took the call with it.
+  if (!underWay.isOver && asked.node === askedNode)
     return `a read at ${asked.nodeId} waits for ${old.nodeId}, which is cut off, though group ${group} has another leader`
 
   if (underWay.code === 'answered') sightings.see('cutLeaderLeft')

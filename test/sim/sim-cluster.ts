@@ -118,6 +118,8 @@ export class SimMachine {
   private rememberedMs: { readonly clusterMs: number; readonly atMs: number } | null = null
   /** When something was last kept in its journal for somebody who gets a snapshot. */
   pinnedAtMs = 0
+  /** How many frames its journal had written when it was first seen far past its budget. */
+  overAtFrame = Number.POSITIVE_INFINITY
   /** Of the clock of each process to come. */
   readonly clockFaults: ClockFaults = { ...goodClock }
   /** How long the disk takes to sync, ms: at least, and the mean of what comes on top. */
@@ -322,6 +324,10 @@ export class SimMachine {
   /** Its process, or the next one, knows the cluster's time by more than wall clocks. */
   get knowsTime(): boolean {
     return this.rememberedMs !== null && (this.node === null || clusterClockOf(this.node).greetingMs > 0)
+  }
+
+  get isJournalPinned(): boolean {
+    return (this.journal?.pinnedBy().length ?? 0) > 0
   }
 
   /** Its node last heard of a clock that was set ahead, and not yet that it is right again. */
@@ -651,8 +657,12 @@ export class SimCluster {
       const { nowMs } = this.world
       this.notePins(machine, node)
       const isFree = nowMs - machine.pinnedAtMs > pinReleaseMs
-      if (stats !== null && isFree && stats.usedBytes > 4 * journalBudgetBytes + 4 * journalSegmentBytes)
-        invariants.violated(`${nodeId}: the journal takes ${stats.usedBytes} bytes`)
+      if (stats !== null && isFree && stats.usedBytes > 4 * journalBudgetBytes + 4 * journalSegmentBytes) {
+        // Segments that nobody needs go with the next frame: a journal that writes nothing keeps them.
+        machine.overAtFrame = Math.min(machine.overAtFrame, stats.frames)
+        if (machine.isJournalPinned || stats.frames > machine.overAtFrame + 1)
+          invariants.violated(`${nodeId}: the journal takes ${stats.usedBytes} bytes`)
+      } else machine.overAtFrame = Number.POSITIVE_INFINITY
       if (stats !== null && stats.bytesCopied > 0) sightings.see('entriesCopied')
       if (stats !== null) {
         const heldBytes = (stats.segments + stats.freeSegments) * journalSegmentBytes
