@@ -45,6 +45,7 @@ export class Road {
       [1, east],
       [-1, east],
     ] as const
+    const ring = ends[0]! < ends[1]! ? corners : corners.toReversed()
     const shapes: readonly Shape[] = [
       {
         kind: 'box',
@@ -53,7 +54,7 @@ export class Road {
         east: turned(east),
       },
       { kind: 'circle', latitude: 0, longitude: turned(middle), meters: reach * metersADegree },
-      { kind: 'polygon', corners: corners.map(([latitude, longitude]) => ({ latitude, longitude })) },
+      { kind: 'polygon', corners: ring.map(([latitude, longitude]) => ({ latitude, longitude })) },
     ]
     const has = (place: string) => inside.map(turned).includes(Number(place.split(' ')[1]))
     return { shape: shapes[random.below(shapes.length)]!, has }
