@@ -287,8 +287,7 @@ export class Trouble {
   }
 
   private start(machine: SimMachine): void {
-    // A process that met a failing disk is started again on a machine that was switched off and on: what the kernel's
-    // cache held and the stateDisk does not would else be taken for durable.
+    // A process that met a failing disk is started again on a machine that was switched off and on.
     if (machine.ended !== null) machine.powerCycle()
     const seeds = this.cluster.machines.map(each => each.address)
     const started = machine.start({ seeds })

@@ -53,7 +53,7 @@ const version = 1
 const flagSession = 1
 const flagWide = 2
 const flagIndependent = 4
-const sessionIdBytes = 16
+export const sessionIdBytes = 16
 
 export function encodeEnvelope(envelope: Envelope): Bytes {
   const writer = new ByteWriter(envelopeBytes(envelope))

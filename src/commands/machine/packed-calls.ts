@@ -15,6 +15,7 @@ import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromUtf8, toName, toUtf8 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
+import { sessionIdBytes } from './envelope.ts'
 import { readReply, writeReply } from './reply-codec.ts'
 
 export interface PackedCall {
@@ -30,7 +31,6 @@ export type Outcome = { readonly reply: Reply; readonly revision: number; readon
 const flagSession = 1
 const flagShard = 2
 const flagStale = 4
-const sessionIdBytes = 16
 /** As many as a call of gRPC may have. */
 const argumentsMax = 100_000
 
