@@ -15,6 +15,7 @@ import { namesHost } from './lib/certificates.ts'
 import { systemClock } from './lib/clock.ts'
 import { deferred } from './lib/deferred.ts'
 import type { Logger } from './lib/logger.ts'
+import { isNoSpace } from './lib/no-space.ts'
 import { loadNodeCertificates, pathsOf } from './lib/node-certificates.ts'
 import { openFilesMax } from './lib/open-files.ts'
 import { systemRandom } from './lib/prng.ts'
@@ -74,8 +75,9 @@ export const startNode: StartNode = async (settings, log) => {
   try {
     return await bind(settings, log, directory, trust, opened, close)
   } catch (error) {
+    const refusal = isNoSpace(error) ? directory.noRoomToStart(error as Error) : error
     await close()
-    throw error
+    throw refusal
   }
 }
 

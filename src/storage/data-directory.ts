@@ -162,6 +162,12 @@ export class DataDirectory {
     this.current = next
   }
 
+  /** A write of the start found no room: the DATA_DIR error to end with. The reserve goes, so that the next start has that room. */
+  noRoomToStart(error: Error): RoundhouseError {
+    const advice = giveUpReserve(this.path) ? 'its reserve was given up: start again' : 'free some space'
+    return refusal(this.path, `no room to start (${systemReason(error)}); ${advice}`)
+  }
+
   /** Lets the next process in. The directory's files must be closed before; `isClean`: and they were, without trouble. */
   close(isClean = false): void {
     if (isClean && this.lock !== null && this.failure === null) noteClean(this.path)

@@ -244,14 +244,10 @@ export class Members {
       this.options.tell('left', { node: member.id })
       return
     }
-    const isMeant = this.reading(member, 'failed') !== 0
+    const after = this.reading(member, 'failed') !== 0 ? 'a failed sync' : refusedStart(member)
     this.turn(member, 'failed', 0)
-    this.options.tell('ended by itself', {
-      node: member.id,
-      ...exit,
-      after: isMeant ? 'a failed sync' : 'nothing',
-    })
-    if (!isMeant) {
+    this.options.tell('ended by itself', { node: member.id, ...exit, after: after ?? 'nothing' })
+    if (after === null) {
       const death = `${member.id} ended by itself (${exit.signal ?? exit.code}): ${lastError(member)}`
       this.deaths.push(death)
       this.onDeath(new Error(death))
@@ -266,6 +262,12 @@ export class Members {
 function lastError({ process }: Member): string {
   const lines = process.output.trimEnd().split('\n')
   return (lines.findLast(line => /"level":"error"|Error/.test(line)) ?? lines.at(-1) ?? '').slice(0, 500)
+}
+
+/** A node that runs outlives a full disk. One that starts needs some room, and says so. */
+function refusedStart(member: Member): string | null {
+  const last = member.process.output.trimEnd().split('\n').at(-1) ?? ''
+  return last.includes('"code":"DATA_DIR"') && last.includes('ENOSPC') ? 'a start on a full disk' : null
 }
 
 /** What is not in place yet; null when nothing is missing. */

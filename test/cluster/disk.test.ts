@@ -21,7 +21,8 @@ const mebibyte = 2 ** 20
 
 /** All nodes' fdatasync can be told to fail or to stall. */
 const sickDisks = { NODE_OPTIONS: `--import ${new URL('./sick-disk.mjs', import.meta.url).href}` }
-const say = (node: NodeProcess, order: 'fail' | 'stall') => writeFileSync(`${node.dataDir}.sick`, order)
+const say = (node: NodeProcess, order: 'fail' | 'stall' | 'full') =>
+  writeFileSync(`${node.dataDir}.sick`, order)
 const heal = (node: NodeProcess) => rmSync(`${node.dataDir}.sick`)
 
 const loadOf = (
@@ -34,7 +35,7 @@ describe('a sick disk', () => {
   const shared = Cluster.shared({ shardCount: 8, env: sickDisks })
 
   it(
-    'whose fdatasync fails ends the node with the file named; the others go on, and a start with a good disk brings it back',
+    'whose fdatasync fails ends the node with the file named; the others go on; a start without room says so, and one with a good disk brings it back',
     shared(async cluster => {
       const node = cluster.node(2)
       const load = loadOf(cluster, 'failed')
@@ -52,6 +53,17 @@ describe('a sick disk', () => {
         new RegExp(`${node.dataDir}/journal/segment-\\d+: EIO: i/o error, fdatasync`),
       )
       await load.writesMore(200)
+
+      // The journal is not sealed, so the start has to write.
+      say(node, 'full')
+      writeFileSync(join(node.dataDir, 'reserve'), 'kept for this')
+      assert.deepEqual(await node.start().ended, { code: 1, signal: null })
+      assert.match(
+        node.output.trimEnd().split('\n').at(-1)!,
+        /"code":"DATA_DIR".*no room to start \(ENOSPC: no space left on device\); its reserve was given up/,
+      )
+      assert.equal(existsSync(join(node.dataDir, 'reserve')), false)
+
       heal(node)
       node.start()
       await cluster.settled()
