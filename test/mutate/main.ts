@@ -1,15 +1,15 @@
 /**
- * `npm run mutate`: is the simulator any good? Each deliberate bug of mutations.ts is put into a copy of the source, and
- * seeds run there until one fails. A bug that no seed catches is a hole in the simulator.
+ * `npm run mutate`: is the simulator any good? Each deliberate bug of mutations.ts is compiled into a simulator of its own,
+ * which runs seeds until one fails. A bug that no seed catches is a hole in the simulator.
  *
  * Control: a seed counts only if the source without the bug passes it. One child at a time, and nice: it may take hours.
  */
 import { spawn } from 'node:child_process'
-import { cpSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { applyMutation } from './apply.ts'
+import { compileHunt, root } from './compile.ts'
 import { type Mutation, mutations } from './mutations.ts'
 import { mutationsTable } from './table.ts'
 
@@ -20,7 +20,7 @@ const defaultControl = 10
 
 const help = `Usage: npm run mutate -- [options]
 
-Puts each deliberate bug into a copy of the source and simulates until a seed fails.
+Compiles each deliberate bug into a simulator of its own and simulates until a seed fails.
 
   --only NAME[,NAME]   only these bugs
   --list               what there is, and why it is wrong
@@ -37,7 +37,7 @@ interface Verdict {
   /** null: it survived. */
   readonly caughtBy: string | null
   readonly seed: number | null
-  /** AttemptResult, the one that failed included. */
+  /** Those that were tried, the one that failed included. */
   readonly seeds: number
   readonly seconds: number
 }
@@ -73,26 +73,18 @@ const unknown = names?.filter(name => !mutations.some(each => each.name === name
 if (unknown.length > 0) usage(`no such bug: ${unknown.join(', ')}`)
 const wanted = mutations.filter(({ name }) => names === null || names.includes(name))
 
-const root = join(import.meta.dirname, '../..')
-const copy = mkdtempSync(join(tmpdir(), 'roundhouse-mutate-'))
-for (const name of ['src', 'test', 'package.json', 'tsconfig.json'])
-  cpSync(join(root, name), join(copy, name), { recursive: true })
-symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'))
+const clean = await compileHunt(null)
 
 let running: ReturnType<typeof spawn> | null = null
-const end = () => {
-  running?.kill('SIGKILL')
-  rmSync(copy, { recursive: true, force: true })
-}
-process.on('exit', end)
+process.on('exit', () => running?.kill('SIGKILL'))
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130))
 
-/** Runs seeds in the copy as it is now, until one fails. */
-function hunt(first: number, count: number): Promise<Hunt> {
+/** Runs seeds until one fails. */
+function hunt(program: string, first: number, count: number): Promise<Hunt> {
   return new Promise((resolve, reject) => {
-    const node = ['--max-old-space-size=2048', '--import', 'tsx', 'test/mutate/hunt.ts']
+    const node = ['--max-old-space-size=2048', '--max-semi-space-size=64', '--enable-source-maps', program]
     const args = ['-n', '15', process.execPath, ...node, '--from', String(first), '--seeds', String(count)]
-    const child = spawn('nice', args, { cwd: copy, stdio: ['ignore', 'pipe', 'pipe'] })
+    const child = spawn('nice', args, { stdio: ['ignore', 'pipe', 'pipe'] })
     running = child
     let begun: number | null = null
     let found: Hunt = { seed: null, failure: null }
@@ -141,22 +133,15 @@ function hunt(first: number, count: number): Promise<Hunt> {
 const control = new Map<number, string | null>()
 
 async function isClean(seed: number): Promise<boolean> {
-  if (!control.has(seed)) control.set(seed, (await hunt(seed, 1)).failure)
+  if (!control.has(seed)) control.set(seed, (await hunt(clean, seed, 1)).failure)
   return control.get(seed) === null
 }
 
 async function judge(mutation: Mutation): Promise<Verdict> {
-  const path = join(copy, mutation.file)
-  const source = readFileSync(path, 'utf8')
   const started = Date.now()
+  const program = await compileHunt(mutation)
   for (let first = from; first < from + seedsMax; ) {
-    writeFileSync(path, applyMutation(mutation, source))
-    let found: Hunt
-    try {
-      found = await hunt(first, from + seedsMax - first)
-    } finally {
-      writeFileSync(path, source)
-    }
+    const found = await hunt(program, first, from + seedsMax - first)
     if (found.seed === null) break
     if (await isClean(found.seed)) {
       const seconds = (Date.now() - started) / 1000
@@ -180,10 +165,10 @@ function short(text: string): string {
 }
 
 // Before hours of work: all of them fit the source.
-for (const mutation of wanted) applyMutation(mutation, readFileSync(join(copy, mutation.file), 'utf8'))
+for (const mutation of wanted) applyMutation(mutation, readFileSync(join(root, mutation.file), 'utf8'))
 const seedsFailed: { seed: number; failure: string }[] = []
 for (let first = from; first < from + controlSeeds; ) {
-  const { seed, failure } = await hunt(first, from + controlSeeds - first)
+  const { seed, failure } = await hunt(clean, first, from + controlSeeds - first)
   for (let passed = first; passed < (seed ?? from + controlSeeds); passed++) control.set(passed, null)
   if (seed === null) break
   control.set(seed, failure)

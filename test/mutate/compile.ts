@@ -1,0 +1,40 @@
+/** The simulator as one file, with or without a bug in it. It starts sooner and runs faster than its sources under tsx. */
+import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import type * as Esbuild from 'esbuild'
+import { applyMutation } from './apply.ts'
+import type { Mutation } from './mutations.ts'
+
+export const root = join(import.meta.dirname, '../..')
+
+// The compiler that tsx brings, as in test/bundle.mjs.
+const esbuild = createRequire(import.meta.resolve('tsx'))('esbuild') as typeof Esbuild
+
+/** Below node_modules, so that packages are found from there. */
+const cache = join(root, 'node_modules', '.cache')
+mkdirSync(cache, { recursive: true })
+const home = mkdtempSync(join(cache, 'roundhouse-mutate-'))
+process.on('exit', () => rmSync(home, { recursive: true, force: true }))
+
+/** Each file as it was first read: edits during a long run do not count. */
+const sources = new Map<string, string>()
+
+/** Compiles hunt.ts and answers the path of the program, which the next call for a bug replaces. */
+export async function compileHunt(mutation: Mutation | null): Promise<string> {
+  const outfile = join(home, mutation === null ? 'clean.mjs' : 'with-bug.mjs')
+  const load = ({ path }: Esbuild.OnLoadArgs): Esbuild.OnLoadResult => {
+    const source = sources.get(path) ?? readFileSync(path, 'utf8')
+    sources.set(path, source)
+    const isMutated = mutation !== null && path === join(root, mutation.file)
+    return { contents: isMutated ? applyMutation(mutation, source) : source, loader: 'ts' }
+  }
+  await esbuild.build({
+    entryPoints: [join(import.meta.dirname, 'hunt.ts')],
+    outfile,
+    plugins: [{ name: 'mutation', setup: build => build.onLoad({ filter: /\.ts$/ }, load) }],
+    ...{ bundle: true, packages: 'external', format: 'esm', platform: 'node', target: 'node20' },
+    ...{ sourcemap: true, sourcesContent: false, logLevel: 'error' },
+  })
+  return outfile
+}
