@@ -22,7 +22,7 @@ export const queueBytesMax = 1024 * 1024
 const fullRetryMs = 20
 /** Between two tries after an error: a full disk stays full for a while. */
 const errorRetryMs = 1_000
-/** How long the end of a process waits for its log. */
+/** A log that has taken nothing for so long is stuck. The end of a process does not wait for it then. */
 const flushMsMax = 1_000
 const tooSlow = 'they were not read or written fast enough'
 
@@ -38,7 +38,8 @@ export class LogWriter {
   private rest: Uint8Array | null = null
   /** The sink has not answered yet. */
   isWriting = false
-  private writingSinceMs = 0
+  /** When the sink last took a part of `rest`, or was first offered it. */
+  private progressAtMs = 0
   private cancelRetry: (() => void) | null = null
   private dropped = 0
   private why = tooSlow
@@ -61,11 +62,11 @@ export class LogWriter {
     this.pump()
   }
 
-  /** Resolves when all is written, or can't be: after an error, or a second without progress to the end. */
+  /** Resolves when all is written, or can't be: after an error, or when the log is stuck. */
   flush(): Promise<void> {
     return new Promise(resolve => {
       // Not the clock's: its timers keep no process alive, and this one must live so long.
-      const timer = setTimeout(resolve, flushMsMax)
+      const timer = setTimeout(resolve, this.flushMsLeft)
       this.waiters.push(() => {
         clearTimeout(timer)
         resolve()
@@ -76,9 +77,8 @@ export class LogWriter {
 
   /** Last words: writes what waits before it returns, as far as that is possible within a second. */
   flushNow(): void {
-    const deadline = this.clock.now() + flushMsMax
-    // A write that has been under way for so long hangs, and another one would hang with it.
-    if (this.isWriting && this.clock.now() - this.writingSinceMs > flushMsMax) return
+    // Of a stuck log it is over already: where one write hangs, another one would hang with it.
+    const deadline = this.clock.now() + this.flushMsLeft
     const begun = this.isWriting || this.rest === null ? [] : [this.rest]
     let left: Uint8Array = Buffer.concat([...begun, Buffer.from(this.lines.join(''))])
     this.lines = []
@@ -92,6 +92,10 @@ export class LogWriter {
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, fullRetryMs)
       }
     }
+  }
+
+  private get flushMsLeft(): number {
+    return this.rest === null ? flushMsMax : Math.max(0, this.progressAtMs + flushMsMax - this.clock.now())
   }
 
   private push(line: string): void {
@@ -112,7 +116,6 @@ export class LogWriter {
       return
     }
     this.isWriting = true
-    this.writingSinceMs = this.clock.now()
     this.sink.write(this.rest!, (error, count) => {
       this.isWriting = false
       if (error === null) this.taken(count)
@@ -130,11 +133,13 @@ export class LogWriter {
     if (this.lines.length === 0) return false
     this.rest = Buffer.from(this.lines.join(''))
     this.lines = []
+    this.progressAtMs = this.clock.now()
     return true
   }
 
   private taken(count: number): void {
     this.rest = this.rest!.subarray(count)
+    if (count > 0) this.progressAtMs = this.clock.now()
     if (this.rest.byteLength === 0) {
       this.rest = null
       this.queued = this.lines.reduce((sum, line) => sum + line.length, 0)

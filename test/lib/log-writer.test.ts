@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setTimeout } from 'node:timers/promises'
 import { type LogSink, LogWriter, queueBytesMax } from '../../src/lib/log-writer.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 
@@ -80,6 +81,19 @@ describe('the writer of a log', () => {
     await run(100)
     assert.match(sink.text, new RegExp(`"lines":${2 * linesMax},`))
   })
+
+  for (const trouble of ['hangs', 'is not read'])
+    it(`ends without waiting for a log that ${trouble}, and has taken nothing for a second`, async () => {
+      const { writer, sink, run } = make()
+      if (trouble === 'hangs') sink.held = nothingHeld
+      else sink.code = 'EAGAIN'
+      writer.write('stuck\n')
+      await run(1_000)
+      writer.write('last\n')
+      assert.equal(await Promise.race([writer.flush(), setTimeout(500, 'waits')]), undefined)
+      writer.flushNow()
+      assert.equal(sink.text, '')
+    })
 
   it('ends at once where writes fail', async () => {
     const { writer, sink } = make()
