@@ -118,6 +118,8 @@ export class SimMachine {
   private rememberedMs: { readonly clusterMs: number; readonly atMs: number } | null = null
   /** When something was last kept in its journal for somebody who gets a snapshot. */
   pinnedAtMs = 0
+  /** When its journal was last seen to wait for no replica. */
+  unpinnedAtMs = 0
   /** How many frames its journal had written when it was first seen far past its budget. */
   overAtFrame = Number.POSITIVE_INFINITY
   /** Of the clock of each process to come. */
@@ -512,6 +514,7 @@ export class SimCluster {
   private notePins(machine: SimMachine, { host }: Node): void {
     if ([...host.all()].some(each => host.snapshotter.pinnedIndex(each) !== null))
       machine.pinnedAtMs = this.world.nowMs
+    if (!machine.isJournalPinned) machine.unpinnedAtMs = this.world.nowMs
   }
 
   /** It rises when every member supports more: whatever is written from then on, all of them can read. */
@@ -660,7 +663,9 @@ export class SimCluster {
       if (stats !== null && isFree && stats.usedBytes > 4 * journalBudgetBytes + 4 * journalSegmentBytes) {
         // Segments that nobody needs go with the next frame: a journal that writes nothing keeps them.
         machine.overAtFrame = Math.min(machine.overAtFrame, stats.frames)
-        if (machine.isJournalPinned || stats.frames > machine.overAtFrame + 1)
+        // When it writes again they go a few a frame, and for a moment the oldest one left is another replica's.
+        const isHeld = nowMs - machine.unpinnedAtMs > pinReleaseMs
+        if (isHeld || stats.frames > machine.overAtFrame + 1)
           invariants.violated(`${nodeId}: the journal takes ${stats.usedBytes} bytes`)
       } else machine.overAtFrame = Number.POSITIVE_INFINITY
       if (stats !== null && stats.bytesCopied > 0) sightings.see('entriesCopied')
