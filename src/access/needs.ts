@@ -120,7 +120,7 @@ function keyNeeds(command: Command, args: readonly Bytes[]): Need[] {
 
 /** Values are not looked through for options. */
 function wordOf(arg: Bytes): string {
-  return arg.byteLength > 8 ? '' : toLatin1(arg).toUpperCase()
+  return arg.length > 8 ? '' : toLatin1(arg).toUpperCase()
 }
 
 function groupNeed(name: string, args: readonly Bytes[]): GroupNeed {

@@ -52,8 +52,8 @@ function keyPrefixesOf(rules: readonly Need[], action: Action): Bytes[] {
 }
 
 function startsWith(bytes: Bytes, prefix: Bytes): boolean {
-  const { byteLength } = prefix
-  if (bytes.byteLength < byteLength) return false
-  for (let i = 0; i < byteLength; i++) if (bytes[i] !== prefix[i]) return false
+  const { length } = prefix
+  if (bytes.length < length) return false
+  for (let i = 0; i < length; i++) if (bytes[i] !== prefix[i]) return false
   return true
 }

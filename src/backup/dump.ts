@@ -152,7 +152,7 @@ function* elementsOf(
     const prefix = prefixes.element + header.generation
     // Outside of head and tail lies what a trim left to the sweeper.
     for (const [, value] of rows.range(prefix + numberKey(header.head), prefix + numberKey(header.tail)))
-      yield [jsonOf(value), value.byteLength]
+      yield [jsonOf(value), value.length]
     return
   }
   const prefix = prefixes.field + header.generation
@@ -160,16 +160,16 @@ function* elementsOf(
     const rowName = row.slice(prefix.length)
     if (header.type === 'set') {
       const member = nameOf(rowName, kept)
-      yield [jsonOf(member), member.byteLength]
+      yield [jsonOf(member), member.length]
     } else if (header.type === 'zset') {
       const member = nameOf(rowName, kept.subarray(8))
-      yield [[jsonOf(member), scoreText(decodeScore(kept))], member.byteLength + 8]
+      yield [[jsonOf(member), scoreText(decodeScore(kept))], member.length + 8]
     } else {
       const { name, value, expiresAtMs } = decodeField(kept)
       if (expiresAtMs !== null && expiresAtMs <= nowMs) continue
       const field = name ?? fromLatin1(rowName)
       const pair = [jsonOf(field), jsonOf(value)] as const
-      yield [expiresAtMs === null ? pair : [...pair, expiresAtMs], field.byteLength + value.byteLength]
+      yield [expiresAtMs === null ? pair : [...pair, expiresAtMs], field.length + value.length]
     }
   }
 }

@@ -169,5 +169,5 @@ function stagedName(key: Buffer, suffix: string): Buffer {
   const slot = slotOf(key)
   const tag = `{${tagOfSlot(slot)}}`
   const name = Buffer.concat([key, Buffer.from(hashTag(key) === key ? tag + suffix : suffix)])
-  return slotOf(name) === slot && name.byteLength <= limits.keyBytesMax ? name : Buffer.from(tag + suffix)
+  return slotOf(name) === slot && name.length <= limits.keyBytesMax ? name : Buffer.from(tag + suffix)
 }

@@ -200,7 +200,7 @@ async function ownersOf(seed: RedisPlace, signal: AbortSignal): Promise<readonly
     if (!Array.isArray(slots) || slots.length === 0) return [{ place: seed, text: 'all' }]
     return (slots as [number, number, [Buffer | null, number]][]).map(([from, to, [host, port]]) => {
       // A node that does not know its own name is the one that was asked.
-      const name = host === null || host.byteLength === 0 ? seed.host : String(host)
+      const name = host === null || host.length === 0 ? seed.host : String(host)
       return { place: { ...seed, host: name, port }, text: `${from}-${to} ${name} ${port}` }
     })
   } finally {

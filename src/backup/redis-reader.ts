@@ -79,9 +79,8 @@ export class RedisReader {
 
   async read(names: readonly Buffer[]): Promise<void> {
     let left = names.filter(name => {
-      if (name.byteLength > 0 && name.byteLength <= limits.keyBytesMax) return true
-      const why =
-        name.byteLength === 0 ? 'with an empty name' : `with a name over ${limits.keyBytesMax} bytes`
+      if (name.length > 0 && name.length <= limits.keyBytesMax) return true
+      const why = name.length === 0 ? 'with an empty name' : `with a name over ${limits.keyBytesMax} bytes`
       this.sink.leaveOut(name, why)
       return false
     })
@@ -203,7 +202,7 @@ export class RedisReader {
       if (next === null ? page.length < count : cursor === '0') return
       if (page.length === 0) continue
       // As many as fit into a part, by what this page took.
-      const bytes = page.reduce((sum, { byteLength }) => sum + byteLength, 1)
+      const bytes = page.reduce((sum, { length }) => sum + length, 1)
       const fitting = Math.floor((partBytesMax * page.length) / step / bytes)
       count = Math.max(pageCounts.min, Math.min(fitting, pageCounts.max))
     }
@@ -250,7 +249,7 @@ function elementsOf(
 ): readonly Bytes[] | null {
   const { step } = types[type]
   for (let i = 0; i < reply.length; i += step)
-    if (reply[i]!.byteLength + (step === 2 ? reply[i + 1]!.byteLength : 0) > valueBytesMax) return null
+    if (reply[i]!.length + (step === 2 ? reply[i + 1]!.length : 0) > valueBytesMax) return null
   if (type === 'zset') return reply.map((_, i) => reply[i ^ 1]!)
   if (type !== 'hash') return reply
   const elements: Bytes[] = []
@@ -269,7 +268,7 @@ function partsOf(type: LoadedType, elements: readonly Bytes[]): Part[] {
   let bytes = 0
   for (let at = 0; at < elements.length; at += step) {
     let size = 0
-    for (let i = at; i < at + step; i++) size += elements[i]!.byteLength + 2
+    for (let i = at; i < at + step; i++) size += elements[i]!.length + 2
     if (at > from && bytes + size > partBytesMax) {
       parts.push({ elements: elements.slice(from, at), bytes })
       from = at

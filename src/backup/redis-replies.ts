@@ -41,12 +41,12 @@ export class ReplyParser extends PieceReader {
   }
 
   protected read(bytes: Buffer, at: number): number {
-    if (at === bytes.byteLength) return at
+    if (at === bytes.length) return at
     const kind = String.fromCharCode(bytes[at]!)
     if (!'+-:$*'.includes(kind)) throw notRedis(bytes, at)
     const end = bytes.indexOf('\r\n', at, 'latin1')
     if (end < 0) {
-      if (bytes.byteLength - at > lineBytesMax) throw notRedis(bytes, at)
+      if (bytes.length - at > lineBytesMax) throw notRedis(bytes, at)
       return at
     }
     const next = end + 2
@@ -66,7 +66,7 @@ export class ReplyParser extends PieceReader {
       else this.put([])
     } else {
       if (number > bulkBytesMax) throw notRedis(bytes, at)
-      if (bytes.byteLength < next + number + 2) {
+      if (bytes.length < next + number + 2) {
         this.needs(next - at + number + 2)
         return at
       }

@@ -27,7 +27,7 @@ export async function writeLines(
   const summed = new Transform({
     transform(chunk: Buffer, _, done) {
       sum.update(chunk)
-      bytes += chunk.byteLength
+      bytes += chunk.length
       done(null, chunk)
     },
   })
@@ -102,7 +102,7 @@ async function checkFile(directory: string, entry: FileEntry, signal: AbortSigna
   try {
     for await (const chunk of createReadStream(path, { signal, highWaterMark: 1024 * 1024 })) {
       sum.update(chunk as Buffer)
-      bytes += (chunk as Buffer).byteLength
+      bytes += (chunk as Buffer).length
     }
   } catch (error) {
     if (signal.aborted) throw error

@@ -83,9 +83,9 @@ export async function unpack(
       for (let written = 0; left > 0; ) {
         const piece = await input.some(left)
         if (piece === null) throw corrupt(`it ends within ${name}`)
-        left -= piece.byteLength
+        left -= piece.length
         const wanted = piece.subarray(0, size - written)
-        written += wanted.byteLength
+        written += wanted.length
         await file?.writeFile(wanted)
       }
     } finally {
@@ -105,13 +105,13 @@ class Blocks {
 
   /** At most so many; null at the end. */
   async some(bytesMax: number): Promise<Buffer | null> {
-    while (this.rest.byteLength === 0) {
+    while (this.rest.length === 0) {
       const { done, value } = await this.chunks.next()
       if (done === true) return null
       this.rest = typeof value === 'string' ? Buffer.from(value, 'latin1') : Buffer.from(value)
     }
     const taken = this.rest.subarray(0, bytesMax)
-    this.rest = this.rest.subarray(taken.byteLength)
+    this.rest = this.rest.subarray(taken.length)
     return taken
   }
 
@@ -122,7 +122,7 @@ class Blocks {
       const piece = await this.some(left)
       if (piece === null) return null
       pieces.push(piece)
-      left -= piece.byteLength
+      left -= piece.length
     }
     return Buffer.concat(pieces)
   }

@@ -243,7 +243,7 @@ export class WriteBack {
         accepted: `record ${due} of ${partition.name}/${partition.partition}, which is due`,
       })
     const record = { ...given, timestampMs: Date.parse(timestamp!) }
-    const bytes = record.value.byteLength + (record.key?.byteLength ?? 0) + recordBytes
+    const bytes = record.value.length + (record.key?.length ?? 0) + recordBytes
     if (partition.waiting.length >= recordsMax || partition.bytes + bytes > appendBytesMax)
       await this.append()
     if (partition.waiting.length === 0) partition.line = number
@@ -251,7 +251,7 @@ export class WriteBack {
     partition.waiting.push(record)
     partition.offsets.push(offset)
     partition.bytes += bytes
-    for (const { name, value } of record.headers) partition.bytes += name.length + value.byteLength
+    for (const { name, value } of record.headers) partition.bytes += name.length + value.length
   }
 
   private given(line: RecordLine, number: number): GivenRecord {

@@ -47,7 +47,7 @@ export function readArrived(response: Bytes): Arrived {
     let offset = 0
     while (reader.remaining > left) {
       const field = reader.varint()
-      if (field === tag.value) valueBytes += reader.sized().byteLength
+      if (field === tag.value) valueBytes += reader.sized().length
       else if (field === tag.offset) offset = reader.varint()
       else if (field === tag.type) types.push(reader.varint())
       else skip(reader, field)

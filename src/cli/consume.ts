@@ -93,7 +93,7 @@ export const consumeVerb: Verb = {
           if (output === 'json') printJson(stdout, recordJson(record))
           else printValue(stdout, record.value)
           if (++printed >= end) close()
-          unseenBytes += record.value.byteLength
+          unseenBytes += record.value.length
           if (unseenBytes < unseenBytesMax) continue
           unseenBytes = 0
           await stdout.drained?.()

@@ -261,7 +261,7 @@ export class PartitionMirror {
     const { endOffset } = await this.target.ask('write', StreamsClient, streams => streams.copy, request)
     progress.next = Number(endOffset)
     progress.copied += records.length
-    for (const { value } of records) progress.bytes += value.byteLength
+    for (const { value } of records) progress.bytes += value.length
   }
 }
 

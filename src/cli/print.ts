@@ -63,7 +63,7 @@ export function printReply(output: Output, response: CommandResponse): void {
 
 /** Where a scan goes on, as it is typed into the next call; the end says so. Bytes that are no such text are in quotes. */
 function cursorText(cursor: Uint8Array | undefined): string {
-  if (cursor === undefined || cursor.byteLength === 0) return ''
+  if (cursor === undefined || cursor.length === 0) return ''
   const text = utf8Of(cursor)
   if (text === '0') return 'cursor 0: the end\n'
   return `cursor ${text !== undefined && /^[\w.-]+$/.test(text) ? text : quoted(cursor)}\n`

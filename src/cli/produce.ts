@@ -130,7 +130,7 @@ class Producing {
           const record = read(bytes, ++line)
           if (record === null) continue
           const place = placeOf(record)
-          if (this.add(record, place, bytes.byteLength + 1)) await this.flush(client, place, count)
+          if (this.add(record, place, bytes.length + 1)) await this.flush(client, place, count)
         }
         // What is typed, or comes from a file that grows, is sent at once.
         for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
@@ -215,11 +215,11 @@ class Producing {
     if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: room }
     const read = (line: Buffer, number: number) => {
       // Editors leave some at the end.
-      if (line.byteLength === 0) return null
+      if (line.length === 0) return null
       const own = recordOfLine(line, number)
       const record = { ...own, key: own.key ?? common.key, headers: [...common.headers, ...own.headers] }
       try {
-        if (line.byteLength > recordBytesMax / 2) storedBytes(record)
+        if (line.length > recordBytesMax / 2) storedBytes(record)
         return record
       } catch (error) {
         throw isError(error, 'TOO_LARGE')
@@ -258,7 +258,7 @@ class Producing {
     const batch = this.filling.get(place) ?? { records: [], bytes: 0, inputBytes: 0 }
     this.filling.set(place, batch)
     batch.records.push(record)
-    batch.bytes += record.value.byteLength + (record.key?.byteLength ?? 0)
+    batch.bytes += record.value.length + (record.key?.length ?? 0)
     batch.inputBytes += inputBytes
     return batch.records.length >= limits.recordsMax || batch.bytes >= limits.bytesMax
   }
@@ -304,7 +304,7 @@ class Producing {
 
 /** Throws TOO_LARGE. */
 function storedBytes({ key, ...record }: GivenRecord): number {
-  return encodeBatch([{ ...record, key: key ?? null }])[0]!.byteLength
+  return encodeBatch([{ ...record, key: key ?? null }])[0]!.length
 }
 
 /** What comes before the signal. */

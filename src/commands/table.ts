@@ -265,13 +265,13 @@ export function parseCall(
     })
   const keyArgs = keysOf(command, args)
   for (const key of keyArgs) {
-    if (key.byteLength === 0) throw new RoundhouseError('EMPTY_KEY', { command: command.name })
-    checkSize('key', key.byteLength, limits.keyBytesMax)
+    if (key.length === 0) throw new RoundhouseError('EMPTY_KEY', { command: command.name })
+    checkSize('key', key.length, limits.keyBytesMax)
   }
   let bytes = 0
-  for (const { byteLength } of args) {
-    if (command.isPacked !== true) checkSize('value', byteLength, wideLimits.valueBytesMax)
-    bytes += byteLength
+  for (const { length } of args) {
+    if (command.isPacked !== true) checkSize('value', length, wideLimits.valueBytesMax)
+    bytes += length
   }
   checkSize('command', bytes, limits.argumentBytesMax)
   if (!isChecked) {

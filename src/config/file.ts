@@ -100,7 +100,7 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
   const format = formatOf(path)
   if (format === null)
     return broken(path, `its ending does not tell what it is: accepted are ${acceptedEndings}`)
-  if (bytes.byteLength > fileBytesMax) return broken(path, tooLarge)
+  if (bytes.length > fileBytesMax) return broken(path, tooLarge)
   let text: string
   try {
     // Here a line may end in CR where others end in LF: no value has one.

@@ -178,7 +178,7 @@ export abstract class Connection {
       this.mustAnnounceNoTable = false
       whole = Buffer.concat([noTable, block])
     }
-    if (whole.byteLength <= framePayloadMax) {
+    if (whole.length <= framePayloadMax) {
       const flag = flags.endHeaders | (isLast ? flags.endStream : 0)
       this.output.frame(frameTypes.headers, flag, stream, whole)
     } else this.output.frames(encodeHeaderFrames(stream, whole, isLast))
@@ -186,7 +186,7 @@ export abstract class Connection {
 
   /** At most a frame, and within the window. */
   data(stream: number, bytes: Uint8Array, isLast: boolean): void {
-    this.window -= bytes.byteLength
+    this.window -= bytes.length
     this.output.frame(frameTypes.data, isLast ? flags.endStream : 0, stream, bytes)
   }
 
@@ -267,7 +267,7 @@ export abstract class Connection {
     this.hasHeard = true
     try {
       const bytes = this.takePreface(chunk)
-      if (bytes.byteLength > 0) this.reader.read(bytes, this.takeFrame)
+      if (bytes.length > 0) this.reader.read(bytes, this.takeFrame)
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error
       this.fail(error)
@@ -280,7 +280,7 @@ export abstract class Connection {
     const type = frame[3]!
     const flag = frame[4]!
     const stream = frame.readUInt32BE(5) & 0x7fffffff
-    const length = frame.byteLength - frameHeaderBytes
+    const length = frame.length - frameHeaderBytes
     if (!this.hasSettings && type !== frameTypes.settings)
       throw protocol('a connection that begins without settings')
     if (this.continued !== null && type !== frameTypes.continuation)
@@ -333,7 +333,7 @@ export abstract class Connection {
 
   private takeData(id: number, flag: number, frame: Buffer): void {
     expect(id !== 0, 'data of no call')
-    const length = frame.byteLength - frameHeaderBytes
+    const length = frame.length - frameHeaderBytes
     this.receiveWindow -= length
     if (this.receiveWindow < 0)
       throw new ConnectionError(errorCodes.flowControl, 'more than the connection’s window')
@@ -360,13 +360,13 @@ export abstract class Connection {
     expect(id % 2 === 1, `headers of call ${id}`)
     let block = unpadded(frame, flag)
     if ((flag & flags.priority) !== 0) {
-      expectLength(block.byteLength >= 5, 'headers with a priority')
+      expectLength(block.length >= 5, 'headers with a priority')
       block = block.subarray(5)
     }
     if ((flag & flags.endHeaders) !== 0) this.takeBlock(id, flag, block)
     else {
-      this.continued = { stream: id, flag, parts: [block], bytes: block.byteLength }
-      this.options.onHeld?.(block.byteLength)
+      this.continued = { stream: id, flag, parts: [block], bytes: block.length }
+      this.options.onHeld?.(block.length)
     }
   }
 
@@ -375,8 +375,8 @@ export abstract class Connection {
     if (continued === null || continued.stream !== id) throw protocol('headers that go on and were not begun')
     const part = frame.subarray(frameHeaderBytes)
     continued.parts.push(part)
-    continued.bytes += part.byteLength
-    this.options.onHeld?.(part.byteLength)
+    continued.bytes += part.length
+    this.options.onHeld?.(part.length)
     if (continued.bytes > headerBlockBytesMax || continued.parts.length > continuationsMax)
       throw new ConnectionError(errorCodes.enhanceYourCalm, `headers of over ${headerBlockBytesMax} bytes`)
     if ((flag & flags.endHeaders) === 0) return
@@ -409,14 +409,14 @@ export abstract class Connection {
   }
 
   private takeSettings(flag: number, frame: Buffer): void {
-    const length = frame.byteLength - frameHeaderBytes
+    const length = frame.length - frameHeaderBytes
     if ((flag & flags.ack) !== 0) {
       expectLength(length === 0, 'settings that are acknowledged')
       return
     }
     expectLength(length % 6 === 0, 'settings')
     this.changed()
-    for (let at = frameHeaderBytes; at < frame.byteLength; at += 6)
+    for (let at = frameHeaderBytes; at < frame.length; at += 6)
       this.takeSetting(frame.readUInt16BE(at), frame.readUInt32BE(at + 2))
     this.settle(this.askedWindow)
     this.echoed()
@@ -570,7 +570,7 @@ function unpadded(frame: Buffer, flag: number): Buffer {
   const padding = frame[frameHeaderBytes]
   if (padding === undefined) throw new ConnectionError(errorCodes.frameSize, 'padding without its length')
   const from = frameHeaderBytes + 1
-  const to = frame.byteLength - padding
+  const to = frame.length - padding
   expect(to >= from, 'more padding than there is')
   return frame.subarray(from, to)
 }

@@ -81,8 +81,8 @@ export function writeFrameHeader(
 
 /** A whole frame. */
 export function encodeFrame(type: number, flag: number, stream: number, payload: Uint8Array): Buffer {
-  const frame = Buffer.allocUnsafe(frameHeaderBytes + payload.byteLength)
-  writeFrameHeader(frame, 0, payload.byteLength, type, flag, stream)
+  const frame = Buffer.allocUnsafe(frameHeaderBytes + payload.length)
+  writeFrameHeader(frame, 0, payload.length, type, flag, stream)
   frame.set(payload, frameHeaderBytes)
   return frame
 }
@@ -105,9 +105,9 @@ export function encodeUint32(value: number): Buffer {
 /** Frames of a header block: HEADERS, and CONTINUATION for what does not fit. */
 export function encodeHeaderFrames(stream: number, block: Uint8Array, isLast: boolean): Buffer {
   const frames: Buffer[] = []
-  for (let from = 0; from === 0 || from < block.byteLength; from += framePayloadMax) {
+  for (let from = 0; from === 0 || from < block.length; from += framePayloadMax) {
     const part = block.subarray(from, from + framePayloadMax)
-    const isEnd = from + framePayloadMax >= block.byteLength
+    const isEnd = from + framePayloadMax >= block.length
     const type = from === 0 ? frameTypes.headers : frameTypes.continuation
     const flag = (isEnd ? flags.endHeaders : 0) | (from === 0 && isLast ? flags.endStream : 0)
     frames.push(encodeFrame(type, flag, stream, part))
@@ -127,13 +127,13 @@ export class FrameReader {
   /** Calls `take` for each frame that is whole; its bytes are good for as long as they are held. Throws ConnectionError. */
   read(chunk: Buffer, take: (frame: Buffer) => void): void {
     let at = this.filled === 0 ? 0 : this.complete(chunk, take)
-    while (chunk.byteLength - at >= frameHeaderBytes) {
+    while (chunk.length - at >= frameHeaderBytes) {
       const end = at + frameBytes(chunk, at)
-      if (end > chunk.byteLength) break
+      if (end > chunk.length) break
       take(chunk.subarray(at, end))
       at = end
     }
-    if (at === chunk.byteLength) return
+    if (at === chunk.length) return
     this.filled = 0
     this.partial = Buffer.allocUnsafeSlow(frameHeaderBytes)
     this.fill(chunk, at)
@@ -142,7 +142,7 @@ export class FrameReader {
   /** Where in the chunk the frame that was begun is at its end. */
   private complete(chunk: Buffer, take: (frame: Buffer) => void): number {
     const at = this.fill(chunk, 0)
-    if (this.filled < this.partial.byteLength || this.filled < frameBytes(this.partial, 0)) return at
+    if (this.filled < this.partial.length || this.filled < frameBytes(this.partial, 0)) return at
     this.filled = 0
     take(this.partial)
     return at
@@ -150,7 +150,7 @@ export class FrameReader {
 
   private fill(chunk: Buffer, from: number): number {
     let at = from + this.copy(chunk, from)
-    if (this.filled === frameHeaderBytes && this.partial.byteLength === frameHeaderBytes) {
+    if (this.filled === frameHeaderBytes && this.partial.length === frameHeaderBytes) {
       const header = this.partial
       this.partial = Buffer.allocUnsafeSlow(frameBytes(header, 0))
       this.partial.set(header)
@@ -160,7 +160,7 @@ export class FrameReader {
   }
 
   private copy(chunk: Buffer, from: number): number {
-    const bytes = Math.min(chunk.byteLength - from, this.partial.byteLength - this.filled)
+    const bytes = Math.min(chunk.length - from, this.partial.length - this.filled)
     chunk.copy(this.partial, this.filled, from, from + bytes)
     this.filled += bytes
     return bytes

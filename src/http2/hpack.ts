@@ -113,7 +113,7 @@ export class HeaderDecoder {
    * where it is none: the tables of both sides then differ for good.
    */
   decode(block: Buffer): HeaderList | null {
-    const isShort = block.byteLength <= rememberedBlockBytesMax
+    const isShort = block.length <= rememberedBlockBytesMax
     const key = isShort ? block.toString('latin1') : ''
     const known = isShort ? this.remembered.get(key) : undefined
     if (known !== undefined) return known
@@ -122,7 +122,7 @@ export class HeaderDecoder {
     const list: string[] = []
     let listBytes = 0
     let isTableChanged = false
-    while (this.at < block.byteLength) {
+    while (this.at < block.length) {
       const first = block[this.at]!
       if ((first & 0xe0) === 0x20) {
         if (listBytes > 0) throw broken('a change of the table’s size among fields')
@@ -185,7 +185,7 @@ export class HeaderDecoder {
     const length = this.integer(7)
     const from = this.at
     const to = from + length
-    if (to > this.bytes.byteLength) throw broken('the end in the middle of a field')
+    if (to > this.bytes.length) throw broken('the end in the middle of a field')
     this.at = to
     if (first < 0x80) return this.bytes.toString('latin1', from, to)
     const decoded = decodeHuffman(this.bytes, from, to)
@@ -230,7 +230,7 @@ export function encodeHeaders(list: HeaderList): Buffer {
   for (let i = 0; i < list.length; i += 2) {
     const name = Buffer.from(list[i]!, 'latin1')
     const value = Buffer.from(list[i + 1]!, 'latin1')
-    parts.push(Buffer.from([0]), integer(name.byteLength), name, integer(value.byteLength), value)
+    parts.push(Buffer.from([0]), integer(name.length), name, integer(value.length), value)
   }
   return Buffer.concat(parts)
 }

@@ -46,31 +46,29 @@ export class Output {
   }
 
   frame(type: number, flag: number, stream: number, payload: Uint8Array): void {
-    const { byteLength } = payload
-    this.reserve(frameHeaderBytes + (byteLength < largeBytes ? byteLength : 0))
-    writeFrameHeader(this.block, this.at, byteLength, type, flag, stream)
+    const { length } = payload
+    this.reserve(frameHeaderBytes + (length < largeBytes ? length : 0))
+    writeFrameHeader(this.block, this.at, length, type, flag, stream)
     this.at += frameHeaderBytes
-    this.count(frameHeaderBytes + byteLength)
-    if (byteLength < largeBytes) {
+    this.count(frameHeaderBytes + length)
+    if (length < largeBytes) {
       this.block.set(payload, this.at)
-      this.at += byteLength
+      this.at += length
       return
     }
     this.seal()
     // A view keeps all that it is cut from, which may be a long answer of a call that was taken back.
-    const isShare = keptTimesMax * byteLength < payload.buffer.byteLength
-    this.parts.push(
-      isShare ? Buffer.from(payload) : Buffer.from(payload.buffer, payload.byteOffset, byteLength),
-    )
+    const isShare = keptTimesMax * length < payload.buffer.byteLength
+    this.parts.push(isShare ? Buffer.from(payload) : Buffer.from(payload.buffer, payload.byteOffset, length))
   }
 
   /** Frames that are whole already. */
   frames(bytes: Buffer): void {
-    this.count(bytes.byteLength)
-    if (bytes.byteLength < largeBytes) {
-      this.reserve(bytes.byteLength)
+    this.count(bytes.length)
+    if (bytes.length < largeBytes) {
+      this.reserve(bytes.length)
       this.block.set(bytes, this.at)
-      this.at += bytes.byteLength
+      this.at += bytes.length
       return
     }
     this.schedule()
@@ -145,7 +143,7 @@ export class Output {
   private reserve(bytes: number): void {
     this.schedule()
     this.copied += bytes
-    if (this.block.byteLength - this.at >= bytes) return
+    if (this.block.length - this.at >= bytes) return
     this.seal()
     const usual = 2 * Math.max(this.copied, this.copiedBefore)
     const length = Math.max(blockBytesMin, Math.min(blockBytesMax, usual))

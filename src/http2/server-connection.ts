@@ -52,8 +52,8 @@ export class ServerConnection extends Connection {
 
   protected override takePreface(chunk: Buffer): Buffer {
     const from = this.prefaceBytes
-    if (from === preface.byteLength) return chunk
-    const length = Math.min(chunk.byteLength, preface.byteLength - from)
+    if (from === preface.length) return chunk
+    const length = Math.min(chunk.length, preface.length - from)
     if (preface.compare(chunk, 0, length, from, from + length) !== 0)
       throw protocol('it does not speak HTTP/2')
     this.prefaceBytes += length

@@ -100,7 +100,7 @@ export class Stream {
   write(bytes: Uint8Array, onTaken?: () => void): void {
     if (this.isOver || this.isFinished) return
     const sent = this.unsent.length === 0 ? this.sendNow(bytes) : 0
-    if (sent < bytes.byteLength) {
+    if (sent < bytes.length) {
       this.unsent.push({ bytes: bytes.subarray(sent), onTaken })
       this.connection.block(this)
     } else if (onTaken !== undefined) this.connection.whenWritten(onTaken)
@@ -143,8 +143,8 @@ export class Stream {
       this.connection.breakOff(this, errorCodes.flowControl)
       return
     }
-    if (this.contentLeft !== null) this.contentLeft -= bytes.byteLength
-    if (bytes.byteLength > 0 && this.isWanted) this.receiver.data(bytes)
+    if (this.contentLeft !== null) this.contentLeft -= bytes.length
+    if (bytes.length > 0 && this.isWanted) this.receiver.data(bytes)
     if (isLast) this.remoteOver()
     this.returnCredit()
   }
@@ -175,7 +175,7 @@ export class Stream {
     const next = this.unsent.first
     if (next === undefined || this.isOver) return false
     const sent = this.sendNow(next.bytes, framePayloadMax)
-    if (sent < next.bytes.byteLength) next.bytes = next.bytes.subarray(sent)
+    if (sent < next.bytes.length) next.bytes = next.bytes.subarray(sent)
     else {
       this.unsent.shift()
       if (next.onTaken !== undefined) this.connection.whenWritten(next.onTaken)
@@ -199,7 +199,7 @@ export class Stream {
   /** As much as the windows let through, at most `max`; how much that was. */
   private sendNow(bytes: Uint8Array, max = Number.POSITIVE_INFINITY): number {
     let sent = 0
-    const end = Math.min(bytes.byteLength, max)
+    const end = Math.min(bytes.length, max)
     while (sent < end) {
       const length = Math.min(end - sent, framePayloadMax, this.sendWindow, this.connection.sendWindow)
       if (length <= 0) break

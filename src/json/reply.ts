@@ -24,7 +24,7 @@ export function replyJson(response: CommandResponse): Record<string, unknown> {
       return {
         type: 'list',
         reply: reply.value.list.map(itemJson),
-        ...(response.cursor !== undefined && response.cursor.byteLength > 0
+        ...(response.cursor !== undefined && response.cursor.length > 0
           ? { cursor: jsonOf(response.cursor) }
           : {}),
         revision,
@@ -44,6 +44,6 @@ function itemJson(item: KeyValue): unknown {
 
 /** undefined in lists of values; an empty field of a hash is a field. */
 export function keyOf(item: KeyValue): Uint8Array | undefined {
-  if (item.keyBytes.byteLength > 0) return item.keyBytes
+  if (item.keyBytes.length > 0) return item.keyBytes
   return item.key === undefined ? undefined : Buffer.from(item.key)
 }

@@ -194,7 +194,7 @@ export class ChangeRing {
       // A sweep of a hash's fields writes the header too; the key was not changed by anybody.
       if (revisionOfHeader(value) !== index) return
       const type = typeOfHeader(value)
-      const isKept = type === 'string' && value.byteLength <= changeLimits.valueBytesMax
+      const isKept = type === 'string' && value.length <= changeLimits.valueBytesMax
       this.add(row, 'set', type, timeMs, isKept ? value : null)
       return
     }
@@ -244,7 +244,7 @@ export class ChangeRing {
     if (this.next - this.first > this.slots.mask) this.grow()
     const { slots } = this
     const slot = this.next & slots.mask
-    const bytes = changeBytes + row.length + events.length + (header === null ? 0 : header.byteLength)
+    const bytes = changeBytes + row.length + events.length + (header === null ? 0 : header.length)
     slots.index[slot] = index
     slots.number[slot] = number
     slots.timeMs[slot] = timeMs
@@ -275,8 +275,8 @@ export class ChangeRing {
       const slot = this.valued & slots.mask
       const header = slots.header[slot]!
       if (header === null) continue
-      this.bytes -= header.byteLength
-      slots.bytes[slot]! -= header.byteLength
+      this.bytes -= header.length
+      slots.bytes[slot]! -= header.length
       slots.header[slot] = null
     }
     while (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) {

@@ -65,7 +65,7 @@ export class CompactedRows {
     }
     rows.put(this.recordRow(offset), kept)
     this.records++
-    this.bytes += kept.byteLength
+    this.bytes += kept.length
   }
 
   /**
@@ -92,7 +92,7 @@ export class CompactedRows {
     const found: FoundRecords = { offsets: [], records: [] }
     let bytes = 0
     for (const [row, kept] of this.rows.range(this.recordRow(from), this.end)) {
-      bytes += kept.byteLength
+      bytes += kept.length
       if (found.records.length >= countMax || (found.records.length > 0 && bytes > bytesMax)) break
       found.offsets.push(this.offsetOf(row))
       found.records.push(kept)
@@ -117,7 +117,7 @@ export class CompactedRows {
     let rows = 0
     for (const [row, kept] of this.rows.range(this.recordRow(from), this.end)) {
       if (left <= 0 || rows++ >= rowsMax) return this.offsetOf(row)
-      left -= kept.byteLength
+      left -= kept.length
     }
     return to
   }
@@ -157,7 +157,7 @@ export class CompactedRows {
     const kept = this.rows.get(row)!
     this.rows.delete(row)
     this.records--
-    this.bytes -= kept.byteLength
+    this.bytes -= kept.length
     return kept
   }
 

@@ -102,7 +102,7 @@ export class CountedTree {
     const root = this.make(Uint8Array.of(1, 0, 0))
     const first = childBytes({ node: left, entries: entriesOf(node), bound: boundOf(node) })
     splice(this.node(root), headBytes, 0, first, 1)
-    splice(this.node(root), headBytes + first.byteLength, 0, childBytes(right), 1)
+    splice(this.node(root), headBytes + first.length, 0, childBytes(right), 1)
     header.root = root
   }
 
@@ -189,7 +189,7 @@ export class CountedTree {
       if (right === null) return null
       splice(node, keyEnd(node, at + childHeadBytes), 0, childBytes(right), 1)
     }
-    return node.bytes.byteLength <= nodeBytesMax ? null : this.split(node, isLast && isAppended)
+    return node.bytes.length <= nodeBytesMax ? null : this.split(node, isLast && isAppended)
   }
 
   /** In the middle; where the tree was appended to, before the last item. */
@@ -197,7 +197,7 @@ export class CountedTree {
     const { bytes } = node
     const count = countOf(node)
     const keyAt = isLeaf(node) ? 0 : childHeadBytes
-    const half = (bytes.byteLength + headBytes) / 2
+    const half = (bytes.length + headBytes) / 2
     let kept = 0
     let cut = headBytes
     while (kept < count - 1) {
@@ -206,13 +206,13 @@ export class CountedTree {
       cut = end
       kept++
     }
-    const rest = new Uint8Array(headBytes + bytes.byteLength - cut)
+    const rest = new Uint8Array(headBytes + bytes.length - cut)
     rest[0] = bytes[0]!
     rest.set(bytes.subarray(cut), headBytes)
     const number = this.make(rest)
     const right = this.node(number)
     right.view.setUint16(1, count - kept)
-    splice(node, cut, bytes.byteLength - cut, nothing, kept - count)
+    splice(node, cut, bytes.length - cut, nothing, kept - count)
     return { node: number, entries: entriesOf(right), bound: boundOf(right) }
   }
 
@@ -236,7 +236,7 @@ export class CountedTree {
       return
     }
     addEntries(node, at, -1)
-    if (this.node(child).bytes.byteLength < nodeBytesMin)
+    if (this.node(child).bytes.length < nodeBytesMin)
       if (!this.merge(node, index - 1)) this.merge(node, index)
   }
 
@@ -258,8 +258,8 @@ export class CountedTree {
       const others = right.bytes.subarray(keyEnd(right, headBytes + childHeadBytes))
       moved = joined(first, bound, others)
     }
-    if (left.bytes.byteLength + moved.byteLength > nodeBytesMax) return false
-    splice(left, left.bytes.byteLength, 0, moved, countOf(right))
+    if (left.bytes.length + moved.length > nodeBytesMax) return false
+    splice(left, left.bytes.length, 0, moved, countOf(right))
     addEntries(parent, leftAt, readNumber(parent.bytes, rightAt + 8))
     splice(parent, rightAt, rightEnd - rightAt, nothing, -1)
     this.drop(rightNumber)
@@ -291,7 +291,7 @@ export class CountedTree {
 
 const nothing = new Uint8Array(0)
 
-const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 const isLeaf = (node: Node) => node.bytes[0] === 0
 const countOf = (node: Node) => node.view.getUint16(1)
 /** Where the key (score, length, member) that begins at `at` ends. */
@@ -376,7 +376,7 @@ function entryBytes({ score, member }: Entry): Uint8Array {
 }
 
 function childBytes({ node, entries, bound }: Child): Uint8Array {
-  const bytes = new Uint8Array(childHeadBytes + bound.byteLength)
+  const bytes = new Uint8Array(childHeadBytes + bound.length)
   writeNumber(bytes, 0, node)
   writeNumber(bytes, 8, entries)
   bytes.set(bound, childHeadBytes)
@@ -384,11 +384,11 @@ function childBytes({ node, entries, bound }: Child): Uint8Array {
 }
 
 function joined(...parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, { byteLength }) => sum + byteLength, 0))
+  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
   let at = 0
   for (const part of parts) {
     bytes.set(part, at)
-    at += part.byteLength
+    at += part.length
   }
   return bytes
 }

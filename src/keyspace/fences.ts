@@ -258,6 +258,6 @@ function encodeCreation({ clockMs, revision, after }: Creation): Bytes {
 }
 
 function decodeCreation(bytes: Bytes): Creation {
-  const after = bytes.byteLength === 16 ? null : toLatin1(bytes.subarray(17))
+  const after = bytes.length === 16 ? null : toLatin1(bytes.subarray(17))
   return { clockMs: readNumber(bytes, 0), revision: readNumber(bytes, 8), after }
 }

@@ -247,7 +247,7 @@ export class Keys {
     let bytes = 0
     for (const row of this.rows.range(from, to)) {
       found.push(row)
-      bytes += row[0].length + row[1].byteLength
+      bytes += row[0].length + row[1].length
       if (found.length > this.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: 'copy of a large key',

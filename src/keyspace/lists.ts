@@ -65,7 +65,7 @@ export class Lists {
     for (let i = 0; i < taken; i++) {
       const row = rowOf(header, end === 'head' ? header.head++ : --header.tail)
       const value = this.keys.rows.get(row)!
-      bytes += value.byteLength
+      bytes += value.length
       if (bytes > limits.replyBytesMax)
         throw new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint: 'pop fewer at once' })
       values.push(value)
@@ -157,7 +157,7 @@ export class Lists {
     let moved = 0
     for (; visited < tail - head && removed < wanted; visited++) {
       const element = rows.get(rowOf(header, first + step * visited))!
-      bytes += element.byteLength
+      bytes += element.length
       if (visited >= this.keys.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `removal from the middle of a list of ${tail - head} elements`,

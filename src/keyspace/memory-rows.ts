@@ -81,13 +81,13 @@ export class MemoryRecords implements RecordStore {
 
   bytesOf(log: string): number {
     const { base, start, records } = this.find(log)
-    return records.slice(start - base).reduce((sum, record) => sum + record.byteLength, 0)
+    return records.slice(start - base).reduce((sum, record) => sum + record.length, 0)
   }
 
   cutFor(log: string, bytesMax: number): number {
     const { base, start, records } = this.find(log)
     let cut = start
-    for (let bytes = this.bytesOf(log); bytes > bytesMax; cut++) bytes -= records[cut - base]!.byteLength
+    for (let bytes = this.bytesOf(log); bytes > bytesMax; cut++) bytes -= records[cut - base]!.length
     return cut
   }
 
@@ -101,7 +101,7 @@ export function withinBytes(records: readonly Bytes[], from: number, to: number,
   const found: Bytes[] = []
   let bytes = 0
   for (let at = from; at < to; at++) {
-    bytes += records[at]!.byteLength
+    bytes += records[at]!.length
     if (found.length > 0 && bytes > bytesMax) break
     found.push(records[at]!)
   }

@@ -395,7 +395,7 @@ export class Partitions {
   private store(id: PartitionId, partition: Partition): void {
     const { start, end, timestampMs, chain, birth, compacted, key } = partition
     const keyAt = fixedBytes + (compacted === null ? 0 : compactedBytes)
-    const bytes = new Uint8Array(keyAt + key.byteLength)
+    const bytes = new Uint8Array(keyAt + key.length)
     writeNumber(bytes, 0, start)
     writeNumber(bytes, 8, end)
     writeNumber(bytes, 16, timestampMs)
@@ -473,7 +473,7 @@ function encodeGone({ next, alive }: GoneStreams): Bytes {
 }
 
 function decodeGone(bytes: Bytes): GoneStreams {
-  const alive = Array.from({ length: bytes.byteLength / 8 - 1 }, (_, i) => readNumber(bytes, 8 * (i + 1)))
+  const alive = Array.from({ length: bytes.length / 8 - 1 }, (_, i) => readNumber(bytes, 8 * (i + 1)))
   return { next: readNumber(bytes, 0), alive }
 }
 

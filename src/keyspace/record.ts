@@ -75,7 +75,7 @@ const none: readonly Bytes[] = []
 const namesOf = ({ name }: RecordHeader) => fromUtf8(name)
 
 function recordBytes({ value, key, headers, type }: RecordBody, names: readonly Bytes[]): number {
-  let bytes = sumBytes + varintBytes(type) + 1 + varintBytes(headers.length) + value.byteLength
+  let bytes = sumBytes + varintBytes(type) + 1 + varintBytes(headers.length) + value.length
   if (key !== null) bytes += sizedBytes(key)
   for (let i = 0; i < headers.length; i++) bytes += sizedBytes(names[i]!) + sizedBytes(headers[i]!.value)
   return bytes
@@ -91,15 +91,15 @@ function writeRecord(out: Uint8Array, at: number, record: RecordBody, names: rea
   for (let i = 0; i < headers.length; i++)
     next = writeSized(out, writeSized(out, next, names[i]!), headers[i]!.value)
   out.set(value, next)
-  return next + value.byteLength
+  return next + value.length
 }
 
-const sizedBytes = ({ byteLength }: Bytes) => varintBytes(byteLength) + byteLength
+const sizedBytes = ({ length }: Bytes) => varintBytes(length) + length
 
 function writeSized(out: Uint8Array, at: number, bytes: Bytes): number {
-  const next = writeVarint(out, at, bytes.byteLength)
+  const next = writeVarint(out, at, bytes.length)
   out.set(bytes, next)
-  return next + bytes.byteLength
+  return next + bytes.length
 }
 
 /** Throws CORRUPT where the bytes are not a whole record. Byte strings are views. */
@@ -123,7 +123,7 @@ export function validateRecord(bytes: Bytes): void {
 
 /** Throws CORRUPT where the checksum is not that of the bytes. */
 function checkRecord(bytes: Bytes): void {
-  if (bytes.byteLength < sumBytes || sumAt(bytes, 0) !== crc32(bytes.subarray(sumBytes)))
+  if (bytes.length < sumBytes || sumAt(bytes, 0) !== crc32(bytes.subarray(sumBytes)))
     throw new RoundhouseError('CORRUPT', { where: 'a record', what: 'its checksum' })
 }
 
@@ -135,9 +135,9 @@ export function recordStamp(timestampMs: number, term: number): Bytes {
 }
 
 export function keepRecord(record: Bytes, stamp: Bytes): Bytes {
-  const kept = new Uint8Array(stamp.byteLength + record.byteLength)
+  const kept = new Uint8Array(stamp.length + record.length)
   kept.set(stamp)
-  kept.set(record, stamp.byteLength)
+  kept.set(record, stamp.length)
   return kept
 }
 
@@ -186,7 +186,7 @@ export class RecordPositions {
       this.headers = reader.at
       for (let left = 2 * this.headerCount; left > 0; left--) reader.skip(reader.varint())
       this.value = reader.at
-      this.valueEnd = kept.byteLength
+      this.valueEnd = kept.length
       return this
     })
   }

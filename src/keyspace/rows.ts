@@ -232,7 +232,7 @@ const bodyBytes = { hash: 4 + 4 + 8, list: 8 + 8, set: 4, zset: 4 + 8 + 8 } as c
 
 /** `arena`: where to take the bytes from. */
 export function encodeHeader(header: Header, arena: Arena | null = null): Bytes {
-  const length = header.type === 'string' ? header.value.byteLength : generationBytes + bodyBytes[header.type]
+  const length = header.type === 'string' ? header.value.length : generationBytes + bodyBytes[header.type]
   const start = fixedBytes + (header.expiresAtMs === null ? 0 : 8)
   const bytes = arena === null ? new Uint8Array(start + length) : arena.take(start + length)
   bytes[0] = typeBytes[header.type]
@@ -277,7 +277,7 @@ export function decodeHeader(bytes: Bytes): Header {
   for (let i = 0; i < generationBytes; i++) generation += String.fromCharCode(bytes[start + i]!)
   const common = { revision, expiresAtMs, generation }
   const at = start + generationBytes
-  const length = bytes.byteLength - at
+  const length = bytes.length - at
   if (type === typeBytes.hash && length === bodyBytes.hash)
     return {
       type: 'hash',
@@ -292,7 +292,7 @@ export function decodeHeader(bytes: Bytes): Header {
     return { type: 'set', ...common, members: readUint32(bytes, at) }
   assert(
     type === typeBytes.zset && length === bodyBytes.zset,
-    `header of type ${type} with ${bytes.byteLength} bytes`,
+    `header of type ${type} with ${bytes.length} bytes`,
   )
   return {
     type: 'zset',
@@ -333,14 +333,14 @@ export function generationOf(index: number, birth: number): string {
 
 /** `name` is that of a long member. */
 export function encodeScore(score: number, name: Bytes = emptyRow): Bytes {
-  const bytes = new Uint8Array(8 + name.byteLength)
+  const bytes = new Uint8Array(8 + name.length)
   new DataView(bytes.buffer).setFloat64(0, score)
   bytes.set(name, 8)
   return bytes
 }
 
 export function decodeScore(bytes: Bytes): number {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getFloat64(0)
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length).getFloat64(0)
 }
 
 // --- Fields -----------------------------------------------------------------------------------------------------------
@@ -356,12 +356,12 @@ export interface FieldRow {
 
 export function encodeField(value: Bytes, expiresAtMs: number | null, name?: Bytes): Bytes {
   const nameAt = expiresAtMs === null ? 1 : 9
-  const at = name === undefined ? nameAt : nameAt + 4 + name.byteLength
-  const bytes = new Uint8Array(at + value.byteLength)
+  const at = name === undefined ? nameAt : nameAt + 4 + name.length
+  const bytes = new Uint8Array(at + value.length)
   bytes[0] = (expiresAtMs === null ? 0 : flagExpires) | (name === undefined ? 0 : flagNamed)
   if (expiresAtMs !== null) writeNumber(bytes, 1, expiresAtMs)
   if (name !== undefined) {
-    writeUint32(bytes, nameAt, name.byteLength)
+    writeUint32(bytes, nameAt, name.length)
     bytes.set(name, nameAt + 4)
   }
   bytes.set(value, at)

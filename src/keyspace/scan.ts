@@ -100,7 +100,7 @@ class PageBudget {
   visit(name: string, value: Bytes): void {
     this.last = fromLatin1(name)
     this.visited++
-    this.bytes += name.length + value.byteLength
+    this.bytes += name.length + value.length
   }
 
   isSpent(): boolean {
@@ -138,7 +138,7 @@ function neighbours(keys: Keys, place: string): Bytes[] {
   let visited = 0
   let bytes = 0
   for (const [row, value] of keys.rows.range(place, endOf(prefixes.header))) {
-    bytes += value.byteLength
+    bytes += value.length
     if (keys.isLive(decodeHeader(value))) found.push(fromLatin1(row.slice(prefixes.header.length)))
     if (found.length >= neighboursMax || ++visited >= probesMax || bytes > limits.scanBytesMax) break
   }

@@ -79,7 +79,7 @@ export class Sweeper {
       } else {
         const header = keys.load(name)
         assert(header?.expiresAtMs === dueMs, `due row at ${dueMs} of a key that expires otherwise`)
-        if (header.type === 'string') bytes += header.value.byteLength
+        if (header.type === 'string') bytes += header.value.length
         keys.remove(name, header)
         swept++
       }
@@ -103,7 +103,7 @@ export class Sweeper {
         for (const [row, value] of rows.range(from, to)) {
           gone.push(row)
           swept++
-          bytes += value.byteLength
+          bytes += value.length
           if (isSpent()) break
         }
         for (const row of gone) rows.delete(row)

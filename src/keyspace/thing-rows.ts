@@ -43,5 +43,5 @@ export function positionIn(bytes: Uint8Array): Position {
 }
 
 export function expiryIn(bytes: Uint8Array): number | null {
-  return bytes.byteLength === 24 ? null : readNumber(bytes, 24)
+  return bytes.length === 24 ? null : readNumber(bytes, 24)
 }

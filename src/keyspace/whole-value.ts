@@ -31,7 +31,7 @@ const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2 } as const
 export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue): Bytes {
   const { bytes: packed } = pack(elements)
   const at = 2 + varintBytes(expiresAtMs ?? 0)
-  const bytes = new Uint8Array(at + packed.byteLength)
+  const bytes = new Uint8Array(at + packed.length)
   bytes[0] = typeBytes[type]
   bytes[1] = loadModes.indexOf(how)
   writeVarint(bytes, 2, expiresAtMs ?? 0)

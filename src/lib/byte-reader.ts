@@ -51,8 +51,8 @@ export class ByteReader {
 
   raw(length: number): Bytes {
     const from = this.position
-    if (from + length > this.bytes.byteLength)
-      throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.byteLength - from}`)
+    if (from + length > this.bytes.length)
+      throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.length - from}`)
     this.position = from + length
     // A Buffer's own subarray costs more, and one kind of array is faster to use than two.
     this.buffer ??= this.bytes.buffer
@@ -76,11 +76,11 @@ export class ByteReader {
   }
 
   get isAtEnd(): boolean {
-    return this.position === this.bytes.byteLength
+    return this.position === this.bytes.length
   }
 
   get remaining(): number {
-    return this.bytes.byteLength - this.position
+    return this.bytes.length - this.position
   }
 
   /** Throws Malformed if bytes are left. */

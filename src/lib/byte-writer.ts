@@ -24,9 +24,9 @@ export class ByteWriter {
 
   private room(bytes: number): void {
     if (this.length + bytes <= this.bytes.length) return
-    const grown = unzeroed(Math.max(this.bytes.byteLength * 2, this.length + bytes))
+    const grown = unzeroed(Math.max(this.bytes.length * 2, this.length + bytes))
     grown.set(this.bytes.subarray(0, this.length))
-    if (this.bytes.byteLength === spareBytes) spare = this.bytes
+    if (this.bytes.length === spareBytes) spare = this.bytes
     this.bytes = grown
   }
 
@@ -82,17 +82,17 @@ export class ByteWriter {
 
   /** A varint length, then the bytes. */
   sized(bytes: Bytes): void {
-    this.varint(bytes.byteLength)
+    this.varint(bytes.length)
     this.raw(bytes)
   }
 
   /** What was written, in a buffer of its own. Ends the writer. */
   finish(): Bytes {
-    const { byteLength } = this.bytes
+    const { length } = this.bytes
     // What fits well is handed out as it is: of a long one a copy would be as much again to collect.
-    const isFit = byteLength > spareBytes && byteLength - this.length <= byteLength / 16
+    const isFit = length > spareBytes && length - this.length <= length / 16
     const written = isFit ? this.bytes.subarray(0, this.length) : this.bytes.slice(0, this.length)
-    if (byteLength === spareBytes) spare = this.bytes
+    if (length === spareBytes) spare = this.bytes
     this.bytes = nothing
     this.length = 0
     return written

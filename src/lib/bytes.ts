@@ -1,6 +1,8 @@
 /**
  * Bytes and their two string forms. Row keys inside a replica are *latin1 strings*, one char a byte: V8 joins, hashes
  * and compares them several times faster than Buffers, and their order is the order of the bytes.
+ *
+ * Ask bytes for their `length`. On Node 20, `byteLength`, `byteOffset` and `buffer` are calls that take seven times as long.
  */
 export type Bytes = Uint8Array
 
@@ -20,7 +22,7 @@ const { latin1Slice, utf8Slice, equals } = Buffer.prototype as unknown as {
 
 /** One char (0–255) a byte; the inverse of `fromLatin1`. */
 export function toLatin1(bytes: Bytes): string {
-  return latin1Slice.call(bytes, 0, bytes.byteLength)
+  return latin1Slice.call(bytes, 0, bytes.length)
 }
 
 /** The same of the bytes from `from` to `to`. */
@@ -53,7 +55,7 @@ export function fromLatin1(text: string): Bytes {
 }
 
 export function toUtf8(bytes: Bytes): string {
-  return utf8Slice.call(bytes, 0, bytes.byteLength)
+  return utf8Slice.call(bytes, 0, bytes.length)
 }
 
 export function fromUtf8(text: string): Bytes {
@@ -61,13 +63,13 @@ export function fromUtf8(text: string): Bytes {
 }
 
 export function equalBytes(a: Bytes, b: Bytes): boolean {
-  return a === b || (a.byteLength === b.byteLength && equals.call(a, b))
+  return a === b || (a.length === b.length && equals.call(a, b))
 }
 
 /** For error texts: at most 64 chars, quoted, unprintable bytes escaped. */
 export function quote(bytes: Bytes): string {
-  const text = toUtf8(bytes.byteLength > 64 ? bytes.subarray(0, 64) : bytes)
-  return JSON.stringify(text) + (bytes.byteLength > 64 ? '…' : '')
+  const text = toUtf8(bytes.length > 64 ? bytes.subarray(0, 64) : bytes)
+  return JSON.stringify(text) + (bytes.length > 64 ? '…' : '')
 }
 
 const nameCharsMax = 32

@@ -5,10 +5,10 @@ export const framePrefixBytes = 5
 
 /** A message with its prefix. */
 export function grpcFrame(message: Bytes): Buffer {
-  const { byteLength } = message
-  const frame = Buffer.allocUnsafe(framePrefixBytes + byteLength)
+  const { length } = message
+  const frame = Buffer.allocUnsafe(framePrefixBytes + length)
   frame[0] = 0
-  frame.writeUInt32BE(byteLength, 1)
+  frame.writeUInt32BE(length, 1)
   frame.set(message, framePrefixBytes)
   return frame
 }
@@ -18,7 +18,7 @@ const apartBytes = 16 * 1024
 
 /** Writes a message with its prefix. */
 export function writeMessage(stream: Writable, message: Bytes, onTaken?: () => void): void {
-  if (message.byteLength < apartBytes) stream.write(grpcFrame(message), onTaken)
+  if (message.length < apartBytes) stream.write(grpcFrame(message), onTaken)
   else writeParts(stream, [message], onTaken)
 }
 
@@ -26,7 +26,7 @@ export function writeMessage(stream: Writable, message: Bytes, onTaken?: () => v
 export function writeParts(stream: Writable, parts: readonly Bytes[], onTaken?: () => void): void {
   const prefix = Buffer.alloc(framePrefixBytes)
   prefix.writeUInt32BE(
-    parts.reduce((sum, { byteLength }) => sum + byteLength, 0),
+    parts.reduce((sum, { length }) => sum + length, 0),
     1,
   )
   stream.write(prefix)

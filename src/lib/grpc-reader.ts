@@ -40,20 +40,20 @@ export class GrpcReader {
   }
 
   push(chunk: Buffer): void {
-    this.bytes += chunk.byteLength
-    if (chunk.byteLength >= smallBytes || this.parts.length === 0) {
+    this.bytes += chunk.length
+    if (chunk.length >= smallBytes || this.parts.length === 0) {
       this.parts.push(this.parts.length === 0 ? chunk : ownOf(chunk))
       this.blockBytes = blockBytes
       return
     }
     // Each view takes more than a few bytes do: who sends them one by one shall not make us hold that.
-    const isFull = this.blockBytes + chunk.byteLength > blockBytes
+    const isFull = this.blockBytes + chunk.length > blockBytes
     if (isFull) {
       this.block = Buffer.allocUnsafeSlow(blockBytes)
       this.blockBytes = 0
     }
     chunk.copy(this.block, this.blockBytes)
-    this.blockBytes += chunk.byteLength
+    this.blockBytes += chunk.length
     const part = this.block.subarray(0, this.blockBytes)
     if (isFull) this.parts.push(part)
     else this.parts[this.parts.length - 1] = part
@@ -63,7 +63,7 @@ export class GrpcReader {
   next(): Buffer | null {
     if (this.bytes < framePrefixBytes) return this.keep()
     let first = this.parts[0]!
-    if (first.byteLength < framePrefixBytes) first = this.joined()
+    if (first.length < framePrefixBytes) first = this.joined()
     this.isCompressed = first[0] === 1
     if (first[0] !== 0 && !(this.isCompressed && this.mayCompress)) throw this.refuse('compressed')
     const bytes = first.readUInt32BE(1)
@@ -71,9 +71,9 @@ export class GrpcReader {
     const end = framePrefixBytes + bytes
     if (this.bytes < end) return this.keep()
     this.blockBytes = blockBytes
-    if (first.byteLength < end) first = this.joined()
+    if (first.length < end) first = this.joined()
     this.bytes -= end
-    if (first.byteLength === end) this.parts.shift()
+    if (first.length === end) this.parts.shift()
     else this.parts[0] = first.subarray(end)
     return first.subarray(framePrefixBytes, end)
   }
@@ -94,8 +94,8 @@ export class GrpcReader {
 
 /** A view keeps all that it is cut from, such as a read of 64 KiB from a socket: a copy where it is a small part of that. */
 function ownOf(bytes: Buffer): Buffer {
-  if (4 * bytes.byteLength >= bytes.buffer.byteLength) return bytes
-  const copy = Buffer.allocUnsafeSlow(bytes.byteLength)
+  if (4 * bytes.length >= bytes.buffer.byteLength) return bytes
+  const copy = Buffer.allocUnsafeSlow(bytes.length)
   bytes.copy(copy)
   return copy
 }

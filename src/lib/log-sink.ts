@@ -36,14 +36,14 @@ export function fileSink(descriptorFor: (bytes: number) => number): LogSink {
     write(bytes, done) {
       let descriptor: number
       try {
-        descriptor = descriptorFor(bytes.byteLength)
+        descriptor = descriptorFor(bytes.length)
       } catch (error) {
         done(error as Error, 0)
         return
       }
       write(descriptor, bytes, (error, count) => done(error, count))
     },
-    writeNow: bytes => writeSync(descriptorFor(bytes.byteLength), bytes),
+    writeNow: bytes => writeSync(descriptorFor(bytes.length), bytes),
   }
 }
 

@@ -83,7 +83,7 @@ export class LogWriter {
     let left: Uint8Array = Buffer.concat([...begun, Buffer.from(this.lines.join(''))])
     this.lines = []
     if (!this.isWriting) this.rest = null
-    while (left.byteLength > 0 && this.clock.now() < deadline) {
+    while (left.length > 0 && this.clock.now() < deadline) {
       try {
         left = left.subarray(this.sink.writeNow(left))
       } catch (error) {
@@ -140,7 +140,7 @@ export class LogWriter {
   private taken(count: number): void {
     this.rest = this.rest!.subarray(count)
     if (count > 0) this.progressAtMs = this.clock.now()
-    if (this.rest.byteLength === 0) {
+    if (this.rest.length === 0) {
       this.rest = null
       this.queued = this.lines.reduce((sum, line) => sum + line.length, 0)
     }

@@ -13,13 +13,13 @@ export interface Packed {
 
 export function pack(parts: readonly Bytes[]): Packed {
   let total = 0
-  for (const { byteLength } of parts) total += varintBytes(byteLength) + byteLength
+  for (const { length } of parts) total += varintBytes(length) + length
   const bytes = new Uint8Array(total)
   let at = 0
   for (const part of parts) {
-    at = writeVarint(bytes, at, part.byteLength)
+    at = writeVarint(bytes, at, part.length)
     bytes.set(part, at)
-    at += part.byteLength
+    at += part.length
   }
   return { bytes, count: parts.length }
 }

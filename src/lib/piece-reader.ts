@@ -15,13 +15,13 @@ export abstract class PieceReader {
 
   push(chunk: Buffer): void {
     this.parts.push(chunk)
-    this.heldBytes += chunk.byteLength
+    this.heldBytes += chunk.length
     if (this.heldBytes < this.neededBytes) return
     const bytes = this.parts.length === 1 ? this.parts[0]! : Buffer.concat(this.parts)
     this.neededBytes = 1
     let at = 0
     for (let next = this.read(bytes, at); next > at; next = this.read(bytes, at)) at = next
-    const rest = bytes.byteLength - at
+    const rest = bytes.length - at
     this.parts = rest === 0 ? [] : [bytes.subarray(at)]
     this.heldBytes = rest
     this.neededBytes = Math.max(this.neededBytes, rest + 1)

@@ -47,7 +47,7 @@ const countedBytesMax = 64 * 2 ** 20
 function viewOf(piece: Uint8Array | string): Buffer {
   return typeof piece === 'string'
     ? Buffer.from(piece)
-    : Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength)
+    : Buffer.from(piece.buffer, piece.byteOffset, piece.length)
 }
 
 // --- Whole files ----------------------------------------------------------------------------------------------------

@@ -40,7 +40,7 @@ export function hashTag(key: Bytes): Bytes {
 /** The slot of `key`: 0 … 16383. */
 export function slotOf(key: Bytes): number {
   const tag = hashTag(key)
-  return crc16(tag, 0, tag.byteLength) & (slotCount - 1)
+  return crc16(tag, 0, tag.length) & (slotCount - 1)
 }
 
 let tags: readonly string[] | null = null

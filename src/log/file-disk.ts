@@ -167,8 +167,8 @@ class DiskFile implements File {
   write(position: number, bytes: Bytes): void {
     this.assertOpen()
     let done = 0
-    while (done < bytes.byteLength) {
-      const left = bytes.byteLength - done
+    while (done < bytes.length) {
+      const left = bytes.length - done
       done += this.naming(() => writeSync(this.descriptor, bytes, done, left, position + done))
     }
   }
@@ -219,7 +219,7 @@ class DiskFile implements File {
       })
     }
     const pieces = withoutEmpty(chunks)
-    const bytes = pieces.reduce((sum, { byteLength }) => sum + byteLength, 0)
+    const bytes = pieces.reduce((sum, { length }) => sum + length, 0)
     if (bytes > hereBytesMax || pieces.length > atOnce) {
       writeFrom(position, pieces)
       return
@@ -260,14 +260,14 @@ class DiskFile implements File {
 
 /** A piece of no bytes would make a writev of 0 bytes look like no progress. */
 function withoutEmpty(chunks: readonly Bytes[]): readonly Bytes[] {
-  return chunks.some(chunk => chunk.byteLength === 0) ? chunks.filter(chunk => chunk.byteLength > 0) : chunks
+  return chunks.some(chunk => chunk.length === 0) ? chunks.filter(chunk => chunk.length > 0) : chunks
 }
 
 /** What is left of `chunks` when their first `count` bytes are written. */
 function dropBytes(chunks: readonly Bytes[], count: number): readonly Bytes[] {
   let left = count
   let index = 0
-  while (index < chunks.length && left >= chunks[index]!.byteLength) left -= chunks[index++]!.byteLength
+  while (index < chunks.length && left >= chunks[index]!.length) left -= chunks[index++]!.length
   const rest = chunks.slice(index)
   if (left > 0) rest[0] = rest[0]!.subarray(left)
   return rest

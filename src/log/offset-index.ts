@@ -156,15 +156,15 @@ export class SealedIndex implements OffsetIndex {
   /** Takes over `file`; null, and `file` closed, when it is not a whole index of the store with this salt and base. */
   static open(file: MappedFile, salt: number, baseOffset: number): SealedIndex | null {
     const { bytes } = file
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
     const isWhole =
-      bytes.byteLength >= indexHeaderBytes &&
+      bytes.length >= indexHeaderBytes &&
       magic.every((byte, i) => bytes[i] === byte) &&
       view.getUint32(checkedHeaderBytes, true) === crc32(bytes.subarray(0, checkedHeaderBytes)) &&
       view.getUint32(8, true) === version &&
       view.getUint32(12, true) === salt &&
       view.getFloat64(16, true) === baseOffset &&
-      bytes.byteLength === fileBytes(view.getUint32(24, true), view.getUint32(32, true))
+      bytes.length === fileBytes(view.getUint32(24, true), view.getUint32(32, true))
     if (!isWhole) {
       file.close()
       return null

@@ -32,9 +32,7 @@ export class RecordBlock {
 
   /** Of these records alone. */
   static of(records: readonly Bytes[]): RecordBlock {
-    const block = new RecordBlock(
-      records.reduce((sum, { byteLength }) => sum + recordHeaderBytes + byteLength, 0),
-    )
+    const block = new RecordBlock(records.reduce((sum, { length }) => sum + recordHeaderBytes + length, 0))
     for (const record of records) block.add(none, record)
     return block
   }
@@ -44,12 +42,12 @@ export class RecordBlock {
   }
 
   get capacity(): number {
-    return this.bytes.byteLength
+    return this.bytes.length
   }
 
   /** Bytes that are left, a record's header among them. */
   get room(): number {
-    return this.bytes.byteLength - this.end
+    return this.bytes.length - this.end
   }
 
   /**

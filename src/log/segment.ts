@@ -313,7 +313,7 @@ export class Segment {
     if (offset === this.nextOffset) return this.bytes
     return this.throughIndex((store, index) => {
       const position = index.position(offset - 1)
-      return position + recordHeaderBytes + store.read(position, offset - 1).byteLength
+      return position + recordHeaderBytes + store.read(position, offset - 1).length
     })
   }
 
@@ -503,7 +503,7 @@ export class Segment {
       const position = index.position(last)
       const recordBytes = index.position(last + 1) - position
       this.checkEntries(last, position, recordBytes, store.fileBytes)
-      if (store.read(position, last, recordBytes).byteLength !== recordBytes - recordHeaderBytes) return null
+      if (store.read(position, last, recordBytes).length !== recordBytes - recordHeaderBytes) return null
       return HeapIndex.copyOf(index, this.home.timeOf)
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
@@ -518,7 +518,7 @@ export class Segment {
     const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.home.timeOf)
     const from = { offset: index.nextOffset, position: index.position(index.nextOffset) }
     const visit = ({ position }: StorePlace, data: Bytes) =>
-      index.append(position, position + recordHeaderBytes + data.byteLength, data)
+      index.append(position, position + recordHeaderBytes + data.length, data)
     store.scan(from, visit, end)
     return index
   }

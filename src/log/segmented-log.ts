@@ -229,7 +229,7 @@ export class SegmentedLog {
       const segment = this.segments[this.segmentOf(next)]!
       const segmentEnd = Math.min(end, segment.nextOffset)
       const more = segment.readRange(next, segmentEnd, bytesLeft)
-      for (const data of more) bytesLeft -= data.byteLength
+      for (const data of more) bytesLeft -= data.length
       // Only the first record of all may pass the limit.
       if (bytesLeft < 0 && records.length > 0) break
       records = records.length === 0 ? more : records.concat(more)

@@ -54,8 +54,8 @@ export interface StoreRecoverOptions {
 
 /** Writes zeroes into `file` from `from` to `to`. */
 export function zeroFill(file: File, from: number, to: number): void {
-  for (let position = from; position < to; position += zeroes.byteLength) {
-    file.write(position, zeroes.subarray(0, Math.min(zeroes.byteLength, to - position)))
+  for (let position = from; position < to; position += zeroes.length) {
+    file.write(position, zeroes.subarray(0, Math.min(zeroes.length, to - position)))
   }
 }
 
@@ -145,8 +145,8 @@ export class Store {
       if (block.dataBytesOf(i) > recordBytesMax)
         throw new BrokenInvariant(`store ${this.path}: a record of ${block.dataBytesOf(i)} bytes`)
     const image = block.image(index => this.seed(offset + index))
-    if (image.byteLength > 0) this.file.write(position, image)
-    this.end = { position: position + image.byteLength, offset: offset + block.count }
+    if (image.length > 0) this.file.write(position, image)
+    this.end = { position: position + image.length, offset: offset + block.count }
     return position
   }
 
@@ -159,7 +159,7 @@ export class Store {
     const length = this.lengthAt(first, 0)
     if (length === null) throw this.corrupt({ position, offset }, 'a record that does not fit the file')
     const end = recordHeaderBytes + length
-    const bytes = first.byteLength >= end ? first : this.file.read(position, end)
+    const bytes = first.length >= end ? first : this.file.read(position, end)
     const data = this.validAt(bytes, 0, offset)
     if (data === null) throw this.corrupt({ position, offset }, 'a wrong checksum')
     return data
@@ -179,7 +179,7 @@ export class Store {
       if (data === null)
         throw this.corrupt({ position: from.position + at, offset }, 'a wrong length or checksum')
       records.push(data)
-      at += recordHeaderBytes + data.byteLength
+      at += recordHeaderBytes + data.length
     }
     return records
   }
@@ -215,7 +215,7 @@ export class Store {
     while (offset < to) {
       let at = position - windowStart
       let length = this.lengthAt(window, at)
-      if (length === null || at + recordHeaderBytes + length > window.byteLength) {
+      if (length === null || at + recordHeaderBytes + length > window.length) {
         const wanted = Math.max(scanBytes, recordHeaderBytes + (length ?? 0))
         window = this.file.read(position, Math.min(wanted, Math.max(size - position, 0)))
         windowStart = position
@@ -223,7 +223,7 @@ export class Store {
         length = this.lengthAt(window, 0)
         if (
           length !== null &&
-          recordHeaderBytes + length > window.byteLength &&
+          recordHeaderBytes + length > window.length &&
           position + recordHeaderBytes + length <= size
         ) {
           window = this.file.read(position, recordHeaderBytes + length)
@@ -232,7 +232,7 @@ export class Store {
       const data = length === null ? null : this.validAt(window, at, offset)
       if (data === null) return { position, offset }
       visit?.({ position, offset }, data)
-      position += recordHeaderBytes + data.byteLength
+      position += recordHeaderBytes + data.length
       offset++
     }
     return { position, offset }
@@ -301,14 +301,14 @@ export class Store {
     for (let to = size; to > position; to -= scanBytes) {
       const from = Math.max(position, to - scanBytes)
       const bytes = this.file.read(from, to - from)
-      for (let i = bytes.byteLength - 1; i >= 0; i--) if (bytes[i] !== 0) return from + i + 1
+      for (let i = bytes.length - 1; i >= 0; i--) if (bytes[i] !== 0) return from + i + 1
     }
     return position
   }
 
   /** The data length of the record at `at`, or null where no record can stand. */
   private lengthAt(bytes: Bytes, at: number): number | null {
-    if (at + recordHeaderBytes > bytes.byteLength) return null
+    if (at + recordHeaderBytes > bytes.length) return null
     const length = readUint32(bytes, at)
     return length <= recordBytesMax ? length : null
   }
@@ -316,7 +316,7 @@ export class Store {
   /** The data of the record `offset`, if it stands whole at `at`. */
   private validAt(bytes: Bytes, at: number, offset: number): Bytes | null {
     const length = this.lengthAt(bytes, at)
-    if (length === null || at + recordHeaderBytes + length > bytes.byteLength) return null
+    if (length === null || at + recordHeaderBytes + length > bytes.length) return null
     const data = bytes.subarray(at + recordHeaderBytes, at + recordHeaderBytes + length)
     return readUint32(bytes, at + 4) === this.checksum(offset, data) ? data : null
   }
@@ -358,8 +358,8 @@ function decodeHeader(
   header: Bytes,
 ): { salt: number; baseOffset: number; preallocated: boolean } {
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: `${path} at 0, header`, what })
-  if (header.byteLength < storeHeaderBytes) throw corrupt(`only ${header.byteLength} bytes`)
-  const view = new DataView(header.buffer, header.byteOffset, header.byteLength)
+  if (header.length < storeHeaderBytes) throw corrupt(`only ${header.length} bytes`)
+  const view = new DataView(header.buffer, header.byteOffset, header.length)
   if (magic.some((byte, i) => header[i] !== byte)) throw corrupt('not a store: another magic')
   if (view.getUint32(28, true) !== crc32(header.subarray(0, 28))) throw corrupt('a wrong checksum')
   const found = view.getUint32(8, true)

@@ -120,7 +120,7 @@ export class AppendQueue {
       const isOver = each.isCalledOff() || each.deadline <= now
       if (!isOver) {
         records += each.batch.count
-        bytes += each.batch.bytes.byteLength
+        bytes += each.batch.bytes.length
         if (together.length > 0 && (records > recordsMax || bytes > bytesMax)) break
         together.push(each)
       } else {

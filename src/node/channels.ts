@@ -145,7 +145,7 @@ interface Waiting extends Message {
 }
 
 /** With what each costs by itself, so that a call of many short ones stays within the arguments that a call may have. */
-const bytesOf = ({ channel, message }: Message) => 64 + channel.byteLength + message.byteLength
+const bytesOf = ({ channel, message }: Message) => 64 + channel.length + message.length
 
 /** Messages to one node, in their order: while a call is under way the next ones gather for another. */
 class Lane {

@@ -89,7 +89,7 @@ export interface ChangeStreamRequest extends DeleteStreamRequest {
 export function checkStreamName(name: string): void {
   const bytes = fromUtf8(name)
   const isText = toUtf8(bytes) === name && !/\p{Cc}/u.test(name)
-  if (isText && bytes.byteLength >= 1 && bytes.byteLength <= streamLimits.nameBytesMax) return
+  if (isText && bytes.length >= 1 && bytes.length <= streamLimits.nameBytesMax) return
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: `stream name ${JSON.stringify(name.slice(0, 64))}`,
     accepted: `1 to ${streamLimits.nameBytesMax} bytes of UTF-8 without control characters`,

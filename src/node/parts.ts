@@ -75,7 +75,7 @@ export async function answerParts(
 export function readParts(reply: Reply): readonly (CallResult | null)[] {
   if (reply.kind !== 'list') return []
   return reply.items.map(({ value }) => {
-    if (value === undefined || value.byteLength === 0) return null
+    if (value === undefined || value.length === 0) return null
     try {
       const reader = new ByteReader(value)
       const revision = reader.varint()

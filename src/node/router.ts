@@ -51,7 +51,7 @@ export class Router {
   async execute(call: Call): Promise<CallResult> {
     const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked)
     checkSession(call)
-    const bytes = call.args.reduce((sum, arg) => sum + arg.byteLength, 0)
+    const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
     if (this.underWay >= callsMax) this.overloaded('calls under way', callsMax)
     if (this.bytesUnderWay + bytes > callBytesMax) this.overloaded('bytes under way', callBytesMax)
     this.counters.calls++
@@ -265,7 +265,7 @@ function checkSession({ session }: Call): void {
   if (session === null) return
   const { id, sequence, ackedBelow } = session
   const isSequence = Number.isSafeInteger(sequence) && sequence >= 1
-  if (id.byteLength !== 16 || !isSequence || !Number.isSafeInteger(ackedBelow) || ackedBelow < 0)
+  if (id.length !== 16 || !isSequence || !Number.isSafeInteger(ackedBelow) || ackedBelow < 0)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: 'session',
       accepted: '16 bytes, with a sequence from 1 up',

@@ -47,21 +47,21 @@ export function packBatch(
     walk.next()
     checkEncoded(record, packed.bytes, walk.from, walk.to)
   }
-  const { byteLength } = packed.bytes
-  if (byteLength > batchBytesMax) tooLarge('batch', byteLength, batchBytesMax)
+  const { length } = packed.bytes
+  if (length > batchBytesMax) tooLarge('batch', length, batchBytesMax)
   return packed
 }
 
 function checkRecord({ key, headers }: ProducedRecord): void {
   const { headersMax, headerNameBytesMax } = produceLimits
-  if (key !== null && key.byteLength > limits.keyBytesMax) tooLarge('key', key.byteLength, limits.keyBytesMax)
+  if (key !== null && key.length > limits.keyBytesMax) tooLarge('key', key.length, limits.keyBytesMax)
   if (headers.length > headersMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${headers.length} headers of a record`,
       accepted: `at most ${headersMax}`,
     })
   for (const { name } of headers) {
-    const bytes = fromUtf8(name).byteLength
+    const bytes = fromUtf8(name).length
     if (bytes > headerNameBytesMax) tooLarge("header's name", bytes, headerNameBytesMax)
   }
 }

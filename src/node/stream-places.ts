@@ -50,7 +50,7 @@ export interface SlotChoiceInput {
 export function chooseSlots(name: string, partitions: number, around: SlotChoiceInput): number[] | null {
   const { shardCount, streams, leaderOf, random } = around
   const named = Array.from({ length: partitions }, (_, partition) => fromUtf8(`${name}/${partition}`))
-  if (hashTag(named[0]!).byteLength < named[0]!.byteLength) return null
+  if (hashTag(named[0]!).length < named[0]!.length) return null
   const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard) ?? '')
   const held = new Array<number>(shardCount).fill(0)
   for (const stream of streams)

@@ -393,7 +393,7 @@ export class Streams implements StreamService {
     const found = partitionOfKeys(this.options.hash64, records, partitions, named(stream))
     if (found !== null) return found
     if (session === null) return this.turn++ % partitions
-    const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.byteLength).toString('hex')
+    const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.length).toString('hex')
     return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
   }
 

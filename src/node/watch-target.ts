@@ -15,11 +15,11 @@ export function targetOf(key: Bytes | null, prefix: Bytes | null): Target {
   const given = key ?? prefix
   if (given === null || (key !== null && prefix !== null))
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'watch', accepted: 'a key or a prefix' })
-  if (key !== null && key.byteLength === 0) throw new RoundhouseError('EMPTY_KEY', { command: 'WATCH' })
-  if (given.byteLength > limits.keyBytesMax)
+  if (key !== null && key.length === 0) throw new RoundhouseError('EMPTY_KEY', { command: 'WATCH' })
+  if (given.length > limits.keyBytesMax)
     throw new RoundhouseError('TOO_LARGE', {
       what: key === null ? 'prefix' : 'key',
-      bytes: given.byteLength,
+      bytes: given.length,
       max: limits.keyBytesMax,
     })
   return key === null ? { kind: 'prefix', prefix: toLatin1(given) } : { kind: 'key', key: toLatin1(given) }

@@ -34,14 +34,14 @@ export class ByteSink {
   }
 
   bytes(value: Bytes): void {
-    this.varint(value.byteLength)
-    if (this.isGathering && value.byteLength >= apartBytesMin) {
+    this.varint(value.length)
+    if (this.isGathering && value.length >= apartBytesMin) {
       this.cut()
-      this.parts.push(Buffer.from(value.buffer, value.byteOffset, value.byteLength))
+      this.parts.push(Buffer.from(value.buffer, value.byteOffset, value.length))
       return
     }
     this.buffer.set(value, this.at)
-    this.at += value.byteLength
+    this.at += value.length
   }
 
   private cut(): void {

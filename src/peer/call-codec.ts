@@ -35,7 +35,7 @@ const noBuffer = Buffer.alloc(0)
 const lagMsMax = 0xffff_ffff
 
 function asBuffer(bytes: Bytes): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 function refuse(what: string, accepted: string): never {
@@ -172,7 +172,7 @@ export function encodeResponse(result: CallResult, id: bigint): Buffer {
   const lagMs = Math.min(Math.ceil(result.lagMs), lagMsMax)
   const value = reply.kind === 'value' ? reply.value : null
   let bytes = tailBytes(callId) + tailBytes(revision) + tailBytes(lagMs)
-  if (value !== null) bytes += 1 + varintBytes(value.byteLength) + value.byteLength
+  if (value !== null) bytes += 1 + varintBytes(value.length) + value.length
   else if (scalar >= 0) bytes += 1 + varintBytes(scalar)
   const sink = new ByteSink(bytes)
   if (value !== null) {

@@ -57,7 +57,7 @@ const noMessages: readonly Message[] = []
 /** Tags of all fields here take one byte; a zero is left out. */
 const numberBytes = (value: number): number => (value === 0 ? 0 : 1 + varintBytes(value))
 const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
-const blobBytes = (value: Bytes): number => (value.byteLength === 0 ? 0 : lengthed(value.byteLength))
+const blobBytes = (value: Bytes): number => (value.length === 0 ? 0 : lengthed(value.length))
 
 export function messageBytes({ group, message: m }: PeerMessage): number {
   const kind = numberOfKind[m.kind]
@@ -88,7 +88,7 @@ export function apartBytes({ message }: PeerMessage): number {
   return bytes
 }
 
-const apartOf = ({ byteLength }: Bytes) => (byteLength >= apartBytesMin ? byteLength : 0)
+const apartOf = ({ length }: Bytes) => (length >= apartBytesMin ? length : 0)
 
 function entryBytes(entry: Entry): number {
   return (
@@ -133,7 +133,7 @@ function putNumber(sink: ByteSink, field: number, value: number): void {
 }
 
 function putBlob(sink: ByteSink, field: number, value: Bytes): void {
-  if (value.byteLength === 0) return
+  if (value.length === 0) return
   sink.byte((field << 3) | lengthDelimited)
   sink.bytes(value)
 }

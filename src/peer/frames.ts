@@ -91,7 +91,7 @@ export function encodeHandshake(identity: Identity, lane: Lane): Buffer {
 
 /** The first frame of a stream. Throws INVALID_ARGUMENT where it is no handshake. */
 export function readHandshake(bytes: Bytes): { identity: Identity; lane: Lane } {
-  if (bytes.byteLength > frameLimits.handshakeBytesMax)
+  if (bytes.length > frameLimits.handshakeBytesMax)
     throw malformedFrame(`a handshake of at most ${frameLimits.handshakeBytesMax} bytes`)
   const { handshake, messages } = decodeFirst(bytes)
   const lane = lanes.find(each => each === handshake?.lane)

@@ -32,8 +32,8 @@ export function encodeWith(write: (writer: BinaryWriter) => void): Buffer {
     shared = new BinaryWriter()
     throw error
   }
-  if (bytes.byteLength > keptWriterBytesMax) shared = new BinaryWriter()
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  if (bytes.length > keptWriterBytesMax) shared = new BinaryWriter()
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 export function encodeMessage<T>(type: Encoder<T>, message: T): Buffer {

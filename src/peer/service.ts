@@ -194,7 +194,7 @@ export class PeerHandlers {
         })
         .then(answer => {
           const bytes = encodeMessage(AskResponse, { body: answer })
-          memory.answered(bytes.byteLength)
+          memory.answered(bytes.length)
           callback(null, bytes)
         }, refuse)
     } catch (error) {

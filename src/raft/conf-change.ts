@@ -37,10 +37,10 @@ const kinds = ['addNode', 'addLearner', 'removeNode', 'updateNode'] as const
 
 export function encodeConfChange(change: ConfChange): Uint8Array {
   const { changes, context } = change
-  if (leavesJoint(change) && context.byteLength === 0) return emptyBytes
+  if (leavesJoint(change) && context.length === 0) return emptyBytes
   assert(changes.length <= confChangesMax, `${changes.length} changes in one entry`)
   const contextPosition = headerBytes + changes.length * singleBytes
-  const bytes = new Uint8Array(contextPosition + context.byteLength)
+  const bytes = new Uint8Array(contextPosition + context.length)
   const view = new DataView(bytes.buffer)
   view.setUint8(0, version)
   view.setUint8(1, transitions.indexOf(change.transition))
@@ -57,15 +57,15 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
 
 /** The bytes come from a committed entry: what can't be read is a broken invariant, not bad input. */
 export function decodeConfChange(bytes: Uint8Array): ConfChange {
-  if (bytes.byteLength === 0) return leaveJoint
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  assert(bytes.byteLength >= headerBytes, `a configuration change of ${bytes.byteLength} bytes`)
+  if (bytes.length === 0) return leaveJoint
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  assert(bytes.length >= headerBytes, `a configuration change of ${bytes.length} bytes`)
   assert(view.getUint8(0) === version, `a configuration change of version ${view.getUint8(0)}`)
   const transition = transitions[view.getUint8(1)]
   assert(transition !== undefined, `an unknown transition ${view.getUint8(1)}`)
   const count = view.getUint16(2)
   const contextPosition = headerBytes + count * singleBytes
-  assert(bytes.byteLength >= contextPosition, `a configuration change cut short: ${bytes.byteLength} bytes`)
+  assert(bytes.length >= contextPosition, `a configuration change cut short: ${bytes.length} bytes`)
   const changes: ConfChangeSingle[] = []
   for (let position = headerBytes; position < contextPosition; position += singleBytes) {
     const kind = kinds[view.getUint8(position)]

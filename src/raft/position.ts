@@ -20,7 +20,7 @@ export function encodePosition(index: number, term: number): Uint8Array {
 
 /** null when it is none: it may come from anywhere. */
 export function decodePosition(bytes: Uint8Array): { readonly index: number; readonly term: number } | null {
-  if (bytes.byteLength !== positionBytes) return null
+  if (bytes.length !== positionBytes) return null
   const view = new DataView(bytes.buffer, bytes.byteOffset, positionBytes)
   const index = Number(view.getBigUint64(0))
   const term = Number(view.getBigUint64(8))

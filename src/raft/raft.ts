@@ -774,7 +774,7 @@ export class Raft {
     if (progress.match < this.log.lastIndex() || progress.state === 'probe') {
       this.sendAppend(message.from, progress, true)
     }
-    if (message.context.byteLength === 0) return
+    if (message.context.length === 0) return
     this.readOnly.recordAck(message.from, message.context)
     const { voters, votersOutgoing } = this.tracker.config
     const confirmed = jointIndex(voters, votersOutgoing, this.readOnly)
@@ -867,7 +867,7 @@ export class Raft {
   /** False when the uncommitted proposals would exceed their limit. A first one always fits: a limit must not stop progress. */
   private appendOwn(kind: Entry['kind'], data: readonly Uint8Array[]): boolean {
     let bytes = 0
-    for (const one of data) bytes += one.byteLength
+    for (const one of data) bytes += one.length
     if (
       this.uncommittedBytes > 0 &&
       bytes > 0 &&

@@ -56,7 +56,7 @@ export class ReadOnly implements AckedIndexes {
   }
 
   recordAck(id: number, context: Uint8Array): void {
-    if (context.byteLength !== 8) return
+    if (context.length !== 8) return
     let number = 0
     for (let at = 0; at < 8; at++) number = number * 256 + context[at]!
     if (number > (this.acked.get(id) ?? 0)) this.acked.set(id, number)

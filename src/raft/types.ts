@@ -206,7 +206,7 @@ export function isStorageKind(kind: MessageKind): boolean {
 const entryOverheadBytes = 24
 
 /** Bytes as every limit on messages and batches counts them. */
-export const entryBytes = (entry: Entry): number => entryOverheadBytes + entry.data.byteLength
+export const entryBytes = (entry: Entry): number => entryOverheadBytes + entry.data.length
 
 export function entriesBytes(entries: readonly Entry[]): number {
   let bytes = 0
@@ -217,6 +217,6 @@ export function entriesBytes(entries: readonly Entry[]): number {
 /** Data alone: an empty entry weighs nothing, so a new leader's first entry and leaving a joint configuration always fit. */
 export function payloadBytes(entries: readonly Entry[]): number {
   let bytes = 0
-  for (const entry of entries) bytes += entry.data.byteLength
+  for (const entry of entries) bytes += entry.data.length
   return bytes
 }

@@ -147,7 +147,7 @@ export function encodeChange(context: ChangeContext): Bytes {
 
 /** null for the empty context of the entry by which Raft leaves a joint configuration by itself. */
 export function decodeChange(bytes: Bytes): ChangeContext | null {
-  if (bytes.byteLength === 0) return null
+  if (bytes.length === 0) return null
   const value = parse(bytes, 'configuration change') as ChangeContext | null
   const fits =
     typeof value === 'object' &&

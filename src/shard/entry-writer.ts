@@ -16,7 +16,7 @@ export class EntryWriter {
     if (envelopeBytes(envelope) > smallBytesMax) {
       const entry = encodeEnvelope(envelope)
       this.made.push(entry)
-      return entry.byteLength
+      return entry.length
     }
     const from = this.writer.written
     writeEnvelope(this.writer, envelope)

@@ -13,7 +13,7 @@ export function storesData({ kind, entries }: Message, table: CommandTable): boo
 
 function freesSpace({ kind, data }: Entry, table: CommandTable): boolean {
   // A new leader's empty entry passes: nobody could read before it is committed.
-  if (data.byteLength === 0) return true
+  if (data.length === 0) return true
   if (kind !== 'normal') return false
   try {
     return decodeEnvelope(data).operations.every(({ command }) => table.get(command)?.frees === true)

@@ -109,7 +109,7 @@ interface Made {
   data: Bytes
 }
 
-const bytesOf = (made: readonly Made[]) => made.reduce((sum, { data }) => sum + data.byteLength, 0)
+const bytesOf = (made: readonly Made[]) => made.reduce((sum, { data }) => sum + data.length, 0)
 
 interface Proposed {
   readonly term: number

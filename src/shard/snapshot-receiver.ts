@@ -170,7 +170,7 @@ export class SnapshotReceiver {
         })
         if (incoming.isCancelled) return
         staged.write(next.part, next.position, bytes)
-        this.counters.bytesReceived += bytes.byteLength
+        this.counters.bytesReceived += bytes.length
         this.pace.note(Math.max(this.options.clock.now() - askedMs, this.options.syncMs()))
         failures = 0
       } catch (error) {

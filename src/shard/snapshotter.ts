@@ -184,7 +184,7 @@ export class Snapshotter {
       // However slow the pull is, it gets on: the journal behind it is kept, up to `pinnedBytesMax`.
       outgoing.pin.usedAtMs = outgoing.usedAtMs
       const bytes = outgoing.snapshot.read(part, position, length)
-      this.counters.bytesSent += bytes.byteLength
+      this.counters.bytesSent += bytes.length
       return bytes
     }
     throw new RoundhouseError('NO_SUCH_TRANSFER', { id })

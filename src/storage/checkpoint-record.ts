@@ -22,7 +22,7 @@ const format = 1
 const fixedBytes = 44
 
 export function encodeRecord(replica: number, record: CheckpointRecord): Bytes {
-  const length = record.configuration.byteLength
+  const length = record.configuration.length
   const out = Buffer.alloc(fixedBytes + length + 4)
   out.writeUInt32LE(format, 0)
   out.writeUInt32LE(record.generation, 4)

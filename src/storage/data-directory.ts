@@ -265,8 +265,8 @@ function readSmallFile(file: string): Buffer | null {
 export function parseIdentity(bytes: Uint8Array): NodeIdentity | string {
   const damaged = (what: string) =>
     `${fileName} is damaged: ${what}; nothing was changed: restore the file, or replace this node by a new one`
-  if (bytes.byteLength === 0) return damaged('it is empty')
-  if (bytes.byteLength > fileBytesMax) return damaged(`it is longer than ${fileBytesMax} bytes`)
+  if (bytes.length === 0) return damaged('it is empty')
+  if (bytes.length > fileBytesMax) return damaged(`it is longer than ${fileBytesMax} bytes`)
   let value: unknown
   try {
     value = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))

@@ -168,9 +168,9 @@ export function kindOfNumber(number: number): Entry['kind'] {
 function headBytes(record: FrameRecord<Entry>): number {
   switch (record.kind) {
     case 'append':
-      return appendHeadBytes + (record.configuration?.byteLength ?? 0) + entryRowBytes * record.entries.length
+      return appendHeadBytes + (record.configuration?.length ?? 0) + entryRowBytes * record.entries.length
     case 'full':
-      return fullHeadBytes + (record.configuration?.byteLength ?? 0)
+      return fullHeadBytes + (record.configuration?.length ?? 0)
     case 'copy':
       return entryRowBytes * record.entries.length
     case 'bounds':
@@ -189,7 +189,7 @@ export function frameBytes(records: readonly FrameRecord<Entry>[]): number {
   let bytes = frameHeaderBytes
   for (const record of records) {
     bytes += directoryRowBytes + headBytes(record)
-    for (const entry of entriesOf(record)) bytes += entry.data.byteLength
+    for (const entry of entriesOf(record)) bytes += entry.data.length
   }
   return align(bytes)
 }
@@ -197,7 +197,7 @@ export function frameBytes(records: readonly FrameRecord<Entry>[]): number {
 /** Of the data of an entry. zlib forgets the seed when an empty array has no memory behind it. */
 export function entryChecksum(data: Bytes, incarnation: number, replica: number, index: number): number {
   const seed = entrySeed(incarnation, replica, index)
-  return data.byteLength === 0 ? seed : crc32(data, seed)
+  return data.length === 0 ? seed : crc32(data, seed)
 }
 
 function entrySeed(incarnation: number, replica: number, index: number): number {
@@ -220,7 +220,7 @@ export function encodeFrame(
     entryCount += entriesOf(record).length
   }
   const meta = Buffer.alloc(metaLength)
-  const view = new DataView(meta.buffer, meta.byteOffset, meta.byteLength)
+  const view = new DataView(meta.buffer, meta.byteOffset, meta.length)
   const positions = new Uint32Array(entryCount)
   const crcs = new Uint32Array(entryCount)
   const data = new ChunkList(meta)
@@ -237,7 +237,7 @@ export function encodeFrame(
       positions[entryNumber] = at.position + data.length
       crcs[entryNumber++] = crc
       view.setFloat64(head, entry.term, true)
-      view.setUint32(head + 8, entry.data.byteLength, true)
+      view.setUint32(head + 8, entry.data.length, true)
       view.setUint32(head + 12, crc, true)
       view.setUint32(head + 16, kindNumber(entry.kind), true)
       head += entryRowBytes
@@ -305,9 +305,9 @@ function writeHead(view: DataView, meta: Buffer, at: number, record: FrameRecord
         at += 8
       }
       view.setUint32(at, record.configurationSequence, true)
-      view.setUint32(at + 4, configuration?.byteLength ?? 0, true)
+      view.setUint32(at + 4, configuration?.length ?? 0, true)
       if (configuration !== null) meta.set(configuration, at + 8)
-      return at + 8 + (configuration?.byteLength ?? 0)
+      return at + 8 + (configuration?.length ?? 0)
     }
     case 'bounds':
       view.setFloat64(at, record.term, true)
@@ -327,18 +327,18 @@ class ChunkList {
 
   constructor(first: Bytes) {
     this.chunks = [first]
-    this.length = first.byteLength
+    this.length = first.length
   }
 
   add(bytes: Bytes): void {
-    if (bytes.byteLength === 0) return
-    this.length += bytes.byteLength
-    if (bytes.byteLength > copiedBytesMax) {
+    if (bytes.length === 0) return
+    this.length += bytes.length
+    if (bytes.length > copiedBytesMax) {
       this.flush()
       this.chunks.push(bytes)
     } else {
       this.small.push(bytes)
-      this.smallBytes += bytes.byteLength
+      this.smallBytes += bytes.length
     }
   }
 
@@ -362,12 +362,12 @@ class ChunkList {
 const zeroes = new Uint8Array(frameAlignment)
 
 function viewOf(bytes: Bytes): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 /** The header at `position` of a segment's `bytes`, or null where none stands: a header knows its own position. */
 export function decodeHeader(bytes: Bytes, position: number): FrameHeader | null {
-  if (position + frameHeaderBytes > bytes.byteLength) return null
+  if (position + frameHeaderBytes > bytes.length) return null
   const view = viewOf(bytes)
   if (view.getUint32(position, true) !== magic || view.getUint16(position + 4, true) !== version) return null
   if (view.getUint32(position + 48, true) !== position) return null
@@ -394,7 +394,7 @@ export function decodeHeader(bytes: Bytes, position: number): FrameHeader | null
  * under way at a time, all that lies before was synced.
  */
 export function isTrace(bytes: Bytes, position: number, journalId: number, incarnation: number): boolean {
-  if (position + frameHeaderBytes > bytes.byteLength) return false
+  if (position + frameHeaderBytes > bytes.length) return false
   const view = viewOf(bytes)
   return (
     view.getUint32(position, true) === magic &&
@@ -408,7 +408,7 @@ export function isTrace(bytes: Bytes, position: number, journalId: number, incar
 export function decodeRecords(bytes: Bytes, header: FrameHeader): DirectoryRow[] | null {
   const start = header.position + frameHeaderBytes
   const end = start + header.rows * directoryRowBytes
-  if (end > bytes.byteLength || end > header.position + header.length) return null
+  if (end > bytes.length || end > header.position + header.length) return null
   const seed = metaSeed(header)
   if (crc32(bytes.subarray(start, end), seed) !== header.directoryCrc) return null
   const view = viewOf(bytes)
@@ -473,7 +473,7 @@ function decodeRecord(
         hardState: hardState(),
         first,
         previousTerm: number(3),
-        entries: tableFrom(appendHeadBytes + configuration.byteLength),
+        entries: tableFrom(appendHeadBytes + configuration.length),
         configurationSequence: view.getUint32(appendHeadBytes - 8, true),
         configuration: about.hasConfiguration ? configuration : null,
         reset: about.hasReset ? { index: number(4), term: number(5) } : null,

@@ -131,6 +131,6 @@ export class JournalCache {
 
 function bytesOf(entries: readonly Entry[]): number {
   let bytes = blockOverheadBytes
-  for (const entry of entries) bytes += entry.data.byteLength + entryOverheadBytes
+  for (const entry of entries) bytes += entry.data.length + entryOverheadBytes
   return bytes
 }

@@ -139,7 +139,7 @@ export class ReplicaLog {
     for (const entry of record.entries) {
       const position = at.positions[number]!
       const kind = kindNumber(entry.kind)
-      this.index.push(at.segment, kind, entry.term, position, entry.data.byteLength, at.crcs[number]!)
+      this.index.push(at.segment, kind, entry.term, position, entry.data.length, at.crcs[number]!)
       number++
     }
     this.cached.append(record.entries, at.sequence)

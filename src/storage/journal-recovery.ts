@@ -161,7 +161,7 @@ function identifySegment(file: File): SegmentFile | null {
   if (first !== null) return source(first)
   const bytes = file.read(0, file.size())
   let newest: FrameHeader | null = null
-  for (let position = 0; position < bytes.byteLength; position += frameAlignment) {
+  for (let position = 0; position < bytes.length; position += frameAlignment) {
     const header = decodeHeader(bytes, position)
     if (header !== null && header.segment > (newest?.segment ?? 0)) newest = header
   }
@@ -189,7 +189,7 @@ function scan(source: SegmentFile): Scan {
   for (;;) {
     const header = headerAt(position)
     if (header !== null) {
-      const rows = position + header.length <= bytes.byteLength ? decodeRecords(bytes, header) : null
+      const rows = position + header.length <= bytes.length ? decodeRecords(bytes, header) : null
       frames.push({ header, rows, isValid: rows?.every(isIntact) ?? false, gapFrom })
       gapFrom = null
       sequence = header.sequence
@@ -197,8 +197,8 @@ function scan(source: SegmentFile): Scan {
       continue
     }
     let next = position + frameAlignment
-    while (next < bytes.byteLength && headerAt(next) === null && !isBegun(next)) next += frameAlignment
-    if (next >= bytes.byteLength) return { frames, end: position, gapFrom, isTorn: isBegun(position) }
+    while (next < bytes.length && headerAt(next) === null && !isBegun(next)) next += frameAlignment
+    if (next >= bytes.length) return { frames, end: position, gapFrom, isTorn: isBegun(position) }
     gapFrom ??= position
     position = next
   }

@@ -333,7 +333,7 @@ export class Journal {
         return { next: broken + 1, bytes, broken: { index: broken, why: error.message } }
       }
       // A small entry costs a read as well.
-      for (const { data } of entries) bytes += Math.max(data.byteLength, 512)
+      for (const { data } of entries) bytes += Math.max(data.length, 512)
     }
     return { next: null, bytes, broken: null }
   }
@@ -570,8 +570,8 @@ export class Journal {
     for (const { log, index, oldSegment, oldPosition, entry, position, crc } of frame.relocations) {
       if (!isStoredAt(log, index, oldSegment, oldPosition)) continue
       const { data, term, kind } = entry
-      log.index.replace(index, frame.segment.number, kindNumber(kind), term, position, data.byteLength, crc)
-      counts.bytesCopied += data.byteLength
+      log.index.replace(index, frame.segment.number, kindNumber(kind), term, position, data.length, crc)
+      counts.bytesCopied += data.length
     }
     if (frame.relocations.length > 0) this.isCopying = false
     const { inUse } = this.files

@@ -85,7 +85,7 @@ export function directoryKey(replica: number): string {
 export const abandoned: Bytes = new Uint8Array(1)
 
 export function isAbandoned(record: Bytes): boolean {
-  return record.byteLength === 1
+  return record.length === 1
 }
 
 export function parseDirectoryKey(key: string): number {
@@ -104,7 +104,7 @@ export function storedChecksum(stored: Bytes): number {
 
 /** The value of a stored row; CORRUPT when row, key, replica and generation don't belong together. */
 export function checkedValue(stored: Bytes, key: string, replica: number, salt: number): Bytes {
-  if (stored.byteLength >= checksumBytes && key.length <= keyBytesMax) {
+  if (stored.length >= checksumBytes && key.length <= keyBytesMax) {
     const value = tailOf(stored, checksumBytes)
     if ((rowChecksum(key, value) ^ salt) >>> 0 === storedChecksum(stored)) return value
   }

@@ -271,7 +271,7 @@ class LmdbBase implements StateBase {
       let bytes = 0
       for (const { key, value } of handle.rows.getRange({ start, end })) {
         rows.push([key, checkedValue(value, key, replica, handle.salt)])
-        bytes += value.byteLength
+        bytes += value.length
         // Leaving the loop closes the cursor.
         if (rows.length >= limit || bytes >= rangeBytesMax) return { rows, next: `${key}\x00` }
       }

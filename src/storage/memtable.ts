@@ -44,14 +44,14 @@ export class Memtable {
   set(key: string, value: Bytes | null): void {
     const old = this.rows.get(key)
     this.rows.set(key, value)
-    const length = value === null ? 0 : value.byteLength
+    const length = value === null ? 0 : value.length
     if (old === undefined) {
       const order = this.orders.get(key.charCodeAt(0))
       if (order === undefined) this.orders.set(key.charCodeAt(0), null)
       else order?.set(key, undefined)
       this.bytesHeld += key.length + length + rowOverheadBytes
     } else {
-      this.bytesHeld += length - (old === null ? 0 : old.byteLength)
+      this.bytesHeld += length - (old === null ? 0 : old.length)
     }
   }
 
@@ -61,7 +61,7 @@ export class Memtable {
     if (old == null) return false
     this.rows.delete(key)
     this.orders.get(key.charCodeAt(0))?.delete(key)
-    this.bytesHeld -= key.length + old.byteLength + rowOverheadBytes
+    this.bytesHeld -= key.length + old.length + rowOverheadBytes
     return true
   }
 

@@ -34,7 +34,7 @@ export function readMarks(statePath: string): LeftMarks {
   let marks = new Float64Array(fileBytes / slotBytes)
   try {
     const bytes = readFileSync(join(statePath, fileName))
-    if (bytes.byteLength === fileBytes) marks = new Float64Array(new Uint8Array(bytes).buffer)
+    if (bytes.length === fileBytes) marks = new Float64Array(new Uint8Array(bytes).buffer)
   } catch {
     // The first start of this release here.
   }

@@ -23,7 +23,7 @@ interface LatinBuffer extends Buffer {
 }
 
 export function bufferOf(bytes: Bytes): Buffer {
-  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
 export function rowChecksum(key: string, value: Bytes): number {
@@ -31,7 +31,7 @@ export function rowChecksum(key: string, value: Bytes): number {
 }
 
 export function packedBytes(key: string, value: Bytes | null): number {
-  return headBytes + key.length + (value === null ? 0 : 4 + value.byteLength)
+  return headBytes + key.length + (value === null ? 0 : 4 + value.length)
 }
 
 /** Writes one row at `position` and returns the position after it. With no checksum given, one is computed. */
@@ -43,13 +43,13 @@ export function packRow(
   checksum?: number,
 ): number {
   target.writeUInt32LE(key.length, position)
-  target.writeUInt32LE(value === null ? tombstone : value.byteLength, position + 4)
+  target.writeUInt32LE(value === null ? tombstone : value.length, position + 4)
   ;(target as LatinBuffer).latin1Write(key, position + headBytes)
   const afterKey = position + headBytes + key.length
   if (value === null) return afterKey
   target.writeUInt32LE(checksum ?? rowChecksum(key, value), afterKey)
   target.set(value, afterKey + 4)
-  return afterKey + 4 + value.byteLength
+  return afterKey + 4 + value.length
 }
 
 export interface PackedRow {

@@ -32,8 +32,8 @@ export class FileSnapshot implements Snapshot {
     }
     const bytes = new Uint8Array(Math.max(0, Math.min(length, known.bytes - position)))
     let filled = 0
-    while (filled < bytes.byteLength) {
-      const got = readSync(file, bytes, filled, bytes.byteLength - filled, position + filled)
+    while (filled < bytes.length) {
+      const got = readSync(file, bytes, filled, bytes.length - filled, position + filled)
       if (got === 0)
         throw new RoundhouseError('CORRUPT', { where: `snapshot part ${part}`, what: 'it is cut' })
       filled += got

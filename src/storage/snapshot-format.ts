@@ -137,7 +137,7 @@ export function* readPartBlocks(name: string, read: PartReader): Generator<Bytes
     if (length === 0 || length > blockBytesMax)
       throw corrupt(name, `a block of ${length} bytes at ${position}`)
     const payload = read(position + blockHeadBytes, length)
-    if (payload.byteLength < length) throw corrupt(name, `a block is cut at ${position}`)
+    if (payload.length < length) throw corrupt(name, `a block is cut at ${position}`)
     if (crc32(payload) !== head.readUInt32LE(4)) throw corrupt(name, `the block at ${position}`)
     yield payload
     position += blockHeadBytes + length

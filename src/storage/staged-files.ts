@@ -79,18 +79,18 @@ export class StagedFiles {
 
   /** Throws STORAGE_FAILED when the disk refuses; the snapshot can be discarded or continued. */
   write(name: string, position: number, bytes: Bytes): void {
-    const part = this.progress.admit(name, position, bytes.byteLength)
+    const part = this.progress.admit(name, position, bytes.length)
     try {
       const file = this.file(part)
       let written = 0
-      while (written < bytes.byteLength)
-        written += writeSync(file, bytes, written, bytes.byteLength - written, position + written)
+      while (written < bytes.length)
+        written += writeSync(file, bytes, written, bytes.length - written, position + written)
     } catch (error) {
       throw new RoundhouseError('STORAGE_FAILED', { what: `staging ${name}`, why: (error as Error).message })
     }
-    this.progress.lengths[part] = position + bytes.byteLength
+    this.progress.lengths[part] = position + bytes.length
     if (this.isTemporary) return
-    this.unsynced.set(part, position + bytes.byteLength)
+    this.unsynced.set(part, position + bytes.length)
     this.syncing ??= this.sync()
   }
 

@@ -60,7 +60,7 @@ for (const replica of task.replicas) {
     if (generation !== null) {
       const partitions = new Map<string, Uint8Array>()
       readCheckpoint(root, directory, replica, () => (key, value) => {
-        bytes += key.length + value.byteLength
+        bytes += key.length + value.length
         if (key.startsWith(prefixes.partition)) partitions.set(key, Uint8Array.from(value))
       })
       const home = generationDirectory(replica, generation)

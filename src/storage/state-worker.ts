@@ -212,7 +212,7 @@ class Writer {
         totals = readPartTotals(file.name, read)
         for (const block of readPartBlocks(file.name, read)) {
           blocks.push(block)
-          bytes += block.byteLength
+          bytes += block.length
           if (bytes < installBytes) continue
           load()
           this.rests.rest()
@@ -252,10 +252,10 @@ function sum(path: string, bytes: number, rests: Throttle): number {
   withFile(path, read => {
     for (let at = 0; at < bytes; ) {
       const chunk = read(at, Math.min(readBytes, bytes - at))
-      if (chunk.byteLength === 0)
+      if (chunk.length === 0)
         throw new RoundhouseError('CORRUPT', { where: path, what: `it ends before ${bytes} bytes` })
       crc = crc32(chunk, crc)
-      at += chunk.byteLength
+      at += chunk.length
       rests.rest()
     }
   })
@@ -319,7 +319,7 @@ class FileSink {
   write(bytes: Uint8Array): void {
     // The writer reuses its block: keep a copy until there is enough for a write.
     this.pending.push(new Uint8Array(bytes))
-    this.pendingBytes += bytes.byteLength
+    this.pendingBytes += bytes.length
     if (this.pendingBytes < 1024 * 1024) return
     this.flush()
     if (this.restedMs < copyRestsMsMax) this.restedMs += this.rests.rest()
@@ -353,7 +353,7 @@ class FileSink {
 
 function writeWhole(file: number, bytes: Uint8Array): void {
   let written = 0
-  while (written < bytes.byteLength) written += writeSync(file, bytes, written)
+  while (written < bytes.length) written += writeSync(file, bytes, written)
 }
 
 function withFile(path: string, use: (read: PartReader) => void): void {
@@ -386,9 +386,9 @@ function verify(
     withFile(part.path, read => {
       for (;;) {
         const bytes = read(length, readBytes)
-        if (bytes.byteLength === 0) break
+        if (bytes.length === 0) break
         crc = crc32(bytes, crc)
-        length += bytes.byteLength
+        length += bytes.length
         rests.rest()
       }
     })

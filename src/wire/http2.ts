@@ -30,9 +30,9 @@ export class Http2Wire implements Wire {
   }
 
   recognizes(head: Buffer): boolean | null {
-    const length = Math.min(head.byteLength, firstLine.byteLength)
+    const length = Math.min(head.length, firstLine.length)
     if (firstLine.compare(head, 0, length, 0, length) !== 0) return false
-    return length === firstLine.byteLength || null
+    return length === firstLine.length || null
   }
 
   accept(held: Connection): Session {

@@ -171,10 +171,10 @@ export class Listener {
     let head: Buffer = noBytes
     const end = () => socket.destroy()
     const take = (chunk: Buffer) => {
-      if (head.byteLength === 0) this.connections.said(connection)
-      head = head.byteLength === 0 ? chunk : Buffer.concat([head, chunk])
+      if (head.length === 0) this.connections.said(connection)
+      head = head.length === 0 ? chunk : Buffer.concat([head, chunk])
       const wire = wireOf(head, wires)
-      if (wire === null && head.byteLength < listenerLimits.headBytesMax) return
+      if (wire === null && head.length < listenerLimits.headBytesMax) return
       socket.removeListener('data', take)
       socket.removeListener('end', end)
       if (wire === null || wire === undefined) {

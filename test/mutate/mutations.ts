@@ -406,9 +406,9 @@ export const mutations: readonly Mutation[] = [
     name: 'truncate-on-corruption',
     why: 'The log is cut at the first invalid frame, as if it were a torn write: acknowledged entries are lost silently.',
     file: 'src/storage/journal-recovery.ts',
-    find: 'const rows = position + header.length <= bytes.byteLength ? decodeRecords(bytes, header) : null',
+    find: 'const rows = position + header.length <= bytes.length ? decodeRecords(bytes, header) : null',
     replace:
-      'const rows = position + header.length <= bytes.byteLength ? decodeRecords(bytes, header) : null; if (rows?.every(isIntact) !== true) return { frames, end: position, gapFrom: null, isTorn: true }',
+      'const rows = position + header.length <= bytes.length ? decodeRecords(bytes, header) : null; if (rows?.every(isIntact) !== true) return { frames, end: position, gapFrom: null, isTorn: true }',
   },
   {
     name: 'torn-tail-is-rot',

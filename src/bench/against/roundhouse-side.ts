@@ -74,7 +74,7 @@ export class RoundhouseSide implements Side {
     const request = CommandRequest.create()
     request.command = call === 'set' ? 'SET' : 'GET'
     request.key = key
-    request.args = call === 'set' ? [Buffer.from(value.buffer, value.byteOffset, value.byteLength)] : []
+    request.args = call === 'set' ? [Buffer.from(value.buffer, value.byteOffset, value.length)] : []
     request.read = Read.LINEARIZABLE
     return CommandRequest.encode(request).finish()
   }

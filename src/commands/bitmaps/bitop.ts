@@ -28,7 +28,7 @@ export const bitop = write({
     const name = nameOf(args)
     const combine = operations[name]!
     const [first, ...others] = args.slice(2).map(key => stringAt(keyspace, key))
-    const length = Math.max(first!.byteLength, ...others.map(({ byteLength }) => byteLength))
+    const length = Math.max(first!.length, ...others.map(({ length }) => length))
     const result = new Uint8Array(length)
     for (let i = 0; i < length; i++) {
       const byte = first![i] ?? 0

@@ -30,6 +30,6 @@ export const bitpos = read({
       else at++
     }
     // Zeros follow for ever where no end was given.
-    return count(wanted === 0 && range.end === null ? value.byteLength * 8 : -1)
+    return count(wanted === 0 && range.end === null ? value.length * 8 : -1)
   },
 })

@@ -7,5 +7,5 @@ export const hstrlen = read({
   usage: 'key field',
   redis: { since: '3.2.0', group: 'hash', flags: 'fast', reply: 'integer' },
   since: 3,
-  run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0]?.byteLength ?? 0),
+  run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0]?.length ?? 0),
 })

@@ -23,10 +23,10 @@ const sparseValueMax = 32
 /** Undefined for what is none. */
 export function decodeRegisters(value: Bytes): Uint8Array | undefined {
   const magic = [...'HYLL'].every((char, i) => value[i] === char.charCodeAt(0))
-  if (!magic || value.byteLength < headerBytes) return undefined
+  if (!magic || value.length < headerBytes) return undefined
   const registers = new Uint8Array(registerCount)
   if (value[4] === 0) {
-    if (value.byteLength !== denseBytes) return undefined
+    if (value.length !== denseBytes) return undefined
     for (let i = 0; i < registerCount; i++) {
       const at = headerBytes + ((i * 6) >>> 3)
       registers[i] = ((value[at]! | ((value[at + 1] ?? 0) << 8)) >>> ((i * 6) & 7)) & 63
@@ -35,7 +35,7 @@ export function decodeRegisters(value: Bytes): Uint8Array | undefined {
   }
   if (value[4] !== 1) return undefined
   let next = 0
-  for (let at = headerBytes; at < value.byteLength; at++) {
+  for (let at = headerBytes; at < value.length; at++) {
     const byte = value[at]!
     let length = (byte & 63) + 1
     if (byte >= 0x80) {
@@ -102,16 +102,16 @@ const seed = 0xadc83b19n
 
 /** MurmurHash64A (Appleby). */
 function murmur64(bytes: Bytes): bigint {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-  let hash = seed ^ ((BigInt(bytes.byteLength) * multiplier) & mask)
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  let hash = seed ^ ((BigInt(bytes.length) * multiplier) & mask)
   let at = 0
-  for (; at + 8 <= bytes.byteLength; at += 8) {
+  for (; at + 8 <= bytes.length; at += 8) {
     let part = (view.getBigUint64(at, true) * multiplier) & mask
     part = ((part ^ (part >> 47n)) * multiplier) & mask
     hash = ((hash ^ part) * multiplier) & mask
   }
-  if (at < bytes.byteLength) {
-    for (let i = bytes.byteLength - 1; i >= at; i--) hash ^= BigInt(bytes[i]!) << BigInt(8 * (i - at))
+  if (at < bytes.length) {
+    for (let i = bytes.length - 1; i >= at; i--) hash ^= BigInt(bytes[i]!) << BigInt(8 * (i - at))
     hash = (hash * multiplier) & mask
   }
   hash = ((hash ^ (hash >> 47n)) * multiplier) & mask

@@ -80,7 +80,7 @@ function putFields(keyspace: Keyspace, key: Bytes, elements: readonly Bytes[]): 
 
 /** null: never. Throws INVALID_ARGUMENT. */
 function expiryOf(text: Bytes): number | null {
-  return text.byteLength === 0 ? null : amountOf(text, 'expiry of a field')
+  return text.length === 0 ? null : amountOf(text, 'expiry of a field')
 }
 
 function pairsOf(elements: readonly Bytes[]): [Bytes, Bytes][] {
@@ -96,7 +96,7 @@ function wholeOf(value: Bytes): WholeValue {
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `value of ${value.byteLength} bytes: ${error.message}`,
+      what: `value of ${value.length} bytes: ${error.message}`,
       accepted: 'all that a key holds (keyspace/whole-value.ts)',
     })
   }

@@ -25,7 +25,7 @@ export const memory = read({
   },
   run(keyspace, [, key, ...options]) {
     if (!keyspace.has(key!)) return nil
-    return count(key!.byteLength + bytesHeld(keyspace, key!, samplesOf(options)))
+    return count(key!.length + bytesHeld(keyspace, key!, samplesOf(options)))
   },
 })
 
@@ -46,7 +46,7 @@ function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
     case 'list': {
       const elements = [...keyspace.lists.range(key, 0, samples - 1)]
       return scaled(
-        elements.map(({ byteLength }) => byteLength),
+        elements.map(({ length }) => length),
         keyspace.lists.count(key),
       )
     }
@@ -57,14 +57,14 @@ function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
     case 'zset':
       return scaled(sample(keyspace, key, type, samples), keyspace.sortedSets.count(key))
     default:
-      return keyspace.getString(key)!.byteLength
+      return keyspace.getString(key)!.length
   }
 }
 
 function sample(keyspace: Keyspace, key: Bytes, type: ScannedType, samples: number): number[] {
   const page = { rowsMax: samples, isTired: () => false }
   return scanElements(keyspace.keys, key, type, null, page, () => true).items.map(
-    ({ name, value }) => name.byteLength + (typeof value === 'number' ? 8 : (value?.byteLength ?? 0)),
+    ({ name, value }) => name.length + (typeof value === 'number' ? 8 : (value?.length ?? 0)),
   )
 }
 

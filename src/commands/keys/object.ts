@@ -63,9 +63,9 @@ function encodingOf(keyspace: Keyspace, key: Bytes): string {
     default: {
       const value = keyspace.getString(key)!
       if (parseInt64(value) !== undefined) return 'int'
-      return value.byteLength <= 44 ? 'embstr' : 'raw'
+      return value.length <= 44 ? 'embstr' : 'raw'
     }
   }
 }
 
-const isShort = (texts: readonly Bytes[]) => texts.every(text => text.byteLength <= defaults.valueBytes)
+const isShort = (texts: readonly Bytes[]) => texts.every(text => text.length <= defaults.valueBytes)

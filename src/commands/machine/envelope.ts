@@ -70,7 +70,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   )
   writer.varint(envelope.timestampMs)
   if (session !== null) {
-    assert(session.id.byteLength === sessionIdBytes, () => `session id of ${session.id.byteLength} bytes`)
+    assert(session.id.length === sessionIdBytes, () => `session id of ${session.id.length} bytes`)
     writer.raw(session.id)
     writer.varint(session.sequence)
     writer.varint(session.ackedBelow)
@@ -88,7 +88,7 @@ export function envelopeBytes(envelope: Envelope): number {
   let bytes = 48
   for (const { command, args } of envelope.operations) {
     bytes += command.length + 6
-    for (const arg of args) bytes += arg.byteLength + 4
+    for (const arg of args) bytes += arg.length + 4
   }
   return bytes
 }

@@ -116,7 +116,7 @@ export class StateMachine {
     // Applied by the million: no message is made before it is needed.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     const revision = index + this.raised
-    const envelope = bytes.byteLength === 0 ? null : decodeEnvelope(bytes)
+    const envelope = bytes.length === 0 ? null : decodeEnvelope(bytes)
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
     this.keyspace.beginEntry(revision, nowMs, term, envelope?.isWide)
     this.events.begin()
@@ -271,12 +271,9 @@ function isRefusal(error: unknown): error is RoundhouseError {
 
 /** What a reply holds, about. */
 function bytesOf(reply: Reply): number {
-  if (reply.kind === 'value') return reply.value.byteLength
+  if (reply.kind === 'value') return reply.value.length
   if (reply.kind !== 'list') return 0
-  return reply.items.reduce(
-    (sum, { key, value }) => sum + 8 + (key?.byteLength ?? 0) + (value?.byteLength ?? 0),
-    0,
-  )
+  return reply.items.reduce((sum, { key, value }) => sum + 8 + (key?.length ?? 0) + (value?.length ?? 0), 0)
 }
 
 /** To propose when `nextExpiry()` has passed. */

@@ -40,8 +40,8 @@ export function levelOf(
     if (level >= wideLevel) return level
     const isWide =
       args.length > limits.firstArgumentsMax ||
-      args.some(arg => arg.byteLength > limits.valueBytesMax && command?.isPacked !== true) ||
-      command?.names?.(args).some(name => name.byteLength > shortNameBytesMax)
+      args.some(arg => arg.length > limits.valueBytesMax && command?.isPacked !== true) ||
+      command?.names?.(args).some(name => name.length > shortNameBytesMax)
     if (isWide) return wideLevel
   }
   return level

@@ -17,13 +17,13 @@ const cornersMax = 1_000
 const thingsMax = 1_000_000
 
 /** Throws INVALID_ARGUMENT, TOO_LARGE. */
-export function checkNamespace({ byteLength }: Bytes): void {
-  if (byteLength === 0)
+export function checkNamespace({ length }: Bytes): void {
+  if (length === 0)
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'empty namespace', accepted: 'a name' })
-  if (byteLength > limits.namespaceBytesMax)
+  if (length > limits.namespaceBytesMax)
     throw new RoundhouseError('TOO_LARGE', {
       what: 'namespace',
-      bytes: byteLength,
+      bytes: length,
       max: limits.namespaceBytesMax,
     })
 }

@@ -37,7 +37,7 @@ export function readFenceName(namespace: Bytes, name: Bytes): Pick<FenceRequest,
   checkNamespace(namespace)
   const text = toUtf8(name)
   const isText = equalBytes(fromUtf8(text), name) && !/\p{Cc}/u.test(text)
-  if (!isText || name.byteLength === 0 || name.byteLength > nameBytesMax)
+  if (!isText || name.length === 0 || name.length > nameBytesMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `name of a fence ${quote(name)}`,
       accepted: `1 to ${nameBytesMax} bytes of UTF-8 without control characters`,

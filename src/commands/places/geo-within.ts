@@ -69,7 +69,7 @@ export const geoWithin = read({
                 : ask({ shard: from + i, after: null, view: null }, 1)
             for (const item of reply.items) {
               items.push(item)
-              bytes += item.key!.byteLength + item.value!.byteLength + 16
+              bytes += item.key!.length + item.value!.length + 16
             }
             if (next.shard === shardCount) return { kind: 'list', items, cursor: scanEnd }
             if (items.length === most || bytes > replyBytesMax)

@@ -45,7 +45,7 @@ export const scan = read({
           for (const [i, reply] of replies.entries()) {
             assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
             items.push(...reply.items)
-            for (const { key } of reply.items) bytes += key!.byteLength + 8
+            for (const { key } of reply.items) bytes += key!.length + 8
             const { shard: next } = readKeyCursor(reply.cursor)
             if (next === shardCount) return { kind: 'list', items, cursor: scanEnd }
             // What the shards behind it answered is asked for again with the next page.

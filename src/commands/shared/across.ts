@@ -121,7 +121,7 @@ function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keysp
 function keep(scratch: Keyspace, { key, type }: OpenRead, reply: Reply): number {
   if (reply.kind === 'value') {
     scratch.putString(key, reply.value, null)
-    return reply.value.byteLength
+    return reply.value.length
   }
   if (reply.kind !== 'list' || reply.items.length === 0) return 0
   const { items } = reply
@@ -147,7 +147,7 @@ function keep(scratch: Keyspace, { key, type }: OpenRead, reply: Reply): number 
       key,
       items.map(item => [Number(toLatin1(item.value!).replace('inf', 'Infinity')), item.key!] as const),
     )
-  return items.reduce((sum, { key, value }) => sum + (key?.byteLength ?? 0) + (value?.byteLength ?? 0) + 8, 0)
+  return items.reduce((sum, { key, value }) => sum + (key?.length ?? 0) + (value?.length ?? 0) + 8, 0)
 }
 
 // --- Writing ----------------------------------------------------------------------------------------------------------

@@ -24,7 +24,7 @@ export function bitAt(value: Bytes, offset: number): 0 | 1 {
 
 /** A copy that is long enough for `bits` bits. */
 export function withRoomFor(value: Bytes | undefined, bits: number): Uint8Array {
-  const copy = new Uint8Array(Math.max(value?.byteLength ?? 0, Math.ceil(bits / 8)))
+  const copy = new Uint8Array(Math.max(value?.length ?? 0, Math.ceil(bits / 8)))
   if (value !== undefined) copy.set(value)
   return copy
 }
@@ -50,7 +50,7 @@ export function parseBitRange([start, end, unit, ...more]: readonly Bytes[]): Bi
 
 export function bitsOf(value: Bytes, { start, end, isBits }: BitRange): readonly [from: number, to: number] {
   const unit = isBits ? 1 : 8
-  const length = (value.byteLength * 8) / unit
+  const length = (value.length * 8) / unit
   const from = Math.max(0, start < 0 ? length + start : start)
   const to = Math.min(length, Math.max(0, end === null ? length - 1 : end < 0 ? length + end : end) + 1)
   return from < to ? [from * unit, to * unit] : [0, 0]

@@ -73,9 +73,9 @@ export function checkMember(command: Pick<Command, 'name'>, member: Bytes): void
 }
 
 function checkName({ name }: Pick<Command, 'name'>, what: string, text: Bytes): void {
-  if (text.byteLength === 0) throw new RoundhouseError('EMPTY_KEY', { command: name })
-  if (text.byteLength > limits.groupNameBytesMax)
-    throw new RoundhouseError('TOO_LARGE', { what, bytes: text.byteLength, max: limits.groupNameBytesMax })
+  if (text.length === 0) throw new RoundhouseError('EMPTY_KEY', { command: name })
+  if (text.length > limits.groupNameBytesMax)
+    throw new RoundhouseError('TOO_LARGE', { what, bytes: text.length, max: limits.groupNameBytesMax })
   if (text.some(byte => byte < 0x20 || byte === 0x7f))
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${what} ${quote(text)}`,
@@ -99,7 +99,7 @@ export const parseGeneration = (text: Bytes) => parseNumber('generation', text, 
 export const parseStream = (text: Bytes) => parseNumber('stream id', text, 0)
 
 export function isWord(text: Bytes | undefined, word: string): boolean {
-  return text !== undefined && text.byteLength === word.length && toLatin1(text).toUpperCase() === word
+  return text !== undefined && text.length === word.length && toLatin1(text).toUpperCase() === word
 }
 
 /** `stream partition offset` and so on, each partition once. Throws WRONG_ARITY, INVALID_ARGUMENT. */

@@ -7,7 +7,7 @@ export const int64Max = 2n ** 63n - 1n
 
 /** One spelling a number: no sign but `-`, no spaces, no leading zeros, no `-0`; undefined for all else and beyond 64 bits. */
 export function parseInt64(bytes: Bytes): bigint | undefined {
-  if (bytes.byteLength === 0 || bytes.byteLength > 20) return undefined
+  if (bytes.length === 0 || bytes.length > 20) return undefined
   const text = toLatin1(bytes)
   if (!/^(0|-?[1-9][0-9]*)$/.test(text)) return undefined
   const value = BigInt(text)

@@ -16,7 +16,7 @@ const textBytesMax = 5 * 1024
 
 /** As people write decimal numbers; undefined for all else, and 'infinite' where C would say so. */
 export function parseLongDouble(text: Bytes): LongDouble | 'infinite' | undefined {
-  if (text.byteLength > textBytesMax) return undefined
+  if (text.length > textBytesMax) return undefined
   const chars = toLatin1(text)
   if (/^[+-]?inf(inity)?$/i.test(chars)) return 'infinite'
   const parts = /^([+-]?)([0-9]*)\.?([0-9]*)(?:e([+-]?[0-9]{1,9}))?$/i.exec(chars)

@@ -51,11 +51,11 @@ export function parseScanOptions(
 }
 
 /** Throws TOO_LARGE. */
-export function checkPattern({ byteLength }: Bytes): void {
-  if (byteLength > limits.patternBytesMax)
+export function checkPattern({ length }: Bytes): void {
+  if (length > limits.patternBytesMax)
     throw new RoundhouseError('TOO_LARGE', {
       what: 'pattern',
-      bytes: byteLength,
+      bytes: length,
       max: limits.patternBytesMax,
     })
 }

@@ -67,7 +67,7 @@ export class ReplyBudget {
   spend(...parts: readonly (Bytes | undefined)[]): void {
     // About what an item costs on the wire beside its bytes.
     this.bytes += 8
-    for (const part of parts) this.bytes += part?.byteLength ?? 0
+    for (const part of parts) this.bytes += part?.length ?? 0
     if (this.bytes > limits.replyBytesMax)
       throw new RoundhouseError('REPLY_TOO_LARGE', { max: limits.replyBytesMax, hint: this.hint })
   }

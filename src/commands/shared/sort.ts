@@ -107,7 +107,7 @@ function inOrder(
 }
 
 function numberOf(weight: Bytes | undefined): number {
-  if (weight === undefined || weight.byteLength === 0) return 0
+  if (weight === undefined || weight.length === 0) return 0
   return parseScore(weight) ?? refuseOptions("One or more scores can't be converted into double")
 }
 

@@ -29,7 +29,7 @@ export function amountOf(bytes: Bytes, what: string, least = 0): number {
 
 /** `-` stands for "not asked for". Throws INVALID_ARGUMENT. */
 export function optionalAmountOf(bytes: Bytes, what: string): number | null {
-  return bytes.byteLength === 1 && bytes[0] === 0x2d ? null : amountOf(bytes, what)
+  return bytes.length === 1 && bytes[0] === 0x2d ? null : amountOf(bytes, what)
 }
 
 /** Throws INVALID_ARGUMENT for what is no record: the caller made it, and nothing of it was stored. */
@@ -38,7 +38,7 @@ export function checkRecord(record: Bytes): void {
     validateRecord(record)
   } catch {
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record of ${record.byteLength} bytes`,
+      what: `record of ${record.length} bytes`,
       accepted: 'a record with its checksum (keyspace/record.ts)',
     })
   }

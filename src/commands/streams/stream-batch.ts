@@ -45,9 +45,9 @@ function checkPacked(packed: Bytes, recordsMax: number): number {
   return records
 }
 
-function notPacked({ byteLength }: Bytes, why: string): RoundhouseError {
+function notPacked({ length }: Bytes, why: string): RoundhouseError {
   return new RoundhouseError('INVALID_ARGUMENT', {
-    what: `records of ${byteLength} bytes: ${why}`,
+    what: `records of ${length} bytes: ${why}`,
     accepted: `1 to ${limits.firstArgumentsMax} records, each behind its length (lib/packed.ts)`,
   })
 }

@@ -53,7 +53,7 @@ function checkKept(record: Bytes): void {
     decodeKept(record)
   } catch {
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record of ${record.byteLength} bytes`,
+      what: `record of ${record.length} bytes`,
       accepted: 'a kept record (keyspace/record.ts)',
     })
   }

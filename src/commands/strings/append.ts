@@ -9,8 +9,8 @@ export const append = write({
   redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   run(keyspace, [key, tail]) {
     const old = keyspace.getString(key!)
-    const length = old?.byteLength ?? 0
-    const bytes = length + tail!.byteLength
+    const length = old?.length ?? 0
+    const bytes = length + tail!.length
     const max = keyspace.limits.valueBytesMax
     if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'value', bytes, max })
     const value = new Uint8Array(bytes)

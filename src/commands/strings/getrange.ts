@@ -15,7 +15,7 @@ export const getrange = read({
   run(keyspace, [key, startText, endText]) {
     const value = keyspace.getString(key!) ?? emptyBytes
     const [start, end] = [parseIndex(startText!), parseIndex(endText!)]
-    const length = value.byteLength
+    const length = value.length
     const from = Math.max(0, start < 0 ? length + start : start)
     // An end before the beginning is the first byte, as in Redis, but where both are counted from the end.
     const to = start < 0 && end < 0 && start > end ? 0 : Math.max(0, end < 0 ? length + end : end) + 1

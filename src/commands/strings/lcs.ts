@@ -77,11 +77,11 @@ interface Part {
 
 /** Row by row the length of the longest common subsequence of what was read so far; then the way back. */
 function commonOf(a: Bytes, b: Bytes): { length: number; parts: readonly Part[]; text: Bytes } {
-  const width = b.byteLength + 1
-  if ((a.byteLength + 1) * width > cellsMax)
+  const width = b.length + 1
+  if ((a.length + 1) * width > cellsMax)
     refuseOptions('Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
-  const lengths = new Uint32Array((a.byteLength + 1) * width)
-  for (let i = 1; i <= a.byteLength; i++)
+  const lengths = new Uint32Array((a.length + 1) * width)
+  for (let i = 1; i <= a.length; i++)
     for (let j = 1; j < width; j++) {
       const at = i * width + j
       lengths[at] =
@@ -94,7 +94,7 @@ function commonOf(a: Bytes, b: Bytes): { length: number; parts: readonly Part[];
   const parts: Part[] = []
   let left = length
   let part: Part | null = null
-  for (let i = a.byteLength, j = b.byteLength; i > 0 && j > 0; ) {
+  for (let i = a.length, j = b.length; i > 0 && j > 0; ) {
     const at = i * width + j
     if (a[i - 1] === b[j - 1]) {
       text[--left] = a[--i]!

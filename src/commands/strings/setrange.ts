@@ -14,15 +14,15 @@ export const setrange = write({
   },
   run(keyspace, [key, offsetText, part]) {
     const old = keyspace.getString(key!)
-    const length = old?.byteLength ?? 0
-    if (part!.byteLength === 0) return count(length)
+    const length = old?.length ?? 0
+    if (part!.length === 0) return count(length)
     const offset = parseAmount(offsetText!)
-    if (offset + BigInt(part!.byteLength) > BigInt(keyspace.limits.valueBytesMax))
+    if (offset + BigInt(part!.length) > BigInt(keyspace.limits.valueBytesMax))
       refuseOptions('string exceeds maximum allowed size (proto-max-bulk-len)')
-    const value = new Uint8Array(Math.max(length, Number(offset) + part!.byteLength))
+    const value = new Uint8Array(Math.max(length, Number(offset) + part!.length))
     if (old !== undefined) value.set(old)
     value.set(part!, Number(offset))
     keyspace.putString(key!, value, 'keep')
-    return count(value.byteLength)
+    return count(value.length)
   },
 })

@@ -6,5 +6,5 @@ export const strlen = read({
   summary: "Length of the key's value in bytes; 0 without the key",
   usage: 'key',
   redis: { since: '2.2.0', group: 'string', flags: 'fast', reply: 'integer' },
-  run: (keyspace, [key]) => count(keyspace.getString(key!)?.byteLength ?? 0),
+  run: (keyspace, [key]) => count(keyspace.getString(key!)?.length ?? 0),
 })

@@ -109,7 +109,7 @@ export class Passwords {
       const { of, resolve } = this.current!
       this.current = null
       const wanted = Buffer.from(of.hash, 'base64url')
-      resolve(wanted.byteLength === hashBytes && timingSafeEqual(hash, wanted))
+      resolve(wanted.length === hashBytes && timingSafeEqual(hash, wanted))
       this.next()
     })
     worker.on('error', error => {

@@ -143,7 +143,7 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
 
   data(bytes: Buffer): void {
     if (this.isAnswered) return
-    this.memory.add(bytes.byteLength)
+    this.memory.add(bytes.length)
     this.reader.push(bytes)
     this.deliver()
   }
@@ -201,7 +201,7 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
     if (inflated !== null) return inflated
     const message = this.reader.next()
     if (message === null) return null
-    this.memory.add(-framePrefixBytes - message.byteLength)
+    this.memory.add(-framePrefixBytes - message.length)
     if (!this.reader.isCompressed) return message
     this.inflate(message)
     return null
@@ -225,7 +225,7 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
 
   private take(message: Buffer): void {
     // A handler that hands over what came means this message, not what waits behind it.
-    this.memory.received(framePrefixBytes + message.byteLength)
+    this.memory.received(framePrefixBytes + message.length)
     if (this.method.requestStream) {
       this.emit('data', this.read(message))
       return

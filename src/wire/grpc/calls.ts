@@ -206,7 +206,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   data(chunk: Buffer): void {
     // What still comes of a refused one is read, so that it does not stand in others' way, and forgotten.
     if (this.stream.isAnswered) return
-    this.memory.received(chunk.byteLength)
+    this.memory.received(chunk.length)
     this.reader.push(chunk)
     try {
       this.message ??= this.reader.next()

@@ -174,7 +174,7 @@ export class Consumer {
   /** null: there is room for more. */
   private write(response: Buffer): Promise<void> | null {
     const { stream, memory } = this.options
-    const bytes = response.byteLength
+    const bytes = response.length
     this.unsentBytes += bytes
     memory.add(bytes)
     const isFree = stream.write(response, () => {

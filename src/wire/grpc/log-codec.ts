@@ -187,7 +187,7 @@ function recordLength(at: RecordPositions, kept: Bytes, offset: number): number 
   if (at.valueEnd > at.value) bytes += sizedField(tag.value, at.valueEnd - at.value)
   if (at.key >= 0) bytes += sizedField(tag.key, at.keyEnd - at.key)
   eachHeader(at, kept, (name, value, valueEnd) => {
-    bytes += sizedField(tag.headers, headerBytes(name.byteLength, valueEnd - value))
+    bytes += sizedField(tag.headers, headerBytes(name.length, valueEnd - value))
   })
   return bytes
 }
@@ -200,8 +200,8 @@ function writeRecord(out: Cursor, at: RecordPositions, kept: Bytes, offset: numb
   if (at.key >= 0) out.part(tag.key, kept, at.key, at.keyEnd)
   eachHeader(at, kept, (name, value, valueEnd) => {
     out.varint(tag.headers)
-    out.varint(headerBytes(name.byteLength, valueEnd - value))
-    out.part(tag.headerName, name, 0, name.byteLength)
+    out.varint(headerBytes(name.length, valueEnd - value))
+    out.part(tag.headerName, name, 0, name.length)
     out.part(tag.headerValue, kept, value, valueEnd)
   })
   out.field(tag.timestamp, at.timestampMs)
@@ -277,5 +277,5 @@ class Cursor {
 }
 
 function asBuffer(bytes: Bytes): Buffer {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength)
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }

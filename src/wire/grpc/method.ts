@@ -92,7 +92,7 @@ export function respond(
 ): void {
   const send = (bytes: Buffer) => {
     memory.ended()
-    memory.answered(bytes.byteLength)
+    memory.answered(bytes.length)
     callback(null, bytes)
   }
   const refuse = (error: unknown) => {

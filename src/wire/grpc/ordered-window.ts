@@ -115,7 +115,7 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   private fill(slot: Slot, response: Answer): void {
-    const bytes = response instanceof Error ? 0 : response.byteLength
+    const bytes = response instanceof Error ? 0 : response.length
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
     this.memory.ended()

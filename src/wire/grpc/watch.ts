@@ -155,7 +155,7 @@ class Watching {
         timestampMs: BigInt(timeMs),
         value: isSent ? (value as Buffer) : undefined,
       })
-      bytes += changeBytes + key.length + (isSent ? value.byteLength : 0)
+      bytes += changeBytes + key.length + (isSent ? value.length : 0)
       const next = changes[i + 1]
       if (next === undefined || bytes < watchWireLimits.messageBytes) continue
       const isCut = next.index === index
@@ -218,7 +218,7 @@ class Sending {
 
   async write(news: NonNullable<WatchResponse['news']>): Promise<void> {
     const response = encodeMessage(WatchResponse, { news })
-    const bytes = response.byteLength
+    const bytes = response.length
     this.unsentBytes += bytes
     this.memory.add(bytes)
     const isFree = this.stream.write(response, () => {

@@ -94,7 +94,7 @@ async function page(
         const offset = offsetAt(found, from, i)
         lines.push(`${JSON.stringify(jsonOfKept(place, offset, each))}\n`)
         at = offset + 1
-        bytesLeft -= each.byteLength
+        bytesLeft -= each.length
       }
     }
     next.set(place.partition, at)

@@ -172,9 +172,9 @@ class Http1Exchange implements HttpRequest {
     bytes = 0
     try {
       for await (const part of this.message as AsyncIterable<Buffer>) {
-        bytes += part.byteLength
+        bytes += part.length
         refuseAbove()
-        this.memory.received(part.byteLength)
+        this.memory.received(part.length)
         parts.push(part)
       }
     } catch (error) {
@@ -202,7 +202,7 @@ class Http1Exchange implements HttpRequest {
       if (this.session.isDraining) this.drain()
       return
     }
-    const bytes = body?.byteLength ?? 0
+    const bytes = body?.length ?? 0
     this.isAnswered = true
     this.memory.answered(bytes)
     response.writeHead(status, { ...headers, 'content-length': bytes })

@@ -125,7 +125,7 @@ class Http2Exchange implements HttpRequest, StreamReceiver {
       void follow(out).then(() => stream.finish(null))
       return
     }
-    const bytes = body?.byteLength ?? 0
+    const bytes = body?.length ?? 0
     this.isAnswered = true
     memory.answered(bytes)
     const hasBody = bytes > 0 && this.method !== 'HEAD'
@@ -138,8 +138,8 @@ class Http2Exchange implements HttpRequest, StreamReceiver {
   }
 
   data(bytes: Buffer): void {
-    this.memory.received(bytes.byteLength)
-    this.bytes += bytes.byteLength
+    this.memory.received(bytes.length)
+    this.bytes += bytes.length
     this.parts.push(Buffer.from(bytes))
     this.changed()
   }

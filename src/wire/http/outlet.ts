@@ -22,10 +22,10 @@ export function outletOf(
           return
         }
         const bytes = Buffer.from(text)
-        memory.add(bytes.byteLength)
+        memory.add(bytes.length)
         untaken.add(resolve)
         send(bytes, () => {
-          memory.add(-bytes.byteLength)
+          memory.add(-bytes.length)
           untaken.delete(resolve)
           resolve()
         })

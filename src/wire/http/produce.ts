@@ -97,13 +97,13 @@ function wholeOf(body: Buffer): GivenRecord[] | null {
 function linesOf(body: Buffer): GivenRecord[] {
   const records: GivenRecord[] = []
   let number = 0
-  for (let from = 0; from < body.byteLength; ) {
+  for (let from = 0; from < body.length; ) {
     const found = body.indexOf(0x0a, from)
-    const end = found < 0 ? body.byteLength : found
+    const end = found < 0 ? body.length : found
     const line = body.subarray(from, end)
     from = end + 1
     number++
-    if (line.byteLength === 0 || (line.byteLength === 1 && line[0] === 0x0d)) continue
+    if (line.length === 0 || (line.length === 1 && line[0] === 0x0d)) continue
     if (records.length >= produceLimits.recordsMax)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'body',

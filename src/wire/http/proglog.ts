@@ -53,7 +53,7 @@ export function proglogRoutes(
       need: 'client',
       async serve(request) {
         const body = await request.body(bodyBytesMax)
-        if (body.byteLength === 0) {
+        if (body.length === 0) {
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')
           return isBrowser ? pageAnswer(request) : text(help)
         }

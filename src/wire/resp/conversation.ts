@@ -119,7 +119,7 @@ export class Conversation implements Session {
   /** What no command asked for: messages of channels. A client that does not read them is disconnected. */
   push(items: readonly RedisValue[]): void {
     const answer = new RespWriter(this.version).push(items).finish()
-    this.pushedBytes += answer.byteLength
+    this.pushedBytes += answer.length
     if (this.unsentBytes + this.pushedBytes > unsentBytesMax) {
       this.cut()
       return
@@ -150,7 +150,7 @@ export class Conversation implements Session {
   }
 
   private begin(words: Words): void {
-    const bytes = words === null ? 0 : words.reduce((sum, word) => sum + word.byteLength + 16, 64)
+    const bytes = words === null ? 0 : words.reduce((sum, word) => sum + word.length + 16, 64)
     const slot: Slot = { answer: null, bytes }
     this.slots.push(slot)
     this.memory.add(bytes)
@@ -238,7 +238,7 @@ export class Conversation implements Session {
     while (this.slots.first?.answer != null) {
       const slot = this.slots.shift()!
       answers.push(slot.answer!)
-      bytes += slot.answer!.byteLength
+      bytes += slot.answer!.length
       this.memory.add(-slot.bytes)
     }
     if (this.slots.length === 0) this.pushedBytes = 0

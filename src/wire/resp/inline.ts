@@ -4,7 +4,7 @@ const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b
 
 /** null: a quote is not closed, or something follows right behind it. */
 export function splitLine(line: Uint8Array): Buffer[] | null {
-  const text = Buffer.from(line.buffer, line.byteOffset, line.byteLength).toString('latin1')
+  const text = Buffer.from(line.buffer, line.byteOffset, line.length).toString('latin1')
   const words: Buffer[] = []
   let at = 0
   for (;;) {

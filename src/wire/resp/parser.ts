@@ -43,7 +43,7 @@ export class RespParser extends PieceReader {
     if (this.skippedBytes > 0) return this.skip(bytes, at)
     const end = lineFeedFrom(bytes, at)
     if (end < 0) {
-      if (bytes.byteLength - at > respLimits.lineBytesMax) throw new ProtocolError('too big inline request')
+      if (bytes.length - at > respLimits.lineBytesMax) throw new ProtocolError('too big inline request')
       return at
     }
     const lineEnd = end > at && bytes[end - 1] === 13 ? end - 1 : end
@@ -72,7 +72,7 @@ export class RespParser extends PieceReader {
       this.skippedBytes = length + 2
       return from
     }
-    if (bytes.byteLength < from + length + 2) {
+    if (bytes.length < from + length + 2) {
       this.needs(from - at + length + 2)
       return at
     }
@@ -81,7 +81,7 @@ export class RespParser extends PieceReader {
   }
 
   private skip(bytes: Buffer, at: number): number {
-    const there = Math.min(this.skippedBytes, bytes.byteLength - at)
+    const there = Math.min(this.skippedBytes, bytes.length - at)
     this.skippedBytes -= there
     if (this.skippedBytes === 0) this.add(noBytes)
     return at + there
