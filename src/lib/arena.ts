@@ -1,4 +1,4 @@
-import type { Bytes } from './bytes.ts'
+import { type Bytes, onHeapBytesMax } from './bytes.ts'
 
 /**
  * Small byte arrays, cut one after the other from larger ones: an array of its own beyond 64 bytes is an allocation outside of
@@ -21,6 +21,14 @@ export class Arena {
     const from = slabBytes - this.left
     this.left -= bytes
     return new Uint8Array(this.slab, from, bytes)
+  }
+
+  /** A copy of the first `length` bytes. */
+  copy(bytes: Bytes, length: number): Bytes {
+    const copy = length <= onHeapBytesMax ? new Uint8Array(length) : this.take(length)
+    if (length > onHeapBytesMax) copy.set(new Uint8Array(bytes.buffer, bytes.byteOffset, length))
+    else for (let at = 0; at < length; at++) copy[at] = bytes[at]!
+    return copy
   }
 }
 

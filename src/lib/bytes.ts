@@ -38,7 +38,7 @@ export function writeLatin1(text: string, target: Bytes, position: number): numb
 }
 
 /** V8 keeps an array of so many bytes on its heap, until somebody wants a view of it: to move it out costs ten copies. */
-const onHeapBytesMax = 64
+export const onHeapBytesMax = 64
 
 /** The bytes from `from` on, for reading: a view or a copy, whichever is cheaper. */
 export function tailOf(bytes: Bytes, from: number): Bytes {
@@ -75,17 +75,18 @@ export function quote(bytes: Bytes): string {
 const nameCharsMax = 32
 const names: string[] = new Array(64).fill('')
 
-/** `toLatin1` for the same few short texts again and again, such as names of commands: they need not be made and hashed. */
-export function toName(bytes: Bytes): string {
-  const { length } = bytes
-  const place = (length ^ (bytes[0] ?? 0) ^ ((bytes[length - 1] ?? 0) << 2)) & 63
+/** `latin1Of` for the same few short texts again and again, such as names of commands: they need not be made and hashed. */
+export function toName(bytes: Bytes, from = 0, to = bytes.length): string {
+  const length = to - from
+  if (length === 0) return ''
+  const place = (length ^ bytes[from]! ^ (bytes[to - 1]! << 2)) & 63
   const known = names[place]!
   if (known.length === length) {
     let at = 0
-    while (at < length && known.charCodeAt(at) === bytes[at]) at++
+    while (at < length && known.charCodeAt(at) === bytes[from + at]) at++
     if (at === length) return known
   }
-  const name = toLatin1(bytes)
+  const name = latin1Of(bytes, from, to)
   if (length <= nameCharsMax) names[place] = name
   return name
 }

@@ -4,6 +4,7 @@ import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 import { isError, RoundhouseError } from '../errors.ts'
+import { Arena } from '../lib/arena.ts'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { systemRandom } from '../lib/prng.ts'
@@ -114,6 +115,8 @@ class LmdbBase implements StateBase {
   private readonly marks: ReadMarks
   /** A process died of what is left over: it stays where it is. */
   private readonly hasSweepDied: boolean
+  /** What is read is dropped with its entry or its answer. */
+  private readonly arena = new Arena()
   private readonly writer: StateWorker
   private readonly bulk: StateWorker
   /** What runs in the background for a replica and must end before its databases may go. Never rejects. */
@@ -229,8 +232,9 @@ class LmdbBase implements StateBase {
     this.assertReadable(replica)
     if (this.lastRead?.handle === handle && this.lastRead.key === key) return this.lastRead.value
     const value = this.noticing(replica, () => {
-      const stored = handle.rows.getBinary(key)
-      return stored === undefined ? undefined : checkedValue(stored, key, replica, handle.salt)
+      // In a buffer that the next read overwrites, whose `length` is made to say how much it holds.
+      const lent = handle.rows.getBinaryFast(key)
+      return lent && checkedValue(this.arena.copy(lent, lent.length), key, replica, handle.salt)
     })
     this.lastRead = { handle, key, value }
     return value

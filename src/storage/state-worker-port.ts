@@ -47,6 +47,11 @@ export type WorkerReply =
       }
     }
 
+// The first transfer of a buffer makes V8 discard all compiled code that reads bytes. It is made here, where there is none
+// yet: otherwise the first checkpoint would make it, in the middle of the load.
+const first = new ArrayBuffer(1)
+structuredClone(first, { transfer: [first] })
+
 /**
  * One worker thread, begun with the first request. It does not keep the process alive but while it owes an answer. A
  * worker that dies takes its requests with it: that is as fatal as a failed write.

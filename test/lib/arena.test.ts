@@ -24,6 +24,16 @@ describe('arena', () => {
     for (const [i, bytes] of taken.entries()) assert.ok(bytes.every(byte => byte === i % 251))
   })
 
+  it('copies the beginning of bytes, wherever in their buffer they lie', () => {
+    const arena = new Arena()
+    const source = Uint8Array.from({ length: 3000 }, (_, i) => i % 251).subarray(7)
+    const lengths = [0, 1, 64, 65, 1024, 1025, source.length]
+    const expected = lengths.map(length => source.slice(0, length))
+    const copies = lengths.map(length => arena.copy(source, length))
+    source.fill(0)
+    assert.deepEqual(copies, expected)
+  })
+
   it('gives what is long an array of its own', () => {
     const arena = new Arena()
     arena.take(10)
