@@ -203,7 +203,11 @@ export class Stream {
     while (sent < end) {
       const length = Math.min(end - sent, framePayloadMax, this.sendWindow, this.connection.sendWindow)
       if (length <= 0) break
-      this.connection.data(this.id, bytes.subarray(sent, sent + length), false)
+      this.connection.data(
+        this.id,
+        length === bytes.length ? bytes : bytes.subarray(sent, sent + length),
+        false,
+      )
       this.sendWindow -= length
       sent += length
     }

@@ -281,7 +281,7 @@ export class CountedTree {
     let node = this.nodes.get(number)
     if (node === undefined) {
       const bytes = this.rows.get(this.prefix + numberKey(number))
-      assert(bytes !== undefined, `a tree without its node ${number}`)
+      assert(bytes !== undefined, () => `a tree without its node ${number}`)
       node = { bytes, view: viewOf(bytes), isChanged: false }
       this.nodes.set(number, node)
     }

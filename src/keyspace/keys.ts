@@ -118,10 +118,10 @@ export class Keys {
     return this.lastRow
   }
 
-  /** The key's header, expired or not. */
-  load(name: string): Header | undefined {
+  /** The key's header, expired or not. Without `hasValue`, a string's is left out. */
+  load(name: string, hasValue = true): Header | undefined {
     const bytes = this.rows.get(this.rowOf(name))
-    return bytes && decodeHeader(bytes)
+    return bytes && decodeHeader(bytes, hasValue)
   }
 
   /** The key's header; undefined when there is none or it expired. */

@@ -161,7 +161,7 @@ export function dueRange(nowMs: number): readonly [from: string, to: string] {
 
 export function parseDueKey(row: string): { dueMs: number; kind: DueKind; name: string } {
   const kind = dueKinds.get(row[9]!)
-  assert(kind !== undefined, `due row of kind ${JSON.stringify(row[9])}`)
+  assert(kind !== undefined, () => `due row of kind ${JSON.stringify(row[9])}`)
   return { dueMs: readNumberKey(row, 1), kind, name: row.slice(10) }
 }
 
@@ -266,13 +266,15 @@ export function encodeHeader(header: Header, arena: Arena | null = null): Bytes 
   }
 }
 
-export function decodeHeader(bytes: Bytes): Header {
+/** Without `hasValue` that of a string is empty: to one who replaces it, a view of it would cost more than all the rest. */
+export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   const expires = (bytes[1]! & flagExpires) !== 0
   const start = fixedBytes + (expires ? 8 : 0)
   const revision = readNumber(bytes, 2)
   const expiresAtMs = expires ? readNumber(bytes, fixedBytes) : null
   const type = bytes[0]
-  if (type === typeBytes.string) return { type: 'string', revision, expiresAtMs, value: tailOf(bytes, start) }
+  if (type === typeBytes.string)
+    return { type: 'string', revision, expiresAtMs, value: hasValue ? tailOf(bytes, start) : emptyRow }
   let generation = ''
   for (let i = 0; i < generationBytes; i++) generation += String.fromCharCode(bytes[start + i]!)
   const common = { revision, expiresAtMs, generation }
@@ -292,7 +294,7 @@ export function decodeHeader(bytes: Bytes): Header {
     return { type: 'set', ...common, members: readUint32(bytes, at) }
   assert(
     type === typeBytes.zset && length === bodyBytes.zset,
-    `header of type ${type} with ${bytes.length} bytes`,
+    () => `header of type ${type} with ${bytes.length} bytes`,
   )
   return {
     type: 'zset',

@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../errors.ts'
+import { Arena } from '../lib/arena.ts'
 import { ByteReader } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
@@ -57,6 +58,7 @@ export class SessionTable {
   private readonly rows: RowStore
   /** The row that was read or written last: most writes are of the session of the one before. Who changes it stores or drops it. */
   private last: { readonly bytes: Bytes; readonly row: SessionRow } | null = null
+  private readonly arena = new Arena()
 
   constructor(rows: RowStore) {
     this.rows = rows
@@ -193,7 +195,7 @@ export class SessionTable {
     writer.varint(row.filedMs)
     writer.varint(row.kept.length)
     writer.differences(row.kept)
-    this.last = { bytes: writer.finish(), row }
+    this.last = { bytes: writer.finish(this.arena), row }
     this.rows.put(prefixes.session + id, this.last.bytes)
   }
 }

@@ -1,4 +1,4 @@
-import type { Bytes } from './bytes.ts'
+import { type Bytes, toName } from './bytes.ts'
 
 /** Bytes ended too soon, or are not in the one form that a writer gives them. */
 export class Malformed extends Error {
@@ -14,6 +14,7 @@ export class ByteReader {
   private position: number
   /** That of `bytes`, once it was needed: to ask an array for it is a call into V8. */
   private buffer: ArrayBufferLike | null = null
+  private offset = 0
 
   constructor(bytes: Bytes, position = 0) {
     this.bytes = bytes
@@ -55,12 +56,29 @@ export class ByteReader {
       throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.length - from}`)
     this.position = from + length
     // A Buffer's own subarray costs more, and one kind of array is faster to use than two.
-    this.buffer ??= this.bytes.buffer
-    return new Uint8Array(this.buffer, this.bytes.byteOffset + from, length)
+    if (this.buffer === null) {
+      this.buffer = this.bytes.buffer
+      this.offset = this.bytes.byteOffset
+    }
+    return new Uint8Array(this.buffer, this.offset + from, length)
   }
 
   sized(): Bytes {
     return this.raw(this.varint())
+  }
+
+  /** A sized text that comes again and again (`toName`). */
+  name(): string {
+    const length = this.varint()
+    this.skip(length)
+    return toName(this.bytes, this.position - length, this.position)
+  }
+
+  /** How many items follow, of a byte each at least: room may be made for so many. */
+  count(): number {
+    const count = this.varint()
+    if (count > this.remaining) throw new Malformed(`${count} items in ${this.remaining} bytes`)
+    return count
   }
 
   /** The position of the next byte. */

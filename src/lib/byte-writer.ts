@@ -1,3 +1,4 @@
+import type { Arena } from './arena.ts'
 import { BrokenInvariant } from './assert.ts'
 import type { Bytes } from './bytes.ts'
 
@@ -86,12 +87,14 @@ export class ByteWriter {
     this.raw(bytes)
   }
 
-  /** What was written, in a buffer of its own. Ends the writer. */
-  finish(): Bytes {
+  /** What was written, in a buffer of its own or in the arena. Ends the writer. */
+  finish(arena: Arena | null = null): Bytes {
     const { length } = this.bytes
     // What fits well is handed out as it is: of a long one a copy would be as much again to collect.
     const isFit = length > spareBytes && length - this.length <= length / 16
-    const written = isFit ? this.bytes.subarray(0, this.length) : this.bytes.slice(0, this.length)
+    const written = isFit
+      ? this.bytes.subarray(0, this.length)
+      : (arena?.copy(this.bytes, this.length) ?? this.bytes.slice(0, this.length))
     if (length === spareBytes) spare = this.bytes
     this.bytes = nothing
     this.length = 0

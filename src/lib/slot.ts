@@ -31,16 +31,26 @@ function crc16(bytes: Bytes, from: number, to: number): number {
  * else the whole key. A view, not a copy.
  */
 export function hashTag(key: Bytes): Bytes {
-  const open = key.indexOf(braceOpen)
-  if (open === -1) return key
-  const close = key.indexOf(braceClose, open + 1)
-  return close === -1 || close === open + 1 ? key : key.subarray(open + 1, close)
+  const open = find(key, braceOpen, 0)
+  const close = find(key, braceClose, open + 1)
+  return isTag(key, open, close) ? key.subarray(open + 1, close) : key
 }
+
+/** The length where there is none. Keys are short, and a Buffer's `indexOf` is a native call. */
+function find(key: Bytes, byte: number, from: number): number {
+  let at = from
+  while (at < key.length && key[at] !== byte) at++
+  return at
+}
+
+const isTag = (key: Bytes, open: number, close: number) => close < key.length && close > open + 1
 
 /** The slot of `key`: 0 … 16383. */
 export function slotOf(key: Bytes): number {
-  const tag = hashTag(key)
-  return crc16(tag, 0, tag.length) & (slotCount - 1)
+  const open = find(key, braceOpen, 0)
+  const close = find(key, braceClose, open + 1)
+  const crc = isTag(key, open, close) ? crc16(key, open + 1, close) : crc16(key, 0, key.length)
+  return crc & (slotCount - 1)
 }
 
 let tags: readonly string[] | null = null
@@ -65,19 +75,23 @@ export function isShardCount(count: number): boolean {
   return Number.isInteger(count) && count >= 1 && count <= shardCountMax && (count & (count - 1)) === 0
 }
 
+function assertShardCount(count: number): void {
+  assert(isShardCount(count), () => `shard count ${count} is no power of two from 1 to ${shardCountMax}`)
+}
+
 /** The shard that holds `slot`: 0 … shardCount - 1. */
 export function shardOfSlot(slot: number, shardCount: number): number {
-  assert(isShardCount(shardCount), `shard count ${shardCount} is no power of two from 1 to ${shardCountMax}`)
+  assertShardCount(shardCount)
   assert(
     Number.isInteger(slot) && slot >= 0 && slot < slotCount,
-    `slot ${slot} is outside 0 … ${slotCount - 1}`,
+    () => `slot ${slot} is outside 0 … ${slotCount - 1}`,
   )
   return Math.floor(slot / (slotCount / shardCount))
 }
 
 /** The slots of `shard`, half-open. */
 export function slotsOfShard(shard: number, shardCount: number): { from: number; to: number } {
-  assert(isShardCount(shardCount), `shard count ${shardCount} is no power of two from 1 to ${shardCountMax}`)
+  assertShardCount(shardCount)
   assert(Number.isInteger(shard) && shard >= 0 && shard < shardCount, `shard ${shard} of ${shardCount}`)
   const width = slotCount / shardCount
   return { from: shard * width, to: (shard + 1) * width }

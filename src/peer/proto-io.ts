@@ -5,7 +5,7 @@
  */
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire'
 import { RoundhouseError } from '../errors.ts'
-import type { Bytes } from '../lib/bytes.ts'
+import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 
 export interface Encoder<T> {
   encode(message: T, writer?: BinaryWriter): BinaryWriter
@@ -41,7 +41,14 @@ export function encodeMessage<T>(type: Encoder<T>, message: T): Buffer {
 }
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-const decodeStrictly = (bytes: Uint8Array) => strict.decode(bytes)
+/** Up to here, to look at each byte costs less than a call of the decoder. */
+const shortTextBytesMax = 64
+
+function decodeStrictly(bytes: Uint8Array): string {
+  if (bytes.length > shortTextBytesMax) return strict.decode(bytes)
+  for (let at = 0; at < bytes.length; at++) if (bytes[at]! >= 0x80) return strict.decode(bytes)
+  return toLatin1(bytes)
+}
 
 /** Text that is not UTF-8 throws. */
 export function strictReader(bytes: Bytes): BinaryReader {

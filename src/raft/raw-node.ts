@@ -255,6 +255,14 @@ export class RawNode {
     return this.isLeader ? this.raft.tracker.progress.get(id) : undefined
   }
 
+  /** Entries up to here are applied, and sent to every follower: only a lost message makes Raft read one of them again. */
+  get doneIndex(): number {
+    const { log, tracker } = this.raft
+    let index = log.applied
+    if (this.isLeader) for (const { next } of tracker.progress.values()) index = Math.min(index, next - 1)
+    return index
+  }
+
   /** Bytes of proposals that this leader has appended and not seen committed; 0 elsewhere. */
   get uncommittedBytes(): number {
     return this.raft.uncommittedBytes

@@ -23,6 +23,8 @@ export class Checkpointer {
   /** By replica: applied entries up to this index can't be read from the journal any more; a checkpoint replaces them. */
   private readonly broken = new Map<number, number>()
   isRunning = false
+  /** One has ended since the replicas were looked at. */
+  private hasEnded = false
   /** After one that found no room, on the monotonic clock. */
   private nextMs = 0
   /** When the last one began. */
@@ -44,9 +46,16 @@ export class Checkpointer {
     this.snapshotter = snapshotter
   }
 
-  /** Starts the next checkpoint if one is due and none runs. */
-  startNext(): void {
-    if (this.isRunning || this.loop.isStopped || this.options.clock.now() < this.nextMs) return
+  /**
+   * Starts the next checkpoint if one is due and none runs. All replicas are looked at only at a tick, after a checkpoint,
+   * and when one is due of those that had this turn.
+   */
+  startNext(isTick: boolean, dirty: readonly Replica[]): void {
+    const nowMs = this.options.clock.now()
+    if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
+    const isWanted = (replica: Replica) => replica.markedAt !== null || this.isDue(replica, nowMs)
+    if (!isTick && !this.hasEnded && !dirty.some(isWanted)) return
+    this.hasEnded = false
     const replica = this.candidate()
     if (replica !== null) void this.checkpoint(replica)
   }
@@ -174,6 +183,7 @@ export class Checkpointer {
     }
     this.loop.complete(() => {
       this.isRunning = false
+      this.hasEnded = true
       this.nextMs = 0
       replica.endMark()
       this.count++

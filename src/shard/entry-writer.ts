@@ -1,4 +1,5 @@
 import { type Envelope, encodeEnvelope, envelopeBytes, writeEnvelope } from '../commands/machine/envelope.ts'
+import type { Arena } from '../lib/arena.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
@@ -10,6 +11,11 @@ export class EntryWriter {
   private readonly writer = new ByteWriter(spareBytes)
   /** Where each small entry ends; a long one is its own. */
   private readonly made: (number | Bytes)[] = []
+  private readonly arena: Arena
+
+  constructor(arena: Arena) {
+    this.arena = arena
+  }
 
   /** Answers the entry's bytes. */
   add(envelope: Envelope): number {
@@ -26,7 +32,8 @@ export class EntryWriter {
 
   /** The entries, in the order in which they were added. Ends the writer. */
   finish(): Bytes[] {
-    const small = this.writer.finish()
+    const small = this.writer.finish(this.arena)
+    if (this.made.length === 1 && typeof this.made[0] === 'number') return [small]
     let from = 0
     return this.made.map(made => {
       if (typeof made !== 'number') return made

@@ -305,7 +305,7 @@ export class Host implements Loop {
       .filter(each => this.replicas.get(each.id) === each)
       .sort((a, b) => a.id - b.id)
     this.dirty.clear()
-    const left = dirty.some(replica => replica.hasQueued) ? this.uncommittedRoom() : noRoomNeeded
+    const left = dirty.some(replica => replica.hasQueuedWrites) ? this.uncommittedRoom() : noRoomNeeded
     const { isHolding: isHeld } = this
     const { room } = this.options
     for (const replica of dirty) {
@@ -320,7 +320,7 @@ export class Host implements Loop {
     this.ready.sendFrames()
     this.journal.write()
     this.applyAndServe(dirty)
-    if (isTick || completions.length > 0) this.checkpointer.startNext()
+    this.checkpointer.startNext(isTick, dirty)
     if (this.progressed.size > 0) {
       const progressed = this.progressed
       this.progressed = new Set()

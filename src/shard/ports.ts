@@ -33,6 +33,8 @@ export interface Journal {
   term(replica: number, index: number): number | undefined
   /** from ≤ index < to, at least one, then up to bytesMax. */
   entries(replica: number, from: number, to: number, bytesMax: number): Entry[]
+  /** Entries up to `index` are durable, and nobody is about to read them: they need not stay in memory. */
+  release(replica: number, index: number): void
   /** What the replica's entries behind `index` take. Looks at each of them. */
   bytesAfter(replica: number, index: number): number
   /** Entries up to `index` are in a durable checkpoint and no follower needs them: they may go. */

@@ -11,6 +11,7 @@ import {
 import { isError, RoundhouseError } from '../errors.ts'
 import { ChangeRing } from '../keyspace/changes.ts'
 import { MovementRing } from '../keyspace/movements.ts'
+import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
@@ -153,6 +154,8 @@ export class Replica {
 
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
+  /** Its entries leave memory in their order. */
+  private readonly entryArena = new Arena()
   private queuedWrites: Write[] = []
   private queuedReads: Read[] = []
   private readonly proposed = new Map<number, Proposed>()
@@ -273,6 +276,10 @@ export class Replica {
     return this.hasQueued || this.waitsForDeadlines
   }
 
+  get hasQueuedWrites(): boolean {
+    return this.queuedWrites.length > 0
+  }
+
   get hasQueued(): boolean {
     return this.queuedWrites.length > 0 || this.queuedReads.length > 0
   }
@@ -290,8 +297,10 @@ export class Replica {
    * that the message came from: otherwise a new candidate could lack the deciding vote.
    */
   noteSender(replica: number, node: string): void {
-    if (this.configuration.members.some(member => member.replica === replica)) this.senders.delete(replica)
-    else if (this.senders.size < sendersMax) this.senders.set(replica, node)
+    const { senders } = this
+    if (this.configuration.members.some(member => member.replica === replica)) {
+      if (senders.size > 0) senders.delete(replica)
+    } else if (senders.size < sendersMax) senders.set(replica, node)
   }
 
   // --- What callers bring -------------------------------------------------------------------------------------------
@@ -404,7 +413,7 @@ export class Replica {
       // Nothing is applied meanwhile and the turn is short: one stamp serves all of them.
       const stampMs = this.stampMs()
       const made: Made[] = []
-      const entries = new EntryWriter()
+      const entries = new EntryWriter(this.entryArena)
       let { bytesLeft } = room
       for (const write of writes) {
         if (withdraw(write)) continue
@@ -639,6 +648,12 @@ export class Replica {
 
   /** Applies committed entries until `untilMs`; true when none is left. Raft is notified after each batch. */
   applyCommitted(untilMs: number): boolean {
+    const isThrough = this.applyQueued(untilMs)
+    this.machine.endBatch()
+    return isThrough
+  }
+
+  private applyQueued(untilMs: number): boolean {
     let applied = 0
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
@@ -650,6 +665,7 @@ export class Replica {
       }
       this.applyQueue.shift()
       for (const response of batch.responses) this.raft.step(response)
+      this.options.journal.release(this.id, this.raft.doneIndex)
     }
     return true
   }
@@ -658,11 +674,10 @@ export class Replica {
     // By the million: no message is made before it is needed.
     if (entry.index !== this.appliedIndex + 1)
       throw new BrokenInvariant(`apply ${entry.index} after ${this.appliedIndex}`)
-    const waiting = this.proposed.get(entry.index)
-    let settled: Settled | null = null
+    const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
+    let applied: Applied | null = null
     try {
-      if (entry.kind === 'normal')
-        settled = settledOf(this.machine.apply(entry.index, entry.data, entry.term))
+      if (entry.kind === 'normal') applied = this.machine.applyInBatch(entry.index, entry.data, entry.term)
       else this.applyChange(entry)
     } catch (error) {
       // A disk that fails ends the process, as a failed write does: the next one reads again.
@@ -684,9 +699,9 @@ export class Replica {
     this.proposed.delete(entry.index)
     if (waiting.write === null) return
     // Another term at this index: the entry that was proposed here lost, and an entry exists at one index only.
-    if (waiting.term !== entry.term || settled === null)
+    if (waiting.term !== entry.term || applied === null)
       waiting.write.settle({ ok: false, error: this.notLeader(), isDefinite: true })
-    else waiting.write.settle(settled)
+    else waiting.write.settle(settledOf(applied))
   }
 
   /** Terms never fall along a log: behind this committed entry, none of an earlier term is ever committed (Raft §5.3). */

@@ -146,8 +146,8 @@ export interface EncodedFrame {
   readonly bytes: number
   readonly crc: number
   /** Of the entries of all records, in order: position in the segment and checksum. */
-  readonly positions: Uint32Array
-  readonly crcs: Uint32Array
+  readonly positions: readonly number[]
+  readonly crcs: readonly number[]
 }
 
 export function align(bytes: number): number {
@@ -219,10 +219,10 @@ export function encodeFrame(
     metaLength += directoryRowBytes + headBytes(record)
     entryCount += entriesOf(record).length
   }
-  const meta = Buffer.alloc(metaLength)
+  const meta = Buffer.allocUnsafe(metaLength).fill(0)
   const view = new DataView(meta.buffer, meta.byteOffset, meta.length)
-  const positions = new Uint32Array(entryCount)
-  const crcs = new Uint32Array(entryCount)
+  const positions = new Array<number>(entryCount)
+  const crcs = new Array<number>(entryCount)
   const data = new ChunkList(meta)
   let row = frameHeaderBytes
   let head = frameHeaderBytes + records.length * directoryRowBytes
@@ -294,16 +294,20 @@ function writeHead(view: DataView, meta: Buffer, at: number, record: FrameRecord
     case 'append':
     case 'full': {
       const { hardState, configuration } = record
-      const numbers = [hardState.term, hardState.vote, hardState.commit]
-      if (record.kind === 'append') {
-        numbers.push(record.previousTerm, record.reset?.index ?? 0, record.reset?.term ?? 0)
-      } else {
-        numbers.push(record.snapshotPoint.index, record.snapshotPoint.term, record.lastIndex, record.lastTerm)
-      }
-      for (const number of numbers) {
-        view.setFloat64(at, number, true)
-        at += 8
-      }
+      const { term, vote, commit } = hardState
+      const numbers =
+        record.kind === 'append'
+          ? [term, vote, commit, record.previousTerm, record.reset?.index ?? 0, record.reset?.term ?? 0]
+          : [
+              term,
+              vote,
+              commit,
+              record.snapshotPoint.index,
+              record.snapshotPoint.term,
+              record.lastIndex,
+              record.lastTerm,
+            ]
+      for (let i = 0; i < numbers.length; i++, at += 8) view.setFloat64(at, numbers[i]!, true)
       view.setUint32(at, record.configurationSequence, true)
       view.setUint32(at + 4, configuration?.length ?? 0, true)
       if (configuration !== null) meta.set(configuration, at + 8)

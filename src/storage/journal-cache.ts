@@ -14,6 +14,8 @@ const blockOverheadBytes = 160
  */
 const entriesMax = 8_192
 
+const noEntries: readonly Entry[] = []
+
 interface Block {
   readonly owner: CachedEntries
   readonly sequence: number
@@ -71,11 +73,9 @@ export class CachedEntries {
   }
 
   compact(index: number): void {
-    let gone = 0
-    while (gone < this.blocks.length && this.blocks[gone]!.entries.at(-1)!.index <= index) {
-      this.cache.shrink(this.blocks[gone++]!, [])
-    }
-    if (gone > 0) this.blocks.splice(0, gone)
+    const { blocks } = this
+    while (blocks.length > 0 && blocks[0]!.first + blocks[0]!.entries.length - 1 <= index)
+      this.cache.shrink(blocks.shift()!, noEntries)
   }
 
   /** The cache needs room: `block` is the oldest one here. */
@@ -117,7 +117,7 @@ export class JournalCache {
       if (block.entries.length > 0) {
         const isFull = this.bytes > this.bytesMax || this.count > entriesMax
         if (!isFull || block.sequence > sequence) break
-        this.shrink(block, [])
+        this.shrink(block, noEntries)
         block.owner.evict(block)
       }
       this.head++

@@ -133,7 +133,13 @@ export class ReplicaLog {
   /** The entries of `record`, written into `segment` by the frame `sequence` at `positions[from]` and so on. */
   endAppend(
     record: Append<Entry>,
-    at: { segment: number; sequence: number; positions: Uint32Array; crcs: Uint32Array; from: number },
+    at: {
+      segment: number
+      sequence: number
+      positions: readonly number[]
+      crcs: readonly number[]
+      from: number
+    },
   ): void {
     let number = at.from
     for (const entry of record.entries) {

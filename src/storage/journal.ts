@@ -270,6 +270,11 @@ export class Journal {
     return this.read(log, from, end)
   }
 
+  /** Entries up to `index` are durable, and nobody is about to read them: they need not stay in memory. */
+  release(replica: number, index: number): void {
+    this.logs.get(replica)?.cached.compact(index)
+  }
+
   /** What the entries after `index` take. */
   bytesAfter(replica: number, index: number): number {
     const log = this.logs.get(replica)

@@ -596,8 +596,8 @@ export const mutations: readonly Mutation[] = [
     name: 'wrong-entry-acknowledged',
     why: 'A caller is told "done" when another leader’s entry is applied at the index of its own.',
     file: 'src/shard/replica.ts',
-    find: 'if (waiting.term !== entry.term || settled === null)',
-    replace: 'if (settled === null)',
+    find: 'if (waiting.term !== entry.term || applied === null)',
+    replace: 'if (applied === null)',
   },
   {
     name: 'one-sequence-instead-of-window',
@@ -617,9 +617,9 @@ export const mutations: readonly Mutation[] = [
     name: 'expire-by-own-clock',
     why: 'Each replica judges expiry by its own clock: replicas differ.',
     file: 'src/shard/replica.ts',
-    find: 'settled = settledOf(this.machine.apply(entry.index, entry.data, entry.term))',
+    find: 'applied = this.machine.applyInBatch(entry.index, entry.data, entry.term)',
     replace:
-      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); settled = settledOf(this.machine.apply(entry.index, entry.data, entry.term)) }',
+      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); applied = this.machine.applyInBatch(entry.index, entry.data, entry.term) }',
   },
   {
     name: 'stamp-by-any-clock',

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { Arena } from '../../src/lib/arena.ts'
 import { EntryWriter } from '../../src/shard/entry-writer.ts'
 
 const envelopeOf = (bytes: number, stamp: number): Envelope => ({
@@ -14,7 +15,7 @@ describe('entry writer', () => {
   it('makes of each envelope the bytes that it has by itself, long and short ones in their order', () => {
     const lengths = [0, 128, 2_500, 1, 1_900, 100_000, 128, ...Array.from({ length: 200 }, () => 1_000)]
     const envelopes = lengths.map(envelopeOf)
-    const writer = new EntryWriter()
+    const writer = new EntryWriter(new Arena())
     const counted = envelopes.map(envelope => writer.add(envelope))
     const entries = writer.finish()
     assert.deepEqual(
@@ -30,6 +31,6 @@ describe('entry writer', () => {
   })
 
   it('makes nothing of nothing', () => {
-    assert.deepEqual(new EntryWriter().finish(), [])
+    assert.deepEqual(new EntryWriter(new Arena()).finish(), [])
   })
 })

@@ -142,6 +142,23 @@ describe('the journal', () => {
     )
   })
 
+  it('keeps nothing in memory of entries that were released, and reads them from the disk', () => {
+    const harness = opened()
+    const entries = harness.entriesOf(1, 6, 1)
+    for (const from of [0, 2, 4]) harness.write(record(1, { entries: entries.slice(from, from + 2) }))
+    const { journal } = harness
+    const held = [0, 3, 6].map(index => {
+      journal.release(1, index)
+      return journal.stats().cacheBytes
+    })
+    assert.ok(held[0]! > held[1]! && held[1]! > 0, `${held}`)
+    assert.equal(held[2], 0)
+    assert.deepEqual(
+      journal.entries(1, 1, 7, 1e6).map(({ data }) => [...data]),
+      entries.map(({ data }) => [...data]),
+    )
+  })
+
   it('reads from the cache what is recent and from the disk what is not', () => {
     const harness = opened(1, { cacheBytes: 3000, segmentBytes: 64 * 1024 })
     const entries = harness.entriesOf(1, 40, 1, 200)

@@ -4,7 +4,7 @@ import type { SessionUse } from '../../keyspace/sessions.ts'
 import { assert } from '../../lib/assert.ts'
 import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, toName } from '../../lib/bytes.ts'
+import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, PrepareContext } from '../command.ts'
 
 /**
@@ -107,12 +107,13 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
       (flags & flagSession) === 0
         ? null
         : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
-    const operations: Operation[] = []
-    for (let left = reader.varint(); left > 0; left--) {
-      const command = toName(reader.sized())
-      const args: Bytes[] = []
-      for (let argsLeft = reader.varint(); argsLeft > 0; argsLeft--) args.push(reader.sized())
-      operations.push({ command, args })
+    // Of their final length: a first push would make room for seventeen.
+    const operations = new Array<Operation>(reader.count())
+    for (let i = 0; i < operations.length; i++) {
+      const command = reader.name()
+      const args = new Array<Bytes>(reader.count())
+      for (let k = 0; k < args.length; k++) args[k] = reader.sized()
+      operations[i] = { command, args }
     }
     reader.end()
     const isWide = (flags & flagWide) !== 0

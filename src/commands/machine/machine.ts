@@ -59,6 +59,7 @@ export class StateMachine {
   private raised = 0
   private markedIndex = 0
   private clockMs = 0
+  private isInBatch = false
   /** undefined = not known since rows of the expiry index or garbage changed. */
   private knownExpiry: number | null | undefined
   private readonly beforeCommit = (row: string, value: Bytes | null) => this.noteWrite(row, value)
@@ -113,6 +114,13 @@ export class StateMachine {
    * entry without operations. Throws UNSUPPORTED_ENTRY or CORRUPT, and then has changed nothing.
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
+    const applied = this.applyInBatch(index, bytes, term)
+    this.endBatch()
+    return applied
+  }
+
+  /** The same, but the rows lack the clock and the index until `endBatch`: nobody may checkpoint or copy them before. */
+  applyInBatch(index: number, bytes: Bytes, term: number): Applied {
     // Applied by the million: no message is made before it is needed.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     const revision = index + this.raised
@@ -128,20 +136,26 @@ export class StateMachine {
     this.changes?.begin(revision, nowMs, isSweep, this.events)
     this.movements?.begin(revision, nowMs, isSweep)
     this.rows.commit(this.beforeCommit)
-    // No command reads or writes this row: it need not go by the overlay.
-    const row = new Uint8Array(16)
-    writeNumber(row, 0, nowMs)
-    writeNumber(row, 8, index)
-    this.base.put(systemRows.clock, row)
     this.clockMs = nowMs
     this.lastIndex = index
+    this.isInBatch = true
     return applied
+  }
+
+  endBatch(): void {
+    if (!this.isInBatch) return
+    this.isInBatch = false
+    // No command reads or writes this row: it need not go by the overlay.
+    const row = new Uint8Array(16)
+    writeNumber(row, 0, this.clockMs)
+    writeNumber(row, 8, this.lastIndex)
+    this.base.put(systemRows.clock, row)
   }
 
   private applyEnvelope(index: number, revision: number, envelope: Envelope, nowMs: number): Applied {
     const { operations, session, isIndependent = false, isWide = false } = envelope
-    const commands: Command[] = []
-    for (const { command } of operations) commands.push(this.commandOf(command))
+    const commands = new Array<Command>(operations.length)
+    for (let i = 0; i < commands.length; i++) commands[i] = this.commandOf(operations[i]!.command)
     if (commands.includes(verify)) this.markedIndex = index
     if (session === null) return this.run(revision, commands, operations, isIndependent)
     const check = this.keyspace.sessions.check(session, nowMs)
@@ -174,7 +188,8 @@ export class StateMachine {
     operations: readonly Operation[],
     isIndependent: boolean,
   ): Applied {
-    const replies: Reply[] = []
+    const replies = new Array<Reply>(commands.length)
+    let done = 0
     try {
       let bytes = 0
       for (let i = 0; i < commands.length; i++) {
@@ -192,7 +207,7 @@ export class StateMachine {
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
         if (commands.length > 1 && isUnmet && !isIndependent)
           throw new RoundhouseError('CONDITION_NOT_MET', { operation: i + 1, command: command.name })
-        replies.push(reply)
+        replies[done++] = reply
         // Each reply is bounded by its command; here, all of them together.
         if (commands.length === 1) continue
         bytes += bytesOf(reply)
@@ -205,7 +220,7 @@ export class StateMachine {
     } catch (error) {
       this.rows.discard()
       if (!isRefusal(error)) throw error
-      return { kind: 'refused', error, operation: replies.length, revision, isDuplicate: false }
+      return { kind: 'refused', error, operation: done, revision, isDuplicate: false }
     }
     return { kind: 'replies', replies, revision, isDuplicate: false }
   }

@@ -45,7 +45,7 @@ export function absoluteMs(command: string, amount: bigint, unit: TimeUnit, wall
 /** As `prepare` wrote it. */
 export function readAbsoluteMs(bytes: Bytes): number {
   const ms = parseSafeInteger(bytes)
-  assert(ms !== undefined && ms >= 0, `an entry with the time ${quote(bytes)}`)
+  assert(ms !== undefined && ms >= 0, () => `an entry with the time ${quote(bytes)}`)
   return ms
 }
 

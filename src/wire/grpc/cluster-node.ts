@@ -206,8 +206,15 @@ export class ClusterNodeHandlers {
       if (message.transfer !== undefined) throw misplacedTransfer()
       const requested = readRequest(message, isKeyed)
       requireForwarder(caller, requested)
+      // Field by field: a spread with more fields behind it takes V8 as long as all the rest of the call's way in.
       const call: Call = {
-        ...requested,
+        command: requested.command,
+        args: requested.args,
+        session: requested.session,
+        read: requested.read,
+        forward: requested.forward,
+        hops: requested.hops,
+        shard: requested.shard,
         timeoutMs: this.timeoutMs(Number(stream.getDeadline())),
         signal,
         order,

@@ -139,7 +139,7 @@ export class Dispatcher {
   checkPlace(conversation: Conversation, keys: readonly Bytes[]): void {
     if (conversation.mode === 'standalone' || keys.length === 0) return
     const slot = slotOf(keys[0]!)
-    if (keys.some(key => slotOf(key) !== slot))
+    if (keys.some((key, i) => i > 0 && slotOf(key) !== slot))
       throw new RedisRefusal("CROSSSLOT Keys in request don't hash to the same slot")
     const node = this.map.elsewhere(slot)
     if (node !== null) throw new RedisRefusal(`MOVED ${slot} ${hostFor(conversation, node)}:${node.port}`)
