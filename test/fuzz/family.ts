@@ -65,6 +65,8 @@ const collect = runInNewContext('gc') as () => void
 
 function heldBytes(): number {
   collect()
+  // Another thread frees the buffers that were found dead: the next collection waits for it.
+  collect()
   const { heapUsed, external } = process.memoryUsage()
   return heapUsed + external
 }
