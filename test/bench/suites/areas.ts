@@ -27,6 +27,7 @@ interface Side {
   readonly name: string
   readonly port: number
   save(...thing: Thing): readonly string[]
+  get(id: string): readonly string[]
   /** All in a square. */
   find(south: number, west: number, side: number): readonly string[]
   /** How many there are, by how the reply begins; null: it is no such reply. */
@@ -40,6 +41,8 @@ interface Measured {
   readonly shards: number | null
   readonly setsPerSecond: number
   readonly savesPerSecond: number
+  /** Median of reading one thing: no area can take less. */
+  readonly getMs: number
   readonly areas: readonly Area[]
 }
 
@@ -53,6 +56,7 @@ interface Area {
 const ours = (port: number): Side => ({
   ...{ name: 'Roundhouse, three nodes', port, found: /^\*2\r\n\$1\r\n0\r\n\*(\d+)\r\n/, texts: 2 },
   save: (id, latitude, longitude) => ['GEO.SAVE', 'bench', id, String(latitude), String(longitude)],
+  get: id => ['GEO.GET', 'bench', id],
   find: (south, west, side) => [
     ...['GEO.WITHIN', 'bench', 'BOX'],
     ...[south, west, south + side, west + side].map(String),
@@ -62,6 +66,7 @@ const ours = (port: number): Side => ({
 const redis = (port: number): Side => ({
   ...{ name: 'Redis beside it', port, found: /^\*(\d+)\r\n/, texts: 1 },
   save: (id, latitude, longitude) => ['GEOADD', 'bench', String(longitude), String(latitude), id],
+  get: id => ['GEOPOS', 'bench', id],
   find(south, west, side) {
     const [latitude, longitude] = [south + side / 2, west + side / 2]
     const height = side * kmPerDegree
@@ -109,11 +114,11 @@ export const areas: Suite = {
         {
           caption: `${count} things, spread evenly; writes with ${inFlight} in flight, areas one at a time, in ms`,
           head: [
-            ...['', 'shards', 'SET/s', 'saved/s'],
+            ...['', 'shards', 'SET/s', 'saved/s', 'one by id p50'],
             ...hits.flatMap(each => [`${each.toLocaleString('en')} hits p50`, 'p99']),
           ],
-          rows: data.map(({ name, shards, setsPerSecond, savesPerSecond, areas }): Cell[] => [
-            ...[name, shards, setsPerSecond, savesPerSecond],
+          rows: data.map(({ name, shards, setsPerSecond, savesPerSecond, getMs, areas }): Cell[] => [
+            ...[name, shards, setsPerSecond, savesPerSecond, getMs],
             ...areas.flatMap(({ p50Ms, p99Ms }) => [p50Ms, p99Ms]),
           ]),
         },
@@ -150,12 +155,13 @@ async function fill(
 async function measured({ options, say, signal }: Context, sides: readonly Side[]): Promise<Measured[]> {
   const results: Measured[] = []
   const writes = await writeRates(options.things, sides, signal)
+  const gets = await getTimes(options.things, sides, signal)
   const areas = new Map(sides.map(side => [side, [] as Area[]]))
   for (const wanted of hits)
     for (const [side, area] of await areaTimes(options.things, sides, wanted, signal))
       areas.get(side)!.push(area)
   for (const [i, side] of sides.entries()) {
-    const result = { name: side.name, shards: null, ...writes[i]!, areas: areas.get(side)! }
+    const result = { name: side.name, shards: null, ...writes[i]!, getMs: gets[i]!, areas: areas.get(side)! }
     const texts = result.areas.map(
       ({ hits, found, p50Ms, p99Ms }) =>
         `${hits} hits (${found.toFixed(1)}) ${p50Ms.toFixed(2)}, ${p99Ms.toFixed(2)} ms`,
@@ -196,6 +202,24 @@ async function writeRates(things: number, sides: readonly Side[], signal: AbortS
       setsPerSecond: partOf(sets, 0.5),
       savesPerSecond: partOf(saves, 0.5),
     }))
+  } finally {
+    for (const each of connections) each.close()
+  }
+}
+
+async function getTimes(things: number, sides: readonly Side[], signal: AbortSignal): Promise<number[]> {
+  const connections = await Promise.all(sides.map(({ port }) => MeasuredRedis.open(port)))
+  try {
+    const times = sides.map((): number[] => [])
+    for (let i = -warmUpQueries[10]; i < queries[10]; i++) {
+      signal.throwIfAborted()
+      for (const [j, side] of sides.entries()) {
+        const { ms, head } = await connections[j]!.call(side.get(idOf((Math.abs(i) * 7_919) % things)))
+        if (head.startsWith('-')) throw new Error(`${side.name} answers ${JSON.stringify(head)}`)
+        if (i >= 0) times[j]!.push(ms)
+      }
+    }
+    return times.map(each => partOf(each, 0.5))
   } finally {
     for (const each of connections) each.close()
   }

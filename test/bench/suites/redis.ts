@@ -3,6 +3,7 @@ import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { freePort, RealRedis } from '../../commands/redis/real-redis.ts'
+import { EmptyRedis } from './empty-redis.ts'
 import { roomOf } from './room.ts'
 import type { Cell, Context, Suite } from './suite.ts'
 
@@ -24,6 +25,7 @@ export const redis: Suite = {
   async run(context) {
     const { program, signal } = context
     const theirs = await RealRedis.cluster('--appendonly', 'yes', '--appendfsync', 'always')
+    const empty = await EmptyRedis.start()
     try {
       const ports = await Promise.all(theirs.map(freePort))
       const flagsOf = (id: string) => ['--redis-cluster-port', `${ports[Number(id.at(-1)) - 1]}`]
@@ -33,28 +35,42 @@ export const redis: Suite = {
         `-p ${ports[0]} --cluster`,
         `-p ${theirs[0]!.port} --cluster`,
       ]
-      const rows = await measured(context, sides).finally(() => ours.stop())
+      const rows = await measured(context, sides, `-p ${empty.port} --cluster`).finally(() => ours.stop())
       const caption = `\`redis-benchmark ${load}\`, calls a second; means of ${context.options.rounds} runs of each, in turn`
-      const head = ['', '-P', 'all at one node', '--cluster', 'Redis Cluster', 'ratio of the last two']
+      const head = [
+        '',
+        '-P',
+        'all at one node',
+        '--cluster',
+        'Redis Cluster',
+        'ratio of the last two',
+        'empty Node.js',
+        'to Redis',
+      ]
       const notes = [
         'Redis has `appendfsync always` and no replicas: it writes each value once, and confirms no read.',
+        'Empty Node.js is three processes that answer each GET with a constant.',
       ]
       return { tables: [{ caption, head, rows }], charts: [], notes, data: rows }
     } finally {
+      empty.stop()
       await Promise.all(theirs.map(node => node.stop()))
     }
   },
 }
 
-async function measured(context: Context, sides: readonly string[]): Promise<Cell[][]> {
+async function measured(context: Context, stores: readonly string[], empty: string): Promise<Cell[][]> {
   const { rounds } = context.options
-  for (const side of sides) await rateOf(context, side, cases[0]!)
+  for (const side of stores) await rateOf(context, side, cases[0]!)
   const rows: Cell[][] = []
   for (const each of cases) {
+    const sides = each.command === 'GET' ? [...stores, empty] : stores
     const rates = sides.map(() => 0)
     for (let round = 0; round < rounds; round++)
       for (const [i, side] of sides.entries()) rates[i]! += (await rateOf(context, side, each)) / rounds
-    rows.push([each.command, each.pipeline, ...rates, rates[1]! / rates[2]!])
+    const [alone, ours, theirs, bound] = rates as [number, number, number, number?]
+    const bounds = bound === undefined ? [null, null] : [bound, bound / theirs]
+    rows.push([each.command, each.pipeline, alone, ours, theirs, ours / theirs, ...bounds])
   }
   return rows
 }

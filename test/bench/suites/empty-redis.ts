@@ -1,0 +1,64 @@
+/**
+ * Three processes of Node.js that look like a Redis Cluster to `redis-benchmark` and answer each GET with the same value. They
+ * parse nothing and store nothing: no server on Node's sockets is faster.
+ */
+import { type ChildProcess, fork } from 'node:child_process'
+import { once } from 'node:events'
+import { createServer } from 'node:net'
+import { slotCount } from '../../../src/lib/slot.ts'
+import { freePort } from '../../commands/redis/real-redis.ts'
+
+const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`
+const value = Buffer.from(bulk('x'.repeat(128)))
+/** Each call begins with it, and the benchmark's keys have none. */
+const star = 0x2a
+/** As many answers as a pipeline has calls, at most. */
+const answers = Buffer.concat(Array.from({ length: 1_024 }, () => value))
+
+export class EmptyRedis {
+  readonly port: number
+  private readonly children: readonly ChildProcess[]
+
+  private constructor(port: number, children: readonly ChildProcess[]) {
+    this.port = port
+    this.children = children
+  }
+
+  static async start(): Promise<EmptyRedis> {
+    const ports = await Promise.all([1, 2, 3].map(freePort))
+    const children = ports.map(port => fork(import.meta.filename, [port, ...ports].map(String)))
+    await Promise.all(children.map(child => once(child, 'message')))
+    return new EmptyRedis(ports[0]!, children)
+  }
+
+  stop(): void {
+    for (const child of this.children) child.kill()
+  }
+}
+
+function serve(own: number, ports: readonly number[]): void {
+  const firstSlot = (place: number) => Math.ceil((place * slotCount) / ports.length)
+  const nodes = ports.map((port, i) => {
+    const role = port === own ? 'myself,master' : 'master'
+    const slots = `${firstSlot(i)}-${firstSlot(i + 1) - 1}`
+    return `${String(i).repeat(40)} 127.0.0.1:${port}@0 ${role} - 0 0 ${i} connected ${slots}\n`
+  })
+  // Before its load, the benchmark asks for the nodes, and then for two settings.
+  const settings = `*2\r\n${bulk('save')}${bulk('')}*2\r\n${bulk('appendonly')}${bulk('no')}`
+  const answerOf = (calls: Buffer) => {
+    // `*2 $3 GET`: other names are longer.
+    if (calls[5] !== 0x33) return calls.includes('CLUSTER') ? bulk(nodes.join('')) : settings
+    let count = 0
+    for (let at = 0; at < calls.length; at++) if (calls[at] === star) count++
+    return answers.subarray(0, count * value.length)
+  }
+  createServer({ noDelay: true }, socket => {
+    socket.on('data', calls => socket.write(answerOf(calls))).on('error', () => socket.destroy())
+  }).listen(own, '127.0.0.1', () => process.send!('listening'))
+  process.on('disconnect', () => process.exit())
+}
+
+if (process.argv[1] === import.meta.filename) {
+  const [own, ...ports] = process.argv.slice(2).map(Number)
+  serve(own!, ports)
+}
