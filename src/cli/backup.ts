@@ -14,7 +14,7 @@ import { slotsOfShard, tagOfSlot } from '../lib/slot.ts'
 import type { StateStore } from '../shard/ports.ts'
 import { fetchStatus } from './calls.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from './connection.ts'
-import { bytesText, printJson } from './print.ts'
+import { bytesText, countText, printJson } from './print.ts'
 import { Progress } from './progress.ts'
 import { isTransient, shellError } from './remote-error.ts'
 import {
@@ -189,10 +189,15 @@ function report(output: Output, isJson: boolean, manifest: Manifest, what: strin
     printJson(output, { ...facts, ...counts, bytes: bytesOf(shards), held_ms })
     return
   }
-  const places = counts.places === 0 ? '' : `${counts.places} places, `
-  output.write(
-    `${what}: ${counts.keys} keys, ${places}${counts.records} records of ${streams.length} streams, ${counts.groups} groups; ${shards.length} shards, ${bytesText(bytesOf(shards))}, begun ${started}${held_ms === null ? '' : `; writes were held for ${held_ms} ms`}\n`,
-  )
+  const contents = [
+    countText(counts.keys, 'key'),
+    ...(counts.places === 0 ? [] : [countText(counts.places, 'place')]),
+    `${countText(counts.records, 'record')} of ${countText(streams.length, 'stream')}`,
+    countText(counts.groups, 'group'),
+  ]
+  const size = `${countText(shards.length, 'shard')}, ${bytesText(bytesOf(shards))}`
+  const held = held_ms === null ? '' : `; writes were held for ${held_ms} ms`
+  output.write(`${what}: ${contents.join(', ')}; ${size}, begun ${started}${held}\n`)
 }
 
 export async function sourceOf(nodes: Nodes): Promise<BackupSource> {

@@ -4,7 +4,7 @@ import type { RedisPlace } from '../backup/redis-connection.ts'
 import { RedisImport } from '../backup/redis-import.ts'
 import { jsonOf } from '../json/bytes.ts'
 import type { Nodes } from './connection.ts'
-import { printAnswer, quoted, secondsText } from './print.ts'
+import { countText, printAnswer, quoted, secondsText } from './print.ts'
 import { Progress } from './progress.ts'
 import { stagingOf, targetOf } from './restore.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from './shell.ts'
@@ -70,12 +70,14 @@ function report(
   }
   const stayed = kept > 0 ? `; ${kept} keys were there and stay` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
-  printAnswer(input, shell, json, `imported: ${keys} keys${stayed}${over}`)
+  printAnswer(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
   for (const [why, { keys, example }] of leftOut)
-    shell.stderr.write(`not imported: ${keys} keys ${why}, such as ${quoted(example.subarray(0, 100))}\n`)
+    shell.stderr.write(
+      `not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
+    )
   for (const [database, keys] of others)
     shell.stderr.write(
-      `database ${database} has ${keys} keys: redis://${place.host}:${place.port}/${database}\n`,
+      `database ${database} has ${countText(keys, 'key')}: redis://${place.host}:${place.port}/${database}\n`,
     )
 }
 

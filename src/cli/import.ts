@@ -7,7 +7,7 @@ import { type Selection, WriteBack } from '../backup/write-back.ts'
 import { RoundhouseError } from '../errors.ts'
 import { connectionOptions, type Nodes, outputOption, timeoutOption, withNodes } from './connection.ts'
 import { importRedis, isRedisUrl } from './import-redis.ts'
-import { printAnswer } from './print.ts'
+import { countText, printAnswer } from './print.ts'
 import { stagingOf, targetOf } from './restore.ts'
 import { type Input, type Shell, UsageError, type Verb } from './shell.ts'
 import { integerOf } from './streams.ts'
@@ -119,7 +119,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
   const { keys, places, records, expired, kept } = counts
   const stayed = kept > 0 ? `; ${kept} were there and stay` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
-  const text = `imported: ${keys} keys, ${places} places, ${records} records${stayed}${over}`
+  const text = `imported: ${countText(keys, 'key')}, ${countText(places, 'place')}, ${countText(records, 'record')}${stayed}${over}`
   printAnswer(input, shell, counts, text)
 }
 

@@ -11,7 +11,7 @@ import { fromUtf8, toLatin1 } from '../lib/bytes.ts'
 import { pause } from '../lib/clock.ts'
 import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from './connection.ts'
 import { PartitionMirror, type RangesOfBoth, recreatedText } from './mirror-partition.ts'
-import { bytesText, printJson } from './print.ts'
+import { bytesText, countText, printJson } from './print.ts'
 import { Progress } from './progress.ts'
 import { isTransient } from './remote-error.ts'
 import { exitCodes, type Input, type Shell, UsageError, type Verb } from './shell.ts'
@@ -259,7 +259,7 @@ class Mirror {
     const copied = sum(parts.map(each => each.copied))
     const skipped = sum(parts.map(each => each.skipped))
     this.shell.stdout.write(
-      `${copied} records copied, ${this.ids.size} streams, ${parts.length} partitions${skipped === 0 ? '' : `, ${skipped} offsets skipped`}\n`,
+      `${countText(copied, 'record')} copied, ${countText(this.ids.size, 'stream')}, ${countText(parts.length, 'partition')}${skipped === 0 ? '' : `, ${countText(skipped, 'offset')} skipped`}\n`,
     )
   }
 }

@@ -102,6 +102,11 @@ export function printAnswer(input: Input, { stdout }: Shell, json: unknown, text
 
 // --- Figures ---------------------------------------------------------------------------------------------
 
+/** `1 key`, `2 keys`. */
+export function countText(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
 /** `1.5 MiB`: three digits at most, for people. */
 export function bytesText(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']

@@ -14,7 +14,7 @@ import { CreateStreamRequest, StreamsClient } from '../gen/roundhouse/v1/streams
 import { formatDuration } from '../lib/units.ts'
 import { streamsOf, withBackup } from './backup.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption, withNodes } from './connection.ts'
-import { printJson } from './print.ts'
+import { countText, printJson } from './print.ts'
 import { Progress } from './progress.ts'
 import { shellError } from './remote-error.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError, type Verb } from './shell.ts'
@@ -130,7 +130,7 @@ function report(
   const over = expired === 0 ? '' : `; ${expired} had expired`
   const stayed = kept === 0 ? '' : `; ${kept} were there and stay`
   stdout.write(
-    `restored: ${keys} keys, ${places === 0 ? '' : `${places} places, `}${records} records${stayed}${over}\n`,
+    `restored: ${countText(keys, 'key')}, ${places === 0 ? '' : `${countText(places, 'place')}, `}${countText(records, 'record')}${stayed}${over}\n`,
   )
   const limited = manifest.streams.filter(
     ({ name, retention_ms, retention_bytes }) =>

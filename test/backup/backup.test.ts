@@ -57,7 +57,7 @@ describe('a backup', () => {
     await client.produce('orders', ['one', 'two', 'three'], { partition: 1 })
     const { exit, out, err } = await run('backup', directory)
     assert.equal(exit, 0, err)
-    assert.match(out, /^backed up: 202 keys, 3 records of 1 streams, 0 groups; 4 shards/)
+    assert.match(out, /^backed up: 202 keys, 3 records of 1 stream, 0 groups; 4 shards/)
     assert.deepEqual((await readdir(directory)).sort(), [
       'manifest.json',
       ...[0, 1, 2, 3].map(shard => `shard-000${shard}.jsonl.gz`),

@@ -83,7 +83,7 @@ describe('a restore', () => {
     const line = (place: string) =>
       `${JSON.stringify({ namespace: 'own', place, latitude: 5, longitude: 6, expires_at_ms: 4e12 })}\n`
     await writeFile(lines, line('a') + line('b'))
-    assert.match(await run(to, 'import', lines), /1 places, 0 records; 1 /)
+    assert.match(await run(to, 'import', lines), /1 place, 0 records; 1 /)
     assert.deepEqual(await target.geo.get('own', 'a'), here)
     await run(to, 'import', lines, '--overwrite')
     assert.deepEqual(await target.geo.get('own', 'a'), { latitude: 5, longitude: 6 })
@@ -118,7 +118,7 @@ describe('a restore', () => {
 
   it('gives a cluster with other shards every key, expiry, record, place and offset that was there', async () => {
     const out = await run(to, 'restore', directory)
-    assert.match(out, /^restored: 58 keys, 1 places, 55 records\n/)
+    assert.match(out, /^restored: 58 keys, 1 place, 55 records\n/)
     assert.match(out, /stream change orders --retention 168h\n/)
     const copied = join(home, 'copied')
     await run(to, 'backup', copied, '--full-speed')
@@ -190,7 +190,7 @@ describe('a restore', () => {
     await clear(target)
     const file = join(home, 'all.jsonl')
     await writeFile(file, await run(from, 'export'))
-    assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 places, 55 records\n/)
+    assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 place, 55 records\n/)
     const copied = join(home, 'imported')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
@@ -204,10 +204,7 @@ describe('a restore', () => {
       { stream: 'orders', value: 'one more', partition: 0 },
     ]
     await writeFile(file, lines.map(line => `${JSON.stringify(line)}\n`).join(''))
-    assert.match(
-      await run(to, 'import', file),
-      /^imported: 1 keys, 0 places, 1 records; 1 were there and stay/,
-    )
+    assert.match(await run(to, 'import', file), /^imported: 1 key, 0 places, 1 record; 1 were there and stay/)
     assert.equal(await target.get('key:1'), 'value 1')
     assert.equal((await target.streams.describe('orders')).parts[0]!.end, 6)
     const good = [
@@ -220,7 +217,7 @@ describe('a restore', () => {
     assert.match(err, /line 3: accepted is a key with another value/)
     assert.match(err, /--from-line 3 goes on there/)
     await writeFile(file, `${text}{"key": "b", "value": "2"}\n`)
-    assert.match(await run(to, 'import', file, '--from-line', '3'), /^imported: 1 keys, 0 places, 0 records/)
+    assert.match(await run(to, 'import', file, '--from-line', '3'), /^imported: 1 key, 0 places, 0 records/)
     assert.equal((await target.streams.describe('orders')).parts[0]!.end, 7)
   })
 
@@ -241,12 +238,12 @@ describe('a restore', () => {
       assert.equal(await target.run('DBSIZE'), 1)
     }
     await writeFile(file, [first, next, part(['d'], expiry)].join('\n'))
-    assert.match(await run(to, 'import', file), /^imported: 1 keys/)
+    assert.match(await run(to, 'import', file), /^imported: 1 key,/)
     assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['a', 'b', 'c', 'd'])
     assert.equal(await target.run('PEXPIRETIME', 'l'), 4000000000123)
     assert.match(await run(to, 'import', file), /^imported: 0 keys.*; 1 were there and stay/)
     await writeFile(file, [part(['e'], { more: true }), part(['f'], {})].join('\n'))
-    assert.match(await run(to, 'import', file, '--overwrite'), /^imported: 1 keys/)
+    assert.match(await run(to, 'import', file, '--overwrite'), /^imported: 1 key,/)
     assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['e', 'f'])
     assert.equal(await target.run('PEXPIRETIME', 'l'), -1)
     const over = { expires_at_ms: 1 }

@@ -68,7 +68,7 @@ describe('mirror', () => {
     await produce(there, 'orders', 0, 'a', 'b')
     await produce(there, 'orders', 1, 'c')
     const { exit, out, err } = await run('--streams ord* --once')
-    assert.deepEqual([exit, out], [0, '3 records copied, 1 streams, 2 partitions\n'], err)
+    assert.deepEqual([exit, out], [0, '3 records copied, 1 stream, 2 partitions\n'], err)
     for (const partition of [0, 1])
       assert.deepEqual(await held(here, 'orders', partition), await held(there, 'orders', partition))
     const [only, ...more] = here.service.streams.list()
@@ -85,7 +85,7 @@ describe('mirror', () => {
         return await FakeStreams.prototype.describe.call(service.streams, name)
       }
     const { exit, out, err } = await run('--once')
-    assert.deepEqual([exit, out], [0, '64 records copied, 1 streams, 64 partitions\n'], err)
+    assert.deepEqual([exit, out], [0, '64 records copied, 1 stream, 64 partitions\n'], err)
     assert.deepEqual(asked, { there: 1, here: 1 })
   })
 
@@ -132,7 +132,7 @@ describe('mirror', () => {
     )
     assert.deepEqual(await values(here, 'orders'), ['c'])
     const skipped = await run('--once --skip-gaps')
-    assert.match(skipped.out, /1 records copied.*1 offsets skipped/)
+    assert.match(skipped.out, /1 record copied.*1 offset skipped/)
     assert.deepEqual([(await held(here, 'orders')).start, await values(here, 'orders')], [4, ['e']])
   })
 
@@ -177,7 +177,7 @@ describe('mirror', () => {
     const plain = await plainLogServer(log)
     try {
       const { exit, out, err } = await run('--once --streams default', plain.address)
-      assert.deepEqual([exit, out], [0, '3 records copied, 1 streams, 1 partitions\n'], err)
+      assert.deepEqual([exit, out], [0, '3 records copied, 1 stream, 1 partition\n'], err)
       assert.deepEqual(await values(here, 'default'), log)
       log.push('four')
       await run('--once', plain.address)
@@ -200,7 +200,7 @@ describe('mirror', () => {
     }
     try {
       const { exit, out, err } = await run('--once --streams default', plain.address)
-      assert.deepEqual([exit, out], [0, '500 records copied, 1 streams, 1 partitions\n'], err)
+      assert.deepEqual([exit, out], [0, '500 records copied, 1 stream, 1 partition\n'], err)
       assert.deepEqual(await values(here, 'default'), log)
       assert.ok(calls <= 10, `${calls} appends`)
     } finally {
