@@ -1,7 +1,7 @@
 /**
  * The entries that were written last, in memory, so that applying them and sending them to followers touches no disk.
- * Blocks (one replica's part of one batch) leave in the order they came when all together pass the limit; those of a
- * batch that is not on disk yet stay, because nowhere else could they be read from.
+ * A block (one replica's part of one batch) leaves when its replica releases it, or as the oldest when all together pass the
+ * limit; those of a batch that is not on disk yet stay, because nowhere else could they be read from.
  */
 import type { Entry } from '../raft/types.ts'
 
