@@ -9,6 +9,7 @@
  */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
+import { isNoSpace } from '../lib/no-space.ts'
 import { libc } from '../log/libc.ts'
 
 const fileName = 'reading'
@@ -88,5 +89,12 @@ export class ReadMarks {
 export function workerMarks(statePath: string, isBulk: boolean): (mark: number) => void {
   const file = openSync(join(statePath, fileName), 'r+')
   const at = (isBulk ? slots.bulk : slots.writer) * slotBytes
-  return mark => void writeSync(file, Float64Array.of(mark), 0, slotBytes, at)
+  return mark => {
+    try {
+      writeSync(file, Float64Array.of(mark), 0, slotBytes, at)
+    } catch (error) {
+      // A file system that copies on write needs room even for this. A mark is a hint, and a full disk must not end the node.
+      if (!isNoSpace(error)) throw error
+    }
+  }
 }
