@@ -68,7 +68,8 @@ function report(
     left_out: Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) })),
     other_databases: Array.from(others, ([database, keys]) => ({ database, keys })),
   }
-  const stayed = kept > 0 ? `; ${kept} keys were there and stay` : ''
+  const verbs = kept === 1 ? 'was there and stays' : 'were there and stay'
+  const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${verbs}` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
   printAnswer(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
   for (const [why, { keys, example }] of leftOut)

@@ -2,7 +2,7 @@
  * Bytes and their two string forms. Row keys inside a replica are *latin1 strings*, one char a byte: V8 joins, hashes
  * and compares them several times faster than Buffers, and their order is the order of the bytes.
  *
- * Ask bytes for their `length`. On Node 20, `byteLength`, `byteOffset` and `buffer` are calls that take seven times as long.
+ * Ask bytes for their `length`. On Node 20, `byteLength`, `byteOffset` and `buffer` are calls that take several times as long.
  */
 export type Bytes = Uint8Array
 

@@ -649,6 +649,7 @@ export class Replica {
   /** Applies committed entries until `untilMs`; true when none is left. Raft is notified after each batch. */
   applyCommitted(untilMs: number): boolean {
     const isThrough = this.applyQueued(untilMs)
+    // On every way out: the same turn may freeze the rows for a checkpoint, which must hold the index of its last entry.
     this.machine.endBatch()
     return isThrough
   }
@@ -665,6 +666,7 @@ export class Replica {
       }
       this.applyQueue.shift()
       for (const response of batch.responses) this.raft.step(response)
+      // Only what is durable here is applied (raft-log.ts), so what is released can be read from the disk.
       this.options.journal.release(this.id, this.raft.doneIndex)
     }
     return true

@@ -219,6 +219,7 @@ export function encodeFrame(
     metaLength += directoryRowBytes + headBytes(record)
     entryCount += entriesOf(record).length
   }
+  // From Node's pool: `Buffer.alloc` would allocate outside of the heap for each frame.
   const meta = Buffer.allocUnsafe(metaLength).fill(0)
   const view = new DataView(meta.buffer, meta.byteOffset, meta.length)
   const positions = new Array<number>(entryCount)

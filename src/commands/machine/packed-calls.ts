@@ -13,7 +13,7 @@ import { hasCode, isError, isErrorCode, RemoteError, RoundhouseError } from '../
 import type { SessionUse } from '../../keyspace/sessions.ts'
 import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
-import { type Bytes, fromUtf8, toName, toUtf8 } from '../../lib/bytes.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { sessionIdBytes } from './envelope.ts'
 import { readReply, writeReply } from './reply-codec.ts'
@@ -64,7 +64,7 @@ export function readCall(
       : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
   if (session?.sequence === 0) throw new Malformed('sequence 0')
   const shard = (flags & flagShard) === 0 ? null : reader.varint()
-  const command = toName(reader.sized())
+  const command = reader.name()
   const count = reader.varint()
   if (count > argumentsMax) throw new Malformed(`${count} arguments`)
   const args: Bytes[] = []
@@ -97,7 +97,7 @@ export function readOutcome(reader: ByteReader): Outcome {
     const lagMs = reader.varint()
     return { reply: readReply(reader), revision, lagMs }
   }
-  const code = toName(reader.sized())
+  const code = reader.name()
   const text = toUtf8(reader.sized())
   const leader = toUtf8(reader.sized())
   return isErrorCode(code)
