@@ -457,8 +457,10 @@ export const mutations: readonly Mutation[] = [
     name: 'failed-sync-tried-again',
     why: 'A failed sync is repeated: the kernel reports success, and the pages are lost (fsyncgate).',
     file: 'src/storage/journal.ts',
-    find: 'if (!isNoSpace(error) || this.isClosing) return false',
-    replace: 'if (this.isClosing) return false',
+    find: 'if (error !== null && this.isToBeTriedAgain(error, () => this.commit(frame))) return',
+    // Without the write: bytes that are written again are synced for real, and nothing would be lost.
+    replace: `if (error !== null && this.isToBeTriedAgain(error, () => this.commit(frame))) return
+      if (error !== null && frame.chunks.length > 0) return this.commit({ ...frame, chunks: [] })`,
   },
   {
     name: 'batch-forgets-first-hard-state',

@@ -249,6 +249,8 @@ export class Things {
       }
       cursor = toUtf8(outcome.reply.cursor ?? emptyBytes)
       if (cursor === '0') break
+      // Chance seldom moves them just while one is told and the other is not.
+      if (found.has(pair[0]) && random.next() < 0.5) await this.movePair(client)
     }
     // A leader keeps what a long answer needs of the past; another one goes on with what there is.
     const [one, other] = pair.map(id => found.get(id))
