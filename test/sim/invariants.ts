@@ -137,6 +137,10 @@ export class Invariants extends Books {
   private watch(node: string, replica: Replica): void {
     if (this.watched.has(replica)) return
     this.watched.add(replica)
+    // It may have acknowledged what is now neither in its log nor in its rows. Harm would follow only from a second fault.
+    const damagedTo = this.ledgers.get(replica.id)?.damagedTo ?? 0
+    if (replica.halted === null && damagedTo > replica.appliedIndex + 1)
+      this.violated(`${node}: replica ${replica.id} goes on without the entries before ${damagedTo}`)
     this.countTicks(node, replica)
     this.answers.watch(node, replica)
     this.bounds.watch(replica)

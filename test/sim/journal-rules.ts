@@ -186,6 +186,7 @@ export class JournalRules {
       found.add(replica)
       const ledger = this.books.ledger(replica, node)
       ledger.forgetProcess()
+      ledger.damagedTo = damaged?.to ?? 0
       if (configuration !== null) ledger.group ??= decodeConfiguration(configuration).group
       if (damaged !== null) {
         ledger.isLost = true

@@ -51,6 +51,8 @@ export class ReplicaLedger {
   isQuarantined = false
   /** … and has noted that, durably: no later process may forget it. */
   isQuarantineNoted = false
+  /** Entries before this one were damaged when its journal was opened last; 0: none. */
+  damagedTo = 0
   /** As the process showed it last; -1 where it has shown nothing since its start. */
   seenTerm = -1
   seenVote = 0
