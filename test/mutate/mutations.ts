@@ -457,10 +457,10 @@ export const mutations: readonly Mutation[] = [
     name: 'failed-sync-tried-again',
     why: 'A failed sync is repeated: the kernel reports success, and the pages are lost (fsyncgate).',
     file: 'src/storage/journal.ts',
-    find: 'if (error !== null && this.isToBeTriedAgain(error, () => this.commit(frame))) return',
+    find: 'this.isToBeTriedAgain(error, () => this.commit(frame))) return',
     // Without the write: bytes that are written again are synced for real, and nothing would be lost.
-    replace: `if (error !== null && this.isToBeTriedAgain(error, () => this.commit(frame))) return
-      if (error !== null && frame.chunks.length > 0) return this.commit({ ...frame, chunks: [] })`,
+    replace:
+      'this.isToBeTriedAgain(error, () => this.commit(frame))) return; if (error !== null && frame.chunks.length > 0) return this.commit({ ...frame, chunks: [] })',
   },
   {
     name: 'batch-forgets-first-hard-state',
