@@ -58,7 +58,7 @@ export class ClientConnection extends Connection {
       this.socket.destroy(new Error(`the other side ended the connection with HTTP/2's error ${code}`))
       return
     }
-    for (const stream of [...this.streams.values()]) if (stream.id > lastStream) stream.close(true)
+    for (const stream of this.streams.values()) if (stream.id > lastStream) stream.close(true)
     this.endIfDrained()
   }
 }

@@ -10,6 +10,7 @@
  * us say besides is bounded by `echoesMax`: beyond that nothing more is read until it has read those.
  */
 import type { Duplex } from 'node:stream'
+import { BusyMap } from '../lib/busy-map.ts'
 import {
   ConnectionError,
   encodeHeaderFrames,
@@ -71,7 +72,7 @@ export abstract class Connection {
   abstract readonly isServer: boolean
   readonly socket: Duplex
   protected readonly output: Output
-  protected readonly streams = new Map<number, Stream>()
+  protected readonly streams = new BusyMap<number, Stream>()
   /** The last call that was begun. */
   protected lastStream = 0
   /** The last one that was not refused because the connection is at its end. */
@@ -87,7 +88,7 @@ export abstract class Connection {
   private readonly decoder = new HeaderDecoder({ listBytesMax: headerListBytesMax })
   private hasSettings = false
   /** Their last words are on their way. */
-  private readonly ending = new Set<Stream>()
+  private readonly ending = new BusyMap<number, Stream>()
   private readonly blocked = new Set<Stream>()
   private continued: Continued | null = null
   /** What we may still send, and the other side. */
@@ -200,9 +201,9 @@ export abstract class Connection {
 
   /** `run` when the system has the last that the stream has to say; else the stream is closed with the connection. */
   whenTaken(stream: Stream, run: () => void): void {
-    this.ending.add(stream)
+    this.ending.set(stream.id, stream)
     this.output.whenTaken(() => {
-      this.ending.delete(stream)
+      this.ending.delete(stream.id)
       run()
     })
   }
@@ -548,7 +549,7 @@ export abstract class Connection {
     this.endContinued()
     // First, so that calls that end by it know why.
     this.options.onClosed(why)
-    for (const stream of [...this.streams.values(), ...this.ending]) stream.close(true)
+    for (const stream of [...this.streams.values(), ...this.ending.values()]) stream.close(true)
   }
 }
 

@@ -1,3 +1,4 @@
+import { BusyMap } from '../lib/busy-map.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
 import type { LocatedCall } from './located-call.ts'
 
@@ -10,7 +11,7 @@ import type { LocatedCall } from './located-call.ts'
  * is tried again. Reads run concurrently: this stream changes nothing between them.
  */
 export class CallOrder {
-  private readonly lines = new Map<number, Line>()
+  private readonly lines = new BusyMap<number, Line>()
 
   /** `term`: of a write to a shard that is led here, the term of its leader; null for any other call. */
   enter(shard: number, term: number | null, isRead = false): Turn {

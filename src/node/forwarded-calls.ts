@@ -1,4 +1,5 @@
 import { RoundhouseError } from '../errors.ts'
+import { BusyMap } from '../lib/busy-map.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { CallResult } from './ports.ts'
 
@@ -30,7 +31,8 @@ const answerMsMax = 300
  */
 export class ForwardedCalls {
   private readonly options: ForwardedCallsOptions
-  private readonly byShard = new Map<number, Set<ForwardedCall>>()
+  private readonly byShard = new Map<number, BusyMap<number, ForwardedCall>>()
+  private lastId = 0
 
   constructor(options: ForwardedCallsOptions) {
     this.options = options
@@ -44,17 +46,18 @@ export class ForwardedCalls {
     likeliest: string | null,
   ): Promise<CallResult> {
     return new Promise((resolve, reject) => {
+      const id = ++this.lastId
+      const forget = () => waiting.delete(id)
       const giveUp = () => {
-        waiting.delete(each)
+        forget()
         const why = `${node} does not answer, and does not lead shard ${shard} any more`
         reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
       }
       const leaderTerm = this.options.leaderTerm(shard)
       const each: ForwardedCall = { node, likeliest, leaderTerm, sentMs: this.options.clock.now(), giveUp }
-      const waiting = this.byShard.get(shard) ?? new Set()
+      const waiting = this.byShard.get(shard) ?? new BusyMap()
       this.byShard.set(shard, waiting)
-      waiting.add(each)
-      const forget = () => waiting.delete(each)
+      waiting.set(id, each)
       answer.then(forget, forget)
       answer.then(resolve, reject)
     })
@@ -68,7 +71,7 @@ export class ForwardedCalls {
       const leader = this.options.leaderOf(shard)
       const isCutOff = this.options.isCutOff(shard)
       const term = this.options.leaderTerm(shard)
-      for (const { node, likeliest, leaderTerm, sentMs, giveUp } of waiting) {
+      for (const { node, likeliest, leaderTerm, sentMs, giveUp } of waiting.values()) {
         // One that was only guessed when the call was sent may have been elected since.
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
         if (sentMs <= beforeMs && (isElsewhere || isCutOff)) giveUp()

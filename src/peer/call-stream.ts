@@ -17,6 +17,7 @@ import { ClientConnection } from '../http2/client-connection.ts'
 import { errorCodes } from '../http2/frame.ts'
 import { requestBlock, statusIn } from '../http2/grpc-call.ts'
 import type { Stream } from '../http2/stream.ts'
+import { BusyMap } from '../lib/busy-map.ts'
 import type { Clock } from '../lib/clock.ts'
 import { dial } from '../lib/dial.ts'
 import { Fifo } from '../lib/fifo.ts'
@@ -67,7 +68,7 @@ export class CallStream {
   )
   private readonly unsent = new Fifo<PendingCall>()
   /** By id. null: its caller's time is over, and it still counts at the peer. */
-  private readonly sent = new Map<number, PendingCall | null>()
+  private readonly sent = new BusyMap<number, PendingCall | null>()
   private lastId = 0
   private isFlushDue = false
   private readonly dialledAtMs: number
@@ -198,7 +199,7 @@ export class CallStream {
     if (isQuiet || this.connection!.room === 0) this.end()
     while (this.unsent.length > 0 && this.refuseLate(this.unsent.first!, nowMs)) this.unsent.shift()
     let isAwaited = false
-    for (const [id, pending] of this.sent) {
+    for (const [id, pending] of this.sent.entries()) {
       if (pending === null) continue
       if (pending.deadline > nowMs) isAwaited = true
       else {

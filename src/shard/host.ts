@@ -33,7 +33,7 @@ export class Host implements Loop {
   readonly snapshotter: Snapshotter
   readonly snapshotReceiver: SnapshotReceiver
   readonly checkpointer: Checkpointer
-  readonly dirty = new Set<Replica>()
+  dirty = new Set<Replica>()
   isStopped = false
   private readonly options: HostOptions
   private readonly limits: HostLimits
@@ -304,7 +304,7 @@ export class Host implements Loop {
     const dirty = [...this.dirty]
       .filter(each => this.replicas.get(each.id) === each)
       .sort((a, b) => a.id - b.id)
-    this.dirty.clear()
+    this.dirty = new Set()
     const left = dirty.some(replica => replica.hasQueuedWrites) ? this.uncommittedRoom() : noRoomNeeded
     const { isHolding: isHeld } = this
     const { room } = this.options

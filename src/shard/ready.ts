@@ -25,8 +25,8 @@ interface ReadyOptions {
  */
 export class ReadyHandler {
   private readonly options: ReadyOptions
-  /** By node; sent at the end of a turn. */
-  private readonly frames = new Map<string, { appends: PeerMessage[]; control: PeerMessage[] }>()
+  /** By node; sent at the end of a turn. Made anew then: a cleared Map would keep the messages alive (lib/busy-map.ts). */
+  private frames = new Map<string, { appends: PeerMessage[]; control: PeerMessage[] }>()
 
   constructor(options: ReadyOptions) {
     this.options = options
@@ -130,18 +130,22 @@ export class ReadyHandler {
     }
     const node = replica.nodeOf(message.to)
     if (node === null) return
-    const frame = this.frames.get(node) ?? { appends: [], control: [] }
-    this.frames.set(node, frame)
+    let frame = this.frames.get(node)
+    if (frame === undefined) {
+      frame = { appends: [], control: [] }
+      this.frames.set(node, frame)
+    }
     const lane = message.kind === 'MsgApp' || message.kind === 'MsgSnap' ? frame.appends : frame.control
     lane.push({ group: replica.group, message })
   }
 
   sendFrames(): void {
+    if (this.frames.size === 0) return
     const { outbox } = this.options.host
     for (const [node, { appends, control }] of this.frames) {
       if (control.length > 0) outbox.send(node, 'control', control)
       if (appends.length > 0) outbox.send(node, 'appends', appends)
     }
-    this.frames.clear()
+    this.frames = new Map()
   }
 }

@@ -13,6 +13,7 @@ import { ChangeRing } from '../keyspace/changes.ts'
 import { MovementRing } from '../keyspace/movements.ts'
 import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
+import { BusyMap } from '../lib/busy-map.ts'
 import { type Bytes, emptyBytes, fromLatin1 } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Random } from '../lib/prng.ts'
@@ -114,8 +115,8 @@ const bytesOf = (made: readonly Made[]) => made.reduce((sum, { data }) => sum + 
 
 interface Proposed {
   readonly term: number
-  /** null: the cluster's own (a clock entry, a sweep). */
-  readonly write: Write | null
+  /** null: the cluster's own (a clock entry, a sweep), or its caller has given up. */
+  write: Write | null
 }
 
 interface ApplyBatch {
@@ -158,8 +159,8 @@ export class Replica {
   private readonly entryArena = new Arena()
   private queuedWrites: Write[] = []
   private queuedReads: Read[] = []
-  private readonly proposed = new Map<number, Proposed>()
-  private readonly asked = new Map<string, Read[]>()
+  private readonly proposed = new BusyMap<number, Proposed>()
+  private readonly asked = new BusyMap<string, Read[]>()
   private confirmed: { readonly index: number; readonly reads: readonly Read[] }[] = []
   /** Reads that met a key which only the wall clock calls expired: they are served again behind a clock entry. */
   private awaitingClock: Read[] = []
@@ -186,8 +187,11 @@ export class Replica {
   /** A received commit index that is not applied yet, and when it came. */
   private awaited: { readonly index: number; readonly atMs: number } | null = null
   private caughtUpAtMs = 0
-  /** The time by which stale reads judged expiries last, ms since 1970: what was gone stays gone. */
-  private staleMs = 0
+  /**
+   * The time by which stale reads judged expiries last, ms since 1970: what was gone stays gone.
+   * Not 0 at first: the first large number here would make V8 compile anew all that touches a replica.
+   */
+  private staleMs = Number.NEGATIVE_INFINITY
 
   constructor(options: ReplicaOptions) {
     this.options = options
@@ -708,7 +712,7 @@ export class Replica {
 
   /** Terms never fall along a log: behind this committed entry, none of an earlier term is ever committed (Raft §5.3). */
   private refuseOvertaken(committed: Entry): void {
-    for (const [index, { term, write }] of this.proposed) {
+    for (const [index, { term, write }] of this.proposed.entries()) {
       if (index <= committed.index || term >= committed.term) continue
       this.proposed.delete(index)
       write?.settle({ ok: false, error: this.notLeader(), isDefinite: true })
@@ -793,7 +797,7 @@ export class Replica {
   private failReads(): void {
     const reads = [
       ...this.queuedReads,
-      ...[...this.asked.values()].flat(),
+      ...this.asked.values().flat(),
       ...this.confirmed.flatMap(group => group.reads),
       ...this.awaitingClock,
     ]
@@ -806,9 +810,10 @@ export class Replica {
 
   /** Gives up on callers whose deadline has passed. A proposed write may still be applied: its outcome is unknown. */
   expire(nowMs: number): void {
-    for (const [index, { write }] of this.proposed) {
+    for (const proposed of this.proposed.values()) {
+      const { write } = proposed
       if (write === null || write.deadline > nowMs) continue
-      this.proposed.set(index, { term: this.proposed.get(index)!.term, write: null })
+      proposed.write = null
       const error = new RoundhouseError('OUTCOME_UNKNOWN', {
         why: `shard ${this.group} did not commit in time`,
       })
@@ -820,7 +825,7 @@ export class Replica {
       read.settle({ ok: false, error, isDefinite: true })
       return true
     }
-    for (const [context, reads] of this.asked) {
+    for (const [context, reads] of this.asked.entries()) {
       const left = reads.filter(read => !late(read))
       if (left.length === 0) this.asked.delete(context)
       else if (left.length < reads.length) this.asked.set(context, left)
@@ -842,7 +847,7 @@ export class Replica {
     this.appliedIndex = meta.index
     this.appliedTerm = meta.term
     this.noteCaughtUp()
-    for (const [index, { write }] of this.proposed) {
+    for (const [index, { write }] of this.proposed.entries()) {
       if (index > meta.index) continue
       this.proposed.delete(index)
       // The outcome of that entry is inside the snapshot and can't be known.

@@ -73,7 +73,8 @@ export class JournalIndex {
 
   /** 0 where a hole hides it. */
   termAt(index: number): number {
-    return this.terms[this.slot(index)]!
+    // As a small integer. V8 reads a boxed number here, and would box the term of every message and entry from then on.
+    return Math.trunc(this.terms[this.slot(index)]!)
   }
 
   positionAt(index: number): number {
