@@ -1,3 +1,4 @@
+import { ByteColumn } from '../lib/byte-column.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { ValueType } from './keys.ts'
 import type { RowStore } from './row-store.ts'
@@ -93,9 +94,9 @@ class Columns {
   /** What the change takes. */
   readonly bytes: Uint32Array
   /** The header's row: its prefix and the key. */
-  readonly row: (string | null)[]
-  /** The row's value, which holds the string's; null once it is given up. */
-  readonly header: (Bytes | null)[]
+  readonly row: ByteColumn
+  /** The row's value, which holds the string's; empty once it is given up. */
+  readonly header: ByteColumn
 
   constructor(size: number) {
     this.mask = size - 1
@@ -106,8 +107,8 @@ class Columns {
     this.type = new Uint8Array(size)
     this.events = new Array(size).fill('')
     this.bytes = new Uint32Array(size)
-    this.row = new Array(size).fill(null)
-    this.header = new Array(size).fill(null)
+    this.row = new ByteColumn(size)
+    this.header = new ByteColumn(size)
   }
 
   /** Copies the change at `sequence` from other columns. */
@@ -121,8 +122,8 @@ class Columns {
     this.type[slot] = from.type[source]!
     this.events[slot] = from.events[source]!
     this.bytes[slot] = from.bytes[source]!
-    this.row[slot] = from.row[source]!
-    this.header[slot] = from.header[source]!
+    this.row.share(slot, from.row, source)
+    this.header.share(slot, from.header, source)
   }
 }
 
@@ -252,8 +253,9 @@ export class ChangeRing {
     slots.type[slot] = types.indexOf(type)
     slots.events[slot] = events
     slots.bytes[slot] = bytes
-    slots.row[slot] = row
-    slots.header[slot] = header
+    slots.row.setText(slot, row)
+    // Otherwise it is empty already: a change that goes leaves its slot so.
+    if (header !== null) slots.header.set(slot, header)
     this.next++
     this.bytes += bytes
     if (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) this.trim()
@@ -273,19 +275,18 @@ export class ChangeRing {
     for (; this.bytes > this.bytesMax && this.valued < this.next; this.valued++) {
       if (this.indexAt(this.valued) === newest) break
       const slot = this.valued & slots.mask
-      const header = slots.header[slot]!
-      if (header === null) continue
-      this.bytes -= header.length
-      slots.bytes[slot]! -= header.length
-      slots.header[slot] = null
+      const length = slots.header.length(slot)
+      this.bytes -= length
+      slots.bytes[slot]! -= length
+      slots.header.clear(slot)
     }
     while (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) {
       const index = this.indexAt(this.first)
       if (index === newest) break
       const slot = this.first & slots.mask
       this.bytes -= slots.bytes[slot]!
-      slots.row[slot] = null
-      slots.header[slot] = null
+      slots.row.clear(slot)
+      slots.header.clear(slot)
       this.startIndex = index
       this.first++
     }
@@ -313,7 +314,7 @@ export class ChangeRing {
       if (bytes > bytesMax && index !== last) return { changes, upTo: last }
       last = index
       const slot = at & this.slots.mask
-      if (!fits(this.slots.row[slot]!, target)) continue
+      if (!fits(this.slots.row, slot, target)) continue
       changes.push(this.changeAt(slot))
       bytes += this.slots.bytes[slot]!
     }
@@ -324,7 +325,7 @@ export class ChangeRing {
   visit(after: number, visitor: (key: string, index: number) => void): void {
     for (let at = this.firstAfter(after); at < this.next; at++) {
       const slot = at & this.slots.mask
-      visitor(this.slots.row[slot]!.slice(1), this.slots.index[slot]!)
+      visitor(this.slots.row.text(slot, 1), this.slots.index[slot]!)
     }
   }
 
@@ -334,11 +335,11 @@ export class ChangeRing {
 
   private changeAt(slot: number): Change {
     const { index, number, timeMs, kind, type, events, row, header } = this.slots
-    const held = header[slot]!
+    const held = header.bytes(slot)
     return {
       index: index[slot]!,
       number: number[slot]!,
-      key: row[slot]!.slice(1),
+      key: row.text(slot, 1),
       kind: kinds[kind[slot]!]!,
       type: types[type[slot]!]!,
       timeMs: timeMs[slot]!,
@@ -360,7 +361,7 @@ export class ChangeRing {
   }
 }
 
-function fits(row: string, target: Target): boolean {
-  if (target.kind === 'prefix') return row.startsWith(target.prefix, 1)
-  return row.length === target.key.length + 1 && row.endsWith(target.key)
+function fits(rows: ByteColumn, slot: number, target: Target): boolean {
+  if (target.kind === 'prefix') return rows.has(slot, target.prefix, 1)
+  return rows.length(slot) === target.key.length + 1 && rows.has(slot, target.key, 1)
 }
