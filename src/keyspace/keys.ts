@@ -120,7 +120,7 @@ export class Keys {
 
   /** The key's header, expired or not. Without `hasValue`, a string's is left out. */
   load(name: string, hasValue = true): Header | undefined {
-    const bytes = this.rows.get(this.rowOf(name))
+    const bytes = this.rows.get(this.rowOf(name), !hasValue)
     return bytes && decodeHeader(bytes, hasValue)
   }
 

@@ -41,9 +41,9 @@ export class Overlay implements RowStore {
     }
   }
 
-  get(key: string): Bytes | undefined {
+  get(key: string, isGlance = false): Bytes | undefined {
     const at = this.placeOf(key)
-    return at === -1 ? this.base.get(key) : (this.values[at] ?? undefined)
+    return at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
   }
 
   put(key: string, value: Bytes): void {

@@ -12,7 +12,8 @@ import type { Packed } from '../lib/packed.ts'
 export interface RowStore {
   /** Where streams' records lie: rows say where each log starts and ends, the logs hold what is between. */
   readonly records: RecordStore
-  get(key: string): Bytes | undefined
+  /** `isGlance`: the caller is done with the bytes before its next call, so they need not be copied for it. */
+  get(key: string, isGlance?: boolean): Bytes | undefined
   put(key: string, value: Bytes): void
   delete(key: string): void
   /** Rows with from ≤ key < to in key order, read lazily. The store is not written while an iteration is open. */

@@ -226,7 +226,7 @@ class LmdbBase implements StateBase {
     })
   }
 
-  get(replica: number, key: string): Bytes | undefined {
+  get(replica: number, key: string, isGlance = false): Bytes | undefined {
     const handle = this.handles.get(replica)
     if (handle === undefined || key.length === 0 || key.length > keyBytesMax) return undefined
     this.assertReadable(replica)
@@ -234,9 +234,10 @@ class LmdbBase implements StateBase {
     const value = this.noticing(replica, () => {
       // In a buffer that the next read overwrites, whose `length` is made to say how much it holds.
       const lent = handle.rows.getBinaryFast(key)
-      return lent && checkedValue(this.arena.copy(lent, lent.length), key, replica, handle.salt)
+      if (lent === undefined) return undefined
+      return checkedValue(isGlance ? lent : this.arena.copy(lent, lent.length), key, replica, handle.salt)
     })
-    this.lastRead = { handle, key, value }
+    if (!isGlance) this.lastRead = { handle, key, value }
     return value
   }
 

@@ -45,7 +45,8 @@ export interface StateBase {
   replicas(): readonly number[]
   /** The durable checkpoint as a new read transaction shows it. */
   record(replica: number): CheckpointRecord | null
-  get(replica: number, key: string): Bytes | undefined
+  /** `isGlance`: as `RowStore.get` has it. */
+  get(replica: number, key: string, isGlance?: boolean): Bytes | undefined
   range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
   /** One durable transaction: the rows and tombstones of `rows` (nobody changes it any more), and `meta`. */
   commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void>
@@ -106,12 +107,12 @@ class LayeredState implements ReplicaState {
     return this.record?.count ?? 0
   }
 
-  get(key: string): Bytes | undefined {
+  get(key: string, isGlance = false): Bytes | undefined {
     const fresh = this.memtable.get(key)
     if (fresh !== undefined) return fresh ?? undefined
     const frozen = this.frozen?.get(key)
     if (frozen !== undefined) return frozen ?? undefined
-    return this.record === null ? undefined : this.base.get(this.replica, key)
+    return this.record === null ? undefined : this.base.get(this.replica, key, isGlance)
   }
 
   get records(): RecordStore {

@@ -68,6 +68,20 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.checkpointed, null)
     })
 
+    it('shows the same at a glance, which changes nothing that was read before or is read after it', async () => {
+      const state = store.open(1)
+      const values = [0, 10, 100, 100_000].map(length => `${length}`.padEnd(length, 'x'))
+      for (const [i, value] of values.entries()) state.put(`row ${i}`, fromUtf8(value))
+      await state.checkpoint(meta(1))
+      const kept = values.map((value, i) => {
+        assert.equal(text(state.get(`row ${i}`, true)), value)
+        return state.get(`row ${i}`)
+      })
+      assert.equal(state.get('row', true), undefined)
+      assert.equal(text(state.get('row 2', true)), values[2])
+      assert.deepEqual(kept.map(text), values)
+    })
+
     it('leaves nothing of a session’s answer, whether it goes before, during or after a checkpoint', async () => {
       const state = store.open(1)
       const [before, during, after] = ['1', '2', '3'].map(last => last.padStart(25, 's')) as [

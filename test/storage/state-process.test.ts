@@ -235,7 +235,8 @@ describe('LMDB state whose file was damaged', () => {
       let values = 0
       for (let row = 0; row < rows; row++) {
         try {
-          const value = store.open(1).get(rowKey(row))
+          // A glance is checked like any read.
+          const value = store.open(1).get(rowKey(row), row % 2 === 1)
           if (value === undefined) continue
           assert.equal(toUtf8(value), fixedValue(row))
           values++
