@@ -26,7 +26,7 @@ import {
   windowBytesMax,
 } from './frame.ts'
 import { HeaderDecoder, type HeaderList, noTable } from './hpack.ts'
-import { Output } from './output.ts'
+import { largeBytes, Output } from './output.ts'
 import type { Stream } from './stream.ts'
 
 export interface ConnectionOptions {
@@ -55,6 +55,8 @@ const continuationsMax = 256
 const echoesMax = 10_000
 /** Said and not yet taken by the system: beyond it data waits, whatever the windows say. */
 const untakenBytesMax = 1024 * 1024
+/** Of what is cut from something longer: a frame of what a consumer is sent at a time is not copied. */
+const keptTimesMax = 40
 /** What may pass until a farewell is with the caller. */
 const closingMsMax = 500
 /** Changes of settings: as many at once, and as many a second after that; as nghttp2 has it. */
@@ -188,7 +190,16 @@ export abstract class Connection {
   /** At most a frame, and within the window. */
   data(stream: number, bytes: Uint8Array, isLast: boolean): void {
     this.window -= bytes.length
-    this.output.frame(frameTypes.data, isLast ? flags.endStream : 0, stream, bytes)
+    // A view keeps all that it is cut from, which may be a long answer of a call that its caller took back and does not read.
+    // Only a server is at a stranger's mercy so: entries for other nodes leave without a copy.
+    const isShare =
+      this.isServer && bytes.length >= largeBytes && keptTimesMax * bytes.length < bytes.buffer.byteLength
+    this.output.frame(
+      frameTypes.data,
+      isLast ? flags.endStream : 0,
+      stream,
+      isShare ? Buffer.from(bytes) : bytes,
+    )
   }
 
   windowUpdate(stream: number, bytes: number): void {

@@ -9,10 +9,7 @@ import { frameHeaderBytes, writeFrameHeader } from './frame.ts'
 const blockBytesMin = 1024
 const blockBytesMax = 64 * 1024
 /** From here on copying costs more than a piece of its own. */
-const largeBytes = 8 * 1024
-
-/** Of what is cut from something longer: a frame of what a consumer is sent at a time is not copied. */
-const keptTimesMax = 40
+export const largeBytes = 8 * 1024
 
 const noBytes = Buffer.alloc(0)
 
@@ -57,9 +54,7 @@ export class Output {
       return
     }
     this.seal()
-    // A view keeps all that it is cut from, which may be a long answer of a call that was taken back.
-    const isShare = keptTimesMax * length < payload.buffer.byteLength
-    this.parts.push(isShare ? Buffer.from(payload) : Buffer.from(payload.buffer, payload.byteOffset, length))
+    this.parts.push(Buffer.from(payload.buffer, payload.byteOffset, length))
   }
 
   /** Frames that are whole already. */
