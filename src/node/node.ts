@@ -4,6 +4,7 @@ import { Detector, defaultSettings } from '../gossip/detector.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { sleep } from '../lib/clock.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
+import { Intervals } from '../lib/intervals.ts'
 import { Host } from '../shard/host.ts'
 import type { PeerMessage } from '../shard/ports.ts'
 import { Administration } from './administration.ts'
@@ -87,13 +88,14 @@ export class Node implements Service, PeerService {
   private readonly peerRequests: PeerRequests
   private readonly verifier: Verifier
   private readonly clusterClock: ClusterClock
-  private readonly timers = new Set<() => void>()
+  private readonly intervals: Intervals
   private isStopping = false
   private isReady = false
 
   constructor(options: NodeOptions) {
     this.options = options
     this.nodeId = options.nodeId
+    this.intervals = new Intervals(options.clock)
     this.ended = this.end.promise
     const { clock, random, peers, log, nodeId } = options
     const { commands } = options.release ?? thisRelease
@@ -259,25 +261,25 @@ export class Node implements Service, PeerService {
 
   /** Opens what is on disk, then founds, joins or resumes. Resolves when the node is a member; rejects when it can't be. */
   async start(): Promise<void> {
-    const { options, controller, membership } = this
+    const { options, controller, membership, intervals } = this
     this.host.recover(options.recovered)
     if (options.clusterId !== null) void membership.checkSeeds()
-    this.every(options.tickMs, () => this.host.tick())
-    this.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
-    this.every(lookIntervalMs, () => controller.lookNowAndThen())
-    this.every(lookIntervalMs, () => this.router.shards.forwarded.review())
-    this.every(options.cleanupIntervalMs, () => this.host.sweep())
-    this.every(dueLookMs, () => this.verifier.lookForDue())
-    this.every(ClusterClock.lookMs, () => this.clusterClock.look())
-    this.every(Streams.retainMs, () => this.streams.retain())
-    this.every(Streams.sweepMs, () => this.streams.sweep())
-    this.every(Fences.sweepMs, () => void this.fences.sweep())
-    this.every(Watches.fitMs, () => {
+    intervals.every(options.tickMs, () => this.host.tick())
+    intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
+    intervals.every(lookIntervalMs, () => controller.lookNowAndThen())
+    intervals.every(lookIntervalMs, () => this.router.shards.forwarded.review())
+    intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
+    intervals.every(dueLookMs, () => this.verifier.lookForDue())
+    intervals.every(ClusterClock.lookMs, () => this.clusterClock.look())
+    intervals.every(Streams.retainMs, () => this.streams.retain())
+    intervals.every(Streams.sweepMs, () => this.streams.sweep())
+    intervals.every(Fences.sweepMs, () => void this.fences.sweep())
+    intervals.every(Watches.fitMs, () => {
       this.watches.fit()
       this.movements.fit()
     })
-    this.every(ShardCopies.lookMs, () => this.copies.dropIdle())
-    this.every(Figures.lookMs, () => this.figures.look())
+    intervals.every(ShardCopies.lookMs, () => this.copies.dropIdle())
+    intervals.every(Figures.lookMs, () => this.figures.look())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
     // A leader needs the others' clocks before it stamps its first entry.
@@ -318,7 +320,7 @@ export class Node implements Service, PeerService {
     while (this.controller.handOver() > 0 && clock.now() < startedMs + handOverMsMax) await sleep(clock, 50)
     await Promise.all([lastCalls(), this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
     this.isStopping = true
-    for (const cancel of this.timers) cancel()
+    this.intervals.stop()
     await this.host.stop()
   }
 
@@ -328,7 +330,7 @@ export class Node implements Service, PeerService {
     else this.options.log.error('this node can not go on', { error })
     this.isReady = false
     this.isStopping = true
-    for (const cancel of this.timers) cancel()
+    this.intervals.stop()
     void this.host.stop()
     this.end.resolve({ kind: 'failed', error })
   }
@@ -336,19 +338,6 @@ export class Node implements Service, PeerService {
   private left(): void {
     this.options.log.info('left the cluster')
     this.end.resolve({ kind: 'left', hadLeft: !this.membership.wasMember })
-  }
-
-  private every(ms: number, run: () => void): void {
-    const again = () => {
-      const cancel = this.options.clock.after(ms, () => {
-        this.timers.delete(cancel)
-        if (this.isStopping) return
-        run()
-        again()
-      })
-      this.timers.add(cancel)
-    }
-    again()
   }
 
   private onRegister(register: Register): void {

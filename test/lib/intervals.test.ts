@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { Intervals } from '../../src/lib/intervals.ts'
+import { HandClock } from './hand-clock.ts'
+
+describe('intervals', () => {
+  it('run each piece of work in its own rhythm, with one timer for all of the same', async () => {
+    const clock = new HandClock()
+    const intervals = new Intervals(clock)
+    const ran: string[] = []
+    for (const [name, ms] of Object.entries({ a: 50, b: 120, c: 50 }))
+      intervals.every(ms, () => ran.push(`${name}${clock.now()}`))
+    assert.equal(clock.pending, 2)
+    await clock.pass(150)
+    assert.equal(ran.join(' '), 'a50 c50 a100 c100 b120 a150 c150')
+  })
+
+  it('run nothing once they are stopped, not even the rest of a round, and leave no timer', async () => {
+    const clock = new HandClock()
+    const intervals = new Intervals(clock)
+    const ran: string[] = []
+    intervals.every(50, () => intervals.stop())
+    intervals.every(50, () => ran.push('behind it'))
+    intervals.every(70, () => ran.push('later'))
+    await clock.pass(60)
+    intervals.every(10, () => ran.push('added afterwards'))
+    assert.equal(clock.pending, 0)
+    await clock.pass(200)
+    assert.deepEqual(ran, [])
+  })
+})
