@@ -1,4 +1,5 @@
 import {
+  close,
   closeSync,
   fdatasync,
   mkdirSync,
@@ -31,6 +32,9 @@ import type { StagedFile } from './state-worker-port.ts'
  */
 const recordBytes = 16
 const progressName = 'progress'
+/** Files that are worth deleting aside, and how many of them at most. */
+const largeBytes = 1024 * 1024
+const heldFilesMax = 32
 
 /** Names and ids come from another node: nothing that could leave the directory. */
 const safePart = /^[a-z0-9][a-z0-9._-]{0,63}$/i
@@ -118,7 +122,17 @@ export class StagedFiles {
   async remove(): Promise<void> {
     await this.settle()
     this.closeFiles()
-    rmSync(this.directory, { recursive: true, force: true })
+    // The names go at once, so that the same snapshot can be staged anew. To free the blocks takes long: of a file that is
+    // open, that is left to its last close, which runs in another thread.
+    const large = this.manifest.parts.filter((_, i) => this.progress.lengths[i]! >= largeBytes)
+    const held = large
+      .slice(0, heldFilesMax)
+      .flatMap(({ name }) => openIfPossible(join(this.directory, name)))
+    try {
+      rmSync(this.directory, { recursive: true, force: true })
+    } finally {
+      for (const file of held) await new Promise(resolve => close(file, resolve))
+    }
   }
 
   /** Resolves when no sync runs; releases the handles. What is not synced is fetched again after a restart. */
@@ -217,5 +231,14 @@ export class StagedFiles {
     this.files.clear()
     if (this.log !== null) closeSync(this.log)
     this.log = null
+  }
+}
+
+/** Its descriptor, or none. */
+function openIfPossible(path: string): number[] {
+  try {
+    return [openSync(path, 'r')]
+  } catch {
+    return []
   }
 }

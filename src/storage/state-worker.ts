@@ -42,7 +42,7 @@ import {
 } from './lmdb-env.ts'
 import { reading, workerMarks } from './read-marks.ts'
 import { openLogs, recordPartPlace } from './record-logs.ts'
-import { RowDigest, rowChecksum, unpackRows } from './row-codec.ts'
+import { type PackedRow, RowDigest, rowChecksum, unpackRows } from './row-codec.ts'
 import {
   isRowsPart,
   type PartReader,
@@ -90,7 +90,7 @@ class Writer {
           if (row.deleted) {
             if (old !== undefined) void rows.remove(row.key)
           } else {
-            this.put(rows, row.key, row.value, row.stored, salt, digest)
+            this.put(rows, row, rowChecksum(row.key, row.value), salt, digest)
           }
         }
       }
@@ -98,16 +98,14 @@ class Writer {
     })
   }
 
-  /** The value goes from the packed bytes into LMDB's page; its checksum is computed and salted in place. */
+  /** The value goes from the packed bytes into LMDB's page; its checksum is salted in place. */
   private put(
     rows: Rows,
-    key: string,
-    value: Uint8Array,
-    stored: Buffer,
+    { key, stored }: PackedRow,
+    checksum: number,
     salt: number,
     digest: RowDigest,
   ): void {
-    const checksum = rowChecksum(key, value)
     stored.writeUInt32LE((checksum ^ salt) >>> 0, 0)
     void rows.put(key, stored)
     digest.add(checksum)
@@ -200,7 +198,7 @@ class Writer {
           for (const row of unpackRows(block, fail)) {
             if (row.deleted || rowChecksum(row.key, row.value) !== row.checksum)
               throw fail('the checksum of a row')
-            this.put(rows, row.key, row.value, row.stored, salt, digest)
+            this.put(rows, row, row.checksum, salt, digest)
           }
         }
         blocks = []
@@ -295,7 +293,10 @@ function placeRecords(
 /** Of one copy, all together: while its transaction is open, the pages that checkpoints free are not used again. */
 const copyRestsMsMax = 5_000
 
-/** Files of a snapshot being written. They are gone at the next start anyway: not synced. */
+/**
+ * Files of a snapshot being written. They are gone at the next start, and yet each piece is synced: otherwise the system would
+ * write many copies at once, half a minute later, and the journal's syncs would wait behind all of that.
+ */
 class FileSink {
   private readonly directory: string
   private readonly rests: Throttle
@@ -333,6 +334,7 @@ class FileSink {
     part.bytes += bytes.length
     part.crc = crc32(bytes, part.crc)
     writeWhole(this.file!, bytes)
+    if (!(workerData as WorkerData).isTemporary) fdatasyncSync(this.file!)
   }
 
   end(): SnapshotPart[] {
