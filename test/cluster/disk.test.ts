@@ -41,23 +41,33 @@ describe('a sick disk', () => {
       const load = loadOf(cluster, 'failed')
       await load.fill()
       load.start()
-      await load.writesMore(50)
-      say(node, 'fail')
-      const exit = await eventually('the node ends', 20_000, () =>
-        Promise.race([node.ended, new Promise<null>(resolve => setTimeout(resolve, 100, null))]),
-      )
-      assert.deepEqual(exit, { code: 1, signal: null })
-      const last = node.output.split('\n').filter(line => line.includes('"level":"error"'))
-      assert.match(
-        last.join('\n'),
-        new RegExp(`${node.dataDir}/journal/segment-\\d+: EIO: i/o error, fdatasync`),
-      )
-      await load.writesMore(200)
+      const ended = () =>
+        Promise.race([node.ended, new Promise<null>(resolve => setTimeout(resolve, 100, null))])
+      const failAndStartWithoutRoom = async () => {
+        await load.writesMore(50)
+        const failedFrom = node.output.length
+        say(node, 'fail')
+        assert.deepEqual(await eventually('the node ends', 20_000, ended), { code: 1, signal: null })
+        const lines = node.output.slice(failedFrom).split('\n')
+        assert.match(
+          lines.filter(line => line.includes('"level":"error"')).join('\n'),
+          new RegExp(`${node.dataDir}/journal/segment-\\d+: EIO: i/o error, fdatasync`),
+        )
+        await load.writesMore(200)
 
-      // The journal is not sealed, so the start has to write.
-      say(node, 'full')
-      writeFileSync(join(node.dataDir, 'reserve'), 'kept for this')
-      assert.deepEqual(await node.start().ended, { code: 1, signal: null })
+        say(node, 'full')
+        writeFileSync(join(node.dataDir, 'reserve'), 'kept for this')
+        const startedFrom = node.output.length
+        node.start()
+        return eventually('the node ends or serves', 30_000, async () =>
+          node.output.includes('"msg":"ready"', startedFrom) ? 'serves' : await ended(),
+        )
+      }
+      // A start has to write unless the journal is sealed. It is where the sync that failed happened to be a seal's.
+      let outcome = await failAndStartWithoutRoom()
+      for (let again = 0; again < 3 && outcome === 'serves'; again++)
+        outcome = await failAndStartWithoutRoom()
+      assert.deepEqual(outcome, { code: 1, signal: null })
       assert.match(
         node.output.trimEnd().split('\n').at(-1)!,
         /"code":"DATA_DIR".*no room to start \(ENOSPC: no space left on device\); its reserve was given up/,
