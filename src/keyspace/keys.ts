@@ -120,6 +120,7 @@ export class Keys {
 
   /** The key's header, expired or not. Without `hasValue`, a string's is left out. */
   load(name: string, hasValue = true): Header | undefined {
+    // A glance will do without the value: all else of a header is numbers and text, no view of the bytes.
     const bytes = this.rows.get(this.rowOf(name), !hasValue)
     return bytes && decodeHeader(bytes, hasValue)
   }

@@ -304,6 +304,7 @@ export class Host implements Loop {
     const dirty = [...this.dirty]
       .filter(each => this.replicas.get(each.id) === each)
       .sort((a, b) => a.id - b.id)
+    // Not cleared: the tables of a long-lived Set are made in the old generation (lib/busy-map.ts).
     this.dirty = new Set()
     const left = dirty.some(replica => replica.hasQueuedWrites) ? this.uncommittedRoom() : noRoomNeeded
     const { isHolding: isHeld } = this
