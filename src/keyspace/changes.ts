@@ -78,21 +78,18 @@ const headerCode = prefixes.header.charCodeAt(0)
 const kinds: readonly ChangeKind[] = ['set', 'delete', 'expire']
 const types: readonly ChangedType[] = [...(Object.keys(typeBytes) as ValueType[]), 'thing']
 
+/** A change's numbers lie side by side. `bytes` is what it takes; `what` is its number × 256 + kind × 16 + type. */
+const field = { index: 0, timeMs: 1, bytes: 2, what: 3 } as const
+const fields = 4
+
 /**
  * Changes in columns: one more costs no object, and one that goes is not looked at where it lies. A place is a change's
  * sequence, of which the slot is the low bits.
  */
 class Columns {
   readonly mask: number
-  readonly index: Float64Array
-  readonly number: Uint32Array
-  readonly timeMs: Float64Array
-  /** The place in `kinds`, and in `types`. */
-  readonly kind: Uint8Array
-  readonly type: Uint8Array
+  readonly numbers: Float64Array
   readonly events: string[]
-  /** What the change takes. */
-  readonly bytes: Uint32Array
   /** The header's row: its prefix and the key. */
   readonly row: ByteColumn
   /** The row's value, which holds the string's; empty once it is given up. */
@@ -100,28 +97,26 @@ class Columns {
 
   constructor(size: number) {
     this.mask = size - 1
-    this.index = new Float64Array(size)
-    this.number = new Uint32Array(size)
-    this.timeMs = new Float64Array(size)
-    this.kind = new Uint8Array(size)
-    this.type = new Uint8Array(size)
+    this.numbers = new Float64Array(fields * size)
     this.events = new Array(size).fill('')
-    this.bytes = new Uint32Array(size)
     this.row = new ByteColumn(size)
     this.header = new ByteColumn(size)
+  }
+
+  get(slot: number, at: number): number {
+    return this.numbers[fields * slot + at]!
+  }
+
+  set(slot: number, at: number, value: number): void {
+    this.numbers[fields * slot + at] = value
   }
 
   /** Copies the change at `sequence` from other columns. */
   take(from: Columns, sequence: number): void {
     const source = sequence & from.mask
     const slot = sequence & this.mask
-    this.index[slot] = from.index[source]!
-    this.number[slot] = from.number[source]!
-    this.timeMs[slot] = from.timeMs[source]!
-    this.kind[slot] = from.kind[source]!
-    this.type[slot] = from.type[source]!
+    for (let at = 0; at < fields; at++) this.set(slot, at, from.get(source, at))
     this.events[slot] = from.events[source]!
-    this.bytes[slot] = from.bytes[source]!
     this.row.share(slot, from.row, source)
     this.header.share(slot, from.header, source)
   }
@@ -246,13 +241,12 @@ export class ChangeRing {
     const { slots } = this
     const slot = this.next & slots.mask
     const bytes = changeBytes + row.length + events.length + (header === null ? 0 : header.length)
-    slots.index[slot] = index
-    slots.number[slot] = number
-    slots.timeMs[slot] = timeMs
-    slots.kind[slot] = kinds.indexOf(kind)
-    slots.type[slot] = types.indexOf(type)
+    slots.set(slot, field.index, index)
+    slots.set(slot, field.timeMs, timeMs)
+    slots.set(slot, field.bytes, bytes)
+    // What a later release tells may be in neither list, and must not spill into the number.
+    slots.set(slot, field.what, number * 256 + (kinds.indexOf(kind) & 15) * 16 + (types.indexOf(type) & 15))
     slots.events[slot] = events
-    slots.bytes[slot] = bytes
     slots.row.setText(slot, row)
     // Otherwise it is empty already: a change that goes leaves its slot so.
     if (header !== null) slots.header.set(slot, header)
@@ -277,14 +271,14 @@ export class ChangeRing {
       const slot = this.valued & slots.mask
       const length = slots.header.length(slot)
       this.bytes -= length
-      slots.bytes[slot]! -= length
+      slots.set(slot, field.bytes, slots.get(slot, field.bytes) - length)
       slots.header.clear(slot)
     }
     while (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) {
       const index = this.indexAt(this.first)
       if (index === newest) break
       const slot = this.first & slots.mask
-      this.bytes -= slots.bytes[slot]!
+      this.bytes -= slots.get(slot, field.bytes)
       slots.row.clear(slot)
       slots.header.clear(slot)
       this.startIndex = index
@@ -316,7 +310,7 @@ export class ChangeRing {
       const slot = at & this.slots.mask
       if (!fits(this.slots.row, slot, target)) continue
       changes.push(this.changeAt(slot))
-      bytes += this.slots.bytes[slot]!
+      bytes += this.slots.get(slot, field.bytes)
     }
     return { changes, upTo: Math.max(after, end) }
   }
@@ -325,25 +319,26 @@ export class ChangeRing {
   visit(after: number, visitor: (key: string, index: number) => void): void {
     for (let at = this.firstAfter(after); at < this.next; at++) {
       const slot = at & this.slots.mask
-      visitor(this.slots.row.text(slot, 1), this.slots.index[slot]!)
+      visitor(this.slots.row.text(slot, 1), this.indexAt(at))
     }
   }
 
   private indexAt(sequence: number): number {
-    return this.slots.index[sequence & this.slots.mask]!
+    return this.slots.get(sequence & this.slots.mask, field.index)
   }
 
   private changeAt(slot: number): Change {
-    const { index, number, timeMs, kind, type, events, row, header } = this.slots
-    const held = header.bytes(slot)
+    const { slots } = this
+    const held = slots.header.bytes(slot)
+    const what = slots.get(slot, field.what)
     return {
-      index: index[slot]!,
-      number: number[slot]!,
-      key: row.text(slot, 1),
-      kind: kinds[kind[slot]!]!,
-      type: types[type[slot]!]!,
-      timeMs: timeMs[slot]!,
-      events: events[slot]!,
+      index: slots.get(slot, field.index),
+      number: Math.floor(what / 256),
+      key: slots.row.text(slot, 1),
+      kind: kinds[(what >> 4) & 15]!,
+      type: types[what & 15]!,
+      timeMs: slots.get(slot, field.timeMs),
+      events: slots.events[slot]!,
       value: held === null ? null : valueOfHeader(held),
     }
   }

@@ -1,13 +1,17 @@
 /**
- * Where the entries of one replica's log lie in the journal's segments: typed arrays, 24 bytes an entry.
+ * Where the entries of one replica's log lie in the journal's segments: 24 bytes an entry, side by side in one array.
  *
  * An entry that is known to exist but can't be read (its frame is rotten, or a copy of it is still to come in a replay)
  * is a *hole*. What is dropped or overwritten is released from its segment: a segment that nothing pins may go.
  */
-import { assert } from '../lib/assert.ts'
+import { BrokenInvariant } from '../lib/assert.ts'
 
 const holeKey = 0
 const keyLimit = 2 ** 24
+
+/** An entry's words of 32 bits. The first two are its term; `place` is its segment's key × 256 + its kind. */
+const word = { position: 2, length: 3, crc: 4, place: 5 } as const
+const entryWords = 6
 
 /** A segment's number in 24 bits, never that of a hole. Far fewer segments live at a time. */
 export function segmentKey(segment: number): number {
@@ -20,7 +24,7 @@ export class SegmentReferences {
 
   add(key: number, count: number): void {
     const sum = (this.counts.get(key) ?? 0) + count
-    assert(sum >= 0, () => `journal: ${sum} entries in a segment`)
+    if (sum < 0) throw new BrokenInvariant(`journal: ${sum} entries in a segment`)
     if (sum === 0) this.counts.delete(key)
     else this.counts.set(key, sum)
   }
@@ -39,12 +43,7 @@ export class JournalIndex {
   /** The slot of the first entry: what is compacted leaves room at the front until it is half of it all. */
   private head = 0
   private capacity = 0
-  private terms = new Float64Array(0)
-  private positions = new Uint32Array(0)
-  private lengths = new Uint32Array(0)
-  private crcs = new Uint32Array(0)
-  /** Segment key × 256 + entry kind. */
-  private places = new Uint32Array(0)
+  private words = new Uint32Array(0)
 
   constructor(first: number, allPins: SegmentReferences) {
     this.first = first
@@ -64,29 +63,30 @@ export class JournalIndex {
   }
 
   keyAt(index: number): number {
-    return this.places[this.slot(index)]! >>> 8
+    return this.words[this.at(index) + word.place]! >>> 8
   }
 
   kindAt(index: number): number {
-    return this.places[this.slot(index)]! & 0xff
+    return this.words[this.at(index) + word.place]! & 0xff
   }
 
   /** 0 where a hole hides it. */
   termAt(index: number): number {
-    // As a small integer. V8 reads a boxed number here, and would box the term of every message and entry from then on.
-    return Math.trunc(this.terms[this.slot(index)]!)
+    const at = this.at(index)
+    // As a small integer. V8 may compute a boxed number here, and would box the term of every message and entry from then on.
+    return Math.trunc(this.words[at]! + this.words[at + 1]! * 2 ** 32)
   }
 
   positionAt(index: number): number {
-    return this.positions[this.slot(index)]!
+    return this.words[this.at(index) + word.position]!
   }
 
   lengthAt(index: number): number {
-    return this.lengths[this.slot(index)]!
+    return this.words[this.at(index) + word.length]!
   }
 
   crcAt(index: number): number {
-    return this.crcs[this.slot(index)]!
+    return this.words[this.at(index) + word.crc]!
   }
 
   push(segment: number, kind: number, term: number, position: number, length: number, crc: number): void {
@@ -146,9 +146,11 @@ export class JournalIndex {
     if (this.head > this.capacity / 2) this.moveToFront()
   }
 
-  private slot(index: number): number {
-    assert(this.has(index), () => `journal: index ${index} outside [${this.first}, ${this.last}]`)
-    return this.head + index - this.first
+  /** Where the entry's words begin. */
+  private at(index: number): number {
+    if (!this.has(index))
+      throw new BrokenInvariant(`journal: index ${index} outside [${this.first}, ${this.last}]`)
+    return (this.head + index - this.first) * entryWords
   }
 
   private put(
@@ -160,12 +162,14 @@ export class JournalIndex {
     length: number,
     crc: number,
   ): void {
-    const slot = this.slot(index)
-    this.terms[slot] = term
-    this.positions[slot] = position
-    this.lengths[slot] = length
-    this.crcs[slot] = crc
-    this.places[slot] = key * 256 + kind
+    const { words } = this
+    const at = this.at(index)
+    words[at] = term
+    words[at + 1] = term / 2 ** 32
+    words[at + word.position] = position
+    words[at + word.length] = length
+    words[at + word.crc] = crc
+    words[at + word.place] = key * 256 + kind
     this.count(key, 1)
   }
 
@@ -184,12 +188,8 @@ export class JournalIndex {
     this.allPins.add(key, change)
   }
 
-  private columns(): (Float64Array | Uint32Array)[] {
-    return [this.terms, this.positions, this.lengths, this.crcs, this.places]
-  }
-
   private moveToFront(): void {
-    for (const column of this.columns()) column.copyWithin(0, this.head, this.head + this.length)
+    this.words.copyWithin(0, this.head * entryWords, (this.head + this.length) * entryWords)
     this.head = 0
   }
 
@@ -199,17 +199,10 @@ export class JournalIndex {
       this.moveToFront()
       return
     }
-    const { head, length } = this
+    const kept = this.words.subarray(this.head * entryWords)
     this.capacity = Math.max(16, this.capacity * 2)
-    const larger = <Column extends Float64Array | Uint32Array>(column: Column, empty: Column): Column => {
-      empty.set(column.subarray(head, head + length))
-      return empty
-    }
-    this.terms = larger(this.terms, new Float64Array(this.capacity))
-    this.positions = larger(this.positions, new Uint32Array(this.capacity))
-    this.lengths = larger(this.lengths, new Uint32Array(this.capacity))
-    this.crcs = larger(this.crcs, new Uint32Array(this.capacity))
-    this.places = larger(this.places, new Uint32Array(this.capacity))
+    this.words = new Uint32Array(this.capacity * entryWords)
+    this.words.set(kept)
     this.head = 0
   }
 }
