@@ -85,8 +85,10 @@ const staticTable: readonly (readonly [name: string, value: string])[] = [
 const tableBytesMax = 4096
 /** Of each entry, beside its name and value (section 4.1). */
 const entryOverheadBytes = 32
-const rememberedBlocksMax = 64
-const rememberedBlockBytesMax = 128
+/** Clients that use no table repeat the same long block, with a password in it perhaps. */
+const rememberedBlockBytesMax = 512
+/** Of all remembered blocks, each counted with 128 bytes at least. */
+const rememberedBytesMax = 8 * 1024
 
 export interface HeaderLimits {
   /** Names, values and 32 bytes a field; SETTINGS_MAX_HEADER_LIST_SIZE. */
@@ -101,6 +103,7 @@ export class HeaderDecoder {
   private capacity = tableBytesMax
   /** Of the table as it is now. */
   private readonly remembered = new Map<string, HeaderList>()
+  private rememberedBytes = 0
   private bytes!: Buffer
   private at = 0
 
@@ -149,10 +152,15 @@ export class HeaderDecoder {
       listBytes += name.length + value.length + entryOverheadBytes
       if (listBytes <= this.limits.listBytesMax) list.push(name, value)
     }
-    if (isTableChanged) this.remembered.clear()
+    if (isTableChanged) {
+      this.remembered.clear()
+      this.rememberedBytes = 0
+    }
     if (listBytes > this.limits.listBytesMax) return null
-    if (!isTableChanged && isShort && this.remembered.size < rememberedBlocksMax)
+    if (!isTableChanged && isShort && this.rememberedBytes < rememberedBytesMax) {
       this.remembered.set(key, list)
+      this.rememberedBytes += Math.max(128, key.length)
+    }
     return list
   }
 
