@@ -275,7 +275,7 @@ async function bind(
       failures: node.router.failures,
       proposalFailures: node.router.shards.proposals.failures,
       syncs: journal.syncDurations,
-      applies: host.applyDurations,
+      applies: host.applier.durations,
       checkpoints: host.checkpointer.durations,
       snapshots: host.snapshotDurations,
       release: programVersion(),

@@ -401,7 +401,7 @@ export class Node implements Service, PeerService {
   }
 
   stats(): Readonly<Record<string, number>> {
-    const { turns, messagesIn, messagesDropped, messagesWithoutRoom, applied } = this.host.counters
+    const { turns, messagesIn, messagesDropped, messagesWithoutRoom } = this.host.counters
     return {
       ...this.options.processStats(),
       loop_turns: turns,
@@ -409,7 +409,7 @@ export class Node implements Service, PeerService {
       messages_dropped: messagesDropped,
       messages_without_room: messagesWithoutRoom,
       checkpoints: this.host.checkpointer.count,
-      entries_applied: applied,
+      entries_applied: this.host.applier.count,
       proposals: this.router.shards.proposals.count,
       calls: this.router.counters.calls,
       calls_under_way: this.router.callsUnderWay,

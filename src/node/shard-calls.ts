@@ -192,8 +192,10 @@ export class ShardCalls {
     search: LeaderSearch,
   ): Promise<CallResult> | CallResult {
     const { shard, command, args, call } = located
-    const replica = this.options.host.group(shard)
-    if (replica?.halted === null && command.access === 'read' && call.read === 'stale') {
+    const { host } = this.options
+    const isStale = command.access === 'read' && call.read === 'stale'
+    const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
+    if (isStale && replica !== null) {
       const { reply, index, lagMs } = replica.readStale(command, args)
       return { reply, revision: index, lagMs }
     }

@@ -13,7 +13,7 @@ import { LongPolls, type LongPollsOptions } from './long-polls.ts'
  * replica has applied something, or when the question is old.
  */
 export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptions {
-  readonly host: Pick<Host, 'group'>
+  readonly host: Pick<Host, 'readable'>
 }
 
 export interface TailPlace {
@@ -96,7 +96,7 @@ export class StreamTails {
   async wait(place: TailPlace, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (signal?.aborted === true) return false
-    const replica = this.replicaOf(place.shard)
+    const replica = this.options.host.readable(place.shard)
     const found = this.tails.get(place.shard)?.get(nameOf(place))
     const end = replica === null ? (found?.knownEnd ?? 0) : this.endAt(replica, place)
     if (end > offset) return true
@@ -141,10 +141,10 @@ export class StreamTails {
   /** Another node's question: answers the end as it is here, at the latest after the time that it gives. */
   async answer(request: WaitRequest): Promise<{ readonly end: number }> {
     const { shard, offset } = request
-    if (this.replicaOf(shard) === null)
+    if (this.options.host.readable(shard) === null)
       throw new RoundhouseError('NOT_READY', { why: `it has no replica of shard ${shard}` })
     await this.wait(request, offset, Math.min(request.timeoutMs, tailLimits.askMs))
-    const replica = this.replicaOf(shard)
+    const replica = this.options.host.readable(shard)
     return { end: replica === null ? 0 : this.endAt(replica, request) }
   }
 
@@ -167,11 +167,6 @@ export class StreamTails {
     for (const tails of [...this.tails.values()])
       for (const tail of [...tails.values()])
         for (const waiter of [...tail.waiters]) waiter.fail(new RoundhouseError('SHUTTING_DOWN', {}))
-  }
-
-  private replicaOf(shard: number): Replica | null {
-    const replica = this.options.host.group(shard)
-    return replica === undefined || replica.halted !== null ? null : replica
   }
 
   private endAt(replica: Replica, place: TailPlace): number {
@@ -210,7 +205,7 @@ export class StreamTails {
       this.cancelLook = null
       this.questions.review()
       for (const [shard, tails] of [...this.tails]) {
-        const replica = this.replicaOf(shard)
+        const replica = this.options.host.readable(shard)
         if (replica !== null) this.progressed(replica)
         else for (const tail of tails.values()) void this.ask(tail)
       }
@@ -223,7 +218,7 @@ export class StreamTails {
     if (tail.isAsking) return
     tail.isAsking = true
     for (let attempt = 0; tail.waiters.size > 0 && !this.isStopped; ) {
-      if (this.replicaOf(tail.shard) !== null) break
+      if (this.options.host.readable(tail.shard) !== null) break
       const end = await this.askOnce(tail, attempt)
       if (end !== null) {
         attempt = 0

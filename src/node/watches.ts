@@ -35,7 +35,7 @@ import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
 export interface WatchesOptions
   extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'>,
     LongPollsOptions {
-  readonly host: Pick<Host, 'group' | 'all'>
+  readonly host: Pick<Host, 'readable' | 'all'>
   readonly router: Pick<Router, 'execute'>
 }
 
@@ -188,7 +188,7 @@ export class Watches implements WatchService, WatchOwner {
           ...(signal === undefined ? {} : { signal }),
         })
         const { revision } = await (isLenient
-          ? asked.catch(() => ({ revision: this.replicaOf(shard)?.revision ?? -1 }))
+          ? asked.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
           : asked)
         places.set(shard, revision)
       }
@@ -200,7 +200,7 @@ export class Watches implements WatchService, WatchOwner {
   /** A place that the shard has not come to is of another cluster, or of what was lost: waiting for it would miss all before. */
   private async checked(places: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
     const unknown = [...places].filter(([shard, place]) => {
-      const replica = this.replicaOf(shard)
+      const replica = this.options.host.readable(shard)
       return replica === null || replica.revision < place
     })
     const now = await this.placesNow(
@@ -270,18 +270,13 @@ export class Watches implements WatchService, WatchOwner {
     }
   }
 
-  private replicaOf(shard: number): Replica | null {
-    const replica = this.options.host.group(shard)
-    return replica === undefined || replica.halted !== null ? null : replica
-  }
-
   /** What is behind what was seen already can't be read on from: it has to catch up first. */
   private sourceOf({ feed, mirror }: Shard): Source | null {
     return this.localOf(feed) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
   }
 
   private localOf({ shard, seen }: WatchFeed): Source | null {
-    const replica = this.replicaOf(shard)
+    const replica = this.options.host.readable(shard)
     if (replica === null || replica.revision < seen) return null
     return { ring: this.watched.ringOf(replica), end: replica.revision }
   }
@@ -431,7 +426,7 @@ export class Watches implements WatchService, WatchOwner {
     waitMs,
   }: ChangesRequest): Promise<ChangesAnswer> {
     const find = (): Replica => {
-      const replica = this.isStopped ? null : this.replicaOf(shard)
+      const replica = this.isStopped ? null : this.options.host.readable(shard)
       if (replica === null)
         throw new RoundhouseError('NOT_READY', { why: `it has no replica of shard ${shard}` })
       return replica

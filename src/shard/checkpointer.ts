@@ -47,14 +47,14 @@ export class Checkpointer {
   }
 
   /**
-   * Starts the next checkpoint if one is due and none runs. All replicas are looked at only at a tick, after a checkpoint,
+   * Starts the next checkpoint if one is due and none runs. All replicas are looked at only once a heartbeat, after a checkpoint,
    * and when one is due of those that had this turn.
    */
-  startNext(isTick: boolean, dirty: readonly Replica[]): void {
+  startNext(isHeartbeat: boolean, dirty: readonly Replica[]): void {
     const nowMs = this.options.clock.now()
     if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
     const isWanted = (replica: Replica) => replica.markedAt !== null || this.isDue(replica, nowMs)
-    if (!isTick && !this.hasEnded && !dirty.some(isWanted)) return
+    if (!isHeartbeat && !this.hasEnded && !dirty.some(isWanted)) return
     this.hasEnded = false
     const replica = this.candidate()
     if (replica !== null) void this.checkpoint(replica)

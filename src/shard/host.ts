@@ -1,6 +1,7 @@
 import { RoundhouseError } from '../errors.ts'
 import { Durations, longDurationBoundsMs } from '../lib/durations.ts'
 import type { Message } from '../raft/types.ts'
+import { Applier } from './applier.ts'
 import { Checkpointer } from './checkpointer.ts'
 import type { Member } from './configuration.ts'
 import { Elections } from './elections.ts'
@@ -15,11 +16,6 @@ import { type Quarantined, Replicas, type Unreadable } from './replicas.ts'
 import { SnapshotReceiver } from './snapshot-receiver.ts'
 import { Snapshotter } from './snapshotter.ts'
 
-/** How long a turn may apply entries, ms. */
-const applyBudgetMs = 10
-
-const noRoomNeeded: UncommittedRoom = { bytesLeft: 0 }
-
 /**
  * The loop that drives all replicas of a node. It has no clock and no I/O of its own: frames, completions, callers and
  * ticks come in, effects go out through ports, and the order of a turn is always the same:
@@ -33,6 +29,7 @@ export class Host implements Loop {
   readonly snapshotter: Snapshotter
   readonly snapshotReceiver: SnapshotReceiver
   readonly checkpointer: Checkpointer
+  readonly applier: Applier
   dirty = new Set<Replica>()
   isStopped = false
   private readonly options: HostOptions
@@ -51,6 +48,8 @@ export class Host implements Loop {
   private readonly held = new Set<Replica>()
   private endHold: (() => void) | null = null
   private ticks = 0
+  /** What was left when all replicas were counted, less what was proposed since. */
+  private readonly uncommitted: UncommittedRoom = { bytesLeft: 0 }
   private onQuiet: (() => void) | null = null
   readonly counters = {
     turns: 0,
@@ -58,10 +57,7 @@ export class Host implements Loop {
     messagesDropped: 0,
     /** Entries and snapshots dropped because the disk is full. */
     messagesWithoutRoom: 0,
-    applied: 0,
   }
-  /** Of a turn's committed entries of one replica. */
-  readonly applyDurations = new Durations()
   /** Of snapshots, by step: make, receive, install. */
   readonly snapshotDurations = new Durations(longDurationBoundsMs)
 
@@ -91,6 +87,7 @@ export class Host implements Loop {
     })
     this.journal = journal
     this.replicas = replicas
+    this.applier = new Applier(options, this, onProgress)
     this.elections = new Elections(options, this, replicas, journal)
     this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter)
     this.ready = new ReadyHandler({
@@ -124,6 +121,13 @@ export class Host implements Loop {
   /** This node's replica of a group, the newest if there are two. */
   group(group: number): Replica | undefined {
     return this.replicas.ofGroup(group)
+  }
+
+  /** The same for who reads its rows or changes without asking the leader; null where it has halted. */
+  readable(group: number): Replica | null {
+    const replica = this.group(group)
+    if (replica !== undefined) this.applier.catchUp(replica)
+    return replica?.halted === null ? replica : null
   }
 
   all(): Iterable<Replica> {
@@ -306,13 +310,13 @@ export class Host implements Loop {
       .sort((a, b) => a.id - b.id)
     // Not cleared: the tables of a long-lived Set are made in the old generation (lib/busy-map.ts).
     this.dirty = new Set()
-    const left = dirty.some(replica => replica.hasQueuedWrites) ? this.uncommittedRoom() : noRoomNeeded
+    if (dirty.some(replica => replica.hasQueuedWrites)) this.countUncommitted()
     const { isHolding: isHeld } = this
     const { room } = this.options
     for (const replica of dirty) {
       this.noticeLeadership(replica)
       if (isHeld && replica.hasQueued && room?.isOfUsers(replica.group) !== false) this.held.add(replica)
-      else replica.proposeQueued(left)
+      else replica.proposeQueued(this.uncommitted)
     }
     for (const replica of dirty) {
       this.ready.take(replica)
@@ -320,8 +324,9 @@ export class Host implements Loop {
     }
     this.ready.sendFrames()
     this.journal.write()
-    this.applyAndServe(dirty)
-    this.checkpointer.startNext(isTick, dirty)
+    this.applier.run(dirty, replica => isTick && this.isTickOf(replica))
+    for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
+    this.checkpointer.startNext(isTick && this.ticks % this.options.raft.heartbeatTicks === 0, dirty)
     if (this.progressed.size > 0) {
       const progressed = this.progressed
       this.progressed = new Set()
@@ -329,10 +334,17 @@ export class Host implements Loop {
     }
   }
 
-  private uncommittedRoom(): UncommittedRoom {
+  /** What was committed meanwhile only adds room: while nearly all is left, no turn needs to look at every replica. */
+  private countUncommitted(): void {
     let bytesLeft = this.options.uncommittedBytesMax ?? nodeUncommittedBytesMax
+    if (this.uncommitted.bytesLeft > (bytesLeft * 63) / 64) return
     for (const replica of this.all()) bytesLeft -= replica.raft.uncommittedBytes
-    return { bytesLeft }
+    this.uncommitted.bytesLeft = bytesLeft
+  }
+
+  /** One tick of each heartbeat is the replica's, for what it has put off: not all of them do that at once. */
+  private isTickOf(replica: Replica): boolean {
+    return (this.ticks + replica.id) % this.options.raft.heartbeatTicks === 0
   }
 
   private stepInbox(): void {
@@ -371,6 +383,9 @@ export class Host implements Loop {
       // A leader that has not heard of a quorum steps down without a word to anybody.
       if (replica.raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
       if (replica.waitsForDeadlines) replica.expire(now)
+      if (!this.isTickOf(replica)) continue
+      this.ready.writeCommit(replica)
+      if (replica.hasCommitted) this.dirty.add(replica)
     }
     this.snapshotter.tick()
   }
@@ -383,25 +398,5 @@ export class Host implements Loop {
     // peer at nearly every tick. Safe: the next heartbeat comes no later than without it.
     replica.raft.alignHeartbeat(this.ticks % this.options.raft.heartbeatTicks)
     this.options.log.info('leads', { group: replica.group, replica: replica.id, term: replica.raft.term })
-  }
-
-  private applyAndServe(dirty: readonly Replica[]): void {
-    const { clock } = this.options
-    const untilMs = clock.now() + applyBudgetMs
-    for (const replica of dirty) {
-      if (replica.halted !== null || replica.isInstalling) continue
-      const before = replica.appliedIndex
-      const beganMs = replica.hasCommitted ? clock.now() : 0
-      const isThrough = replica.applyCommitted(untilMs)
-      if (replica.appliedIndex > before) this.applyDurations.observe('', clock.now() - beganMs)
-      replica.serveReads()
-      if (replica.appliedIndex > before) {
-        this.counters.applied += replica.appliedIndex - before
-        this.progressed.add(replica)
-      }
-      if (replica.halted !== null) continue
-      const isWaiting = replica.hasQueued && !this.held.has(replica)
-      if (!isThrough || replica.raft.hasReady() || isWaiting) this.touch(replica)
-    }
   }
 }

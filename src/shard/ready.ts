@@ -1,10 +1,10 @@
 import { isError } from '../errors.ts'
 import { toLatin1 } from '../lib/bytes.ts'
-import type { Message, Snapshot } from '../raft/types.ts'
+import type { Entry, Message, Snapshot } from '../raft/types.ts'
 import { type HostOptions, type Loop, noSpaceRetryMs } from './host-options.ts'
 import type { JournalBatch } from './journal-batch.ts'
 import type { JournalWriter } from './journal-writer.ts'
-import type { PeerMessage } from './ports.ts'
+import type { JournalRecord, PeerMessage } from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 import type { SnapshotReceiver } from './snapshot-receiver.ts'
@@ -63,20 +63,23 @@ export class ReadyHandler {
     const hardState =
       message.term === 0 ? null : { term: message.term, vote: message.vote, commit: message.commit }
     const { entries, responses, snapshot } = message
+    if (hardState !== null) replica.unwritten = hardState
     if (snapshot !== null) {
-      this.install(replica, snapshot, () =>
-        journal.add({ replica: replica.id, hardState, entries, reset: snapshot.meta }, responses),
-      )
+      const record = { ...recordOf(replica, entries), reset: snapshot.meta }
+      this.install(replica, snapshot, () => journal.add(record, responses))
       return
     }
     const isUpdate = replica.isVoteNew(hardState) || entries.length > 0
     // A refused vote, or an append that brought only a commit index, promises nothing new: if no write of this replica is
     // pending, the response may leave at once.
     const isDurable = !isUpdate && !journal.isPending(replica.id)
-    const isUrgent = !isDurable && (isUpdate || responses.length > 0)
-    if (hardState !== null || isUrgent)
-      journal.add({ replica: replica.id, hardState, entries }, isDurable ? [] : responses, isUrgent)
     if (isDurable) for (const response of responses) this.send(replica, response)
+    else if (isUpdate || responses.length > 0) journal.add(recordOf(replica, entries), responses)
+  }
+
+  /** A commit index that no record of its replica has taken along goes with the journal's next write. Nobody waits for it. */
+  writeCommit(replica: Replica): void {
+    if (replica.unwritten !== null) this.options.journal.add(recordOf(replica, []), [], false)
   }
 
   /** The rows are durable first, then the journal's reset, then the response leaves. The replica does nothing else meanwhile. */
@@ -148,4 +151,14 @@ export class ReadyHandler {
     }
     this.frames = new Map()
   }
+}
+
+/**
+ * Every record takes the newest hard state along. So no entry is on disk without the commit index that came with it or before
+ * it: a change of configuration is never there without the knowledge that the one before it is committed.
+ */
+function recordOf(replica: Replica, entries: readonly Entry[]): JournalRecord {
+  const hardState = replica.unwritten
+  replica.unwritten = null
+  return { replica: replica.id, hardState, entries }
 }

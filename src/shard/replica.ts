@@ -89,6 +89,8 @@ export const queuedMax = 50_000
 export const sendersMax = 64
 /** Entries applied between two checks of the clock. */
 const entriesBetweenLooks = 64
+/** Of the entries that a follower may gather (applier.ts), each counted with 1 KiB more than it has. */
+const gatheredBytesMax = 64 * 1024
 
 /** All groups of a node together may keep so much proposed and not committed. */
 export const nodeUncommittedBytesMax = 256 * 1024 * 1024
@@ -152,6 +154,10 @@ export class Replica {
   /** What the last checkpoint at such an entry found. */
   verified: { readonly index: number; readonly digest: RowsDigest } | null = null
   readonly heldForInstall: Message[] = []
+  /** The hard state, where the journal has not been given its commit index yet. */
+  unwritten: HardState | null = null
+  /** When its rows were last read without asking the leader, on the monotonic clock. */
+  readAtMs = Number.NEGATIVE_INFINITY
 
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
@@ -169,6 +175,8 @@ export class Replica {
   /** The last sweep may have left something: the next one is due at once. */
   isSweeping = false
   private readonly applyQueue: ApplyBatch[] = []
+  /** Of the entries that came since the queue was empty. */
+  private gatheredBytes = 0
   private askedCount = 0
   private marking: number | null = null
   private lastRefusal: ProposeResult = 'ok'
@@ -637,7 +645,15 @@ export class Replica {
     return this.applyQueue.length > 0
   }
 
+  /** It follows, nobody here waits for it, and its entries are few and change no configuration. */
+  get mayApplyLater(): boolean {
+    return this.gatheredBytes < gatheredBytesMax && !this.raft.isLeader && !this.waitsForDeadlines
+  }
+
   enqueueApply(entries: readonly Entry[], responses: readonly Message[]): void {
+    if (!this.hasCommitted) this.gatheredBytes = 0
+    for (const { kind, data } of entries)
+      this.gatheredBytes += kind === 'normal' ? 1024 + data.length : gatheredBytesMax
     this.applyQueue.push({ entries, responses, next: 0 })
   }
 

@@ -84,7 +84,9 @@ class Bench {
   private readonly replicas = new Map<number, Replica>()
 
   constructor() {
-    const host = { group: (shard: number) => this.replicas.get(shard), touch: () => {} }
+    const group = (shard: number) => this.replicas.get(shard)
+    const readable = (shard: number) => (group(shard)?.halted === null ? group(shard) : null)
+    const host = { group, readable, touch: () => {} }
     const peers: Pick<Peers, 'execute'> = {
       execute: (address, call) => {
         this.there.push({ address, call })

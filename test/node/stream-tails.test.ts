@@ -17,7 +17,7 @@ class Bench {
   candidates: string[] = ['n2', 'n3']
   readonly silent = new Set<string>()
   readonly tails = new StreamTails({
-    host: { group: shard => (this.ends.has(shard) ? this.replica(shard) : undefined) },
+    host: { readable: shard => (this.ends.has(shard) ? this.replica(shard) : null) },
     peers: {
       ask: async (address, method, body) => {
         assert.equal(method, 'STREAM.WAIT')

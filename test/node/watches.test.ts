@@ -37,7 +37,7 @@ class Bench {
     self =>
       new Watches({
         host: {
-          group: () => (this.copies[self] as Replica | null) ?? undefined,
+          readable: () => (this.copies[self] as Replica | null) ?? null,
           all: () => this.copies.filter(each => each !== null) as unknown as Iterable<Replica>,
         },
         peers: {

@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { draft, type Entry, type Message, type MessageKind } from '../../src/raft/types.ts'
+import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
+import { LoneHost } from './lone-host.ts'
+
+const heartbeatMs = 250
+
+/** Replica 7 of a group, which follows replica 8. Group 3 is of users. */
+async function follower(group = 3) {
+  const lone = new LoneHost()
+  lone.room = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
+  lone.open()
+  const configuration = encodeConfiguration({
+    ...{ group, index: 1, operation: 0 },
+    members: [7, 8, 9].map(replica => ({ replica, node: replica === 7 ? 'n1' : `n${replica}` })),
+    confState: { ...noConfState, voters: [7, 8, 9] },
+  })
+  const reset = { index: 1, term: 1 }
+  await lone.write({ replica: 7, hardState: { term: 1, vote: 0, commit: 1 }, configuration, reset })
+  lone.kill()
+  // Without ticks, but for those of `heartbeat`.
+  const life = lone.open()
+  life.host.recover(life.recovered)
+  const tell = (kind: MessageKind, message: Partial<Message>) => {
+    lone.host.receive('n8', [{ group, message: { ...draft(kind, 7, 8, 1), ...message } }])
+    return lone.run(10)
+  }
+  let last = 1
+  /** Appends a SET of `k` for each value. */
+  const append = (...values: readonly string[]) => {
+    const index = last
+    const entries = values.map((value): Entry => {
+      const operations = [{ command: 'SET', args: ['k', value].map(fromUtf8) }]
+      const data = encodeEnvelope({ timestampMs: 1, session: null, operations })
+      return { term: 1, index: ++last, kind: 'normal', data }
+    })
+    return tell('MsgApp', { index, logTerm: 1, entries })
+  }
+  const commit = async (...values: readonly string[]) => {
+    await append(...values)
+    await tell('MsgCommit', { commit: last, leaderCommit: last })
+  }
+  const heartbeat = async () => {
+    for (let ms = 0; ms < heartbeatMs; ms += 50) {
+      lone.host.tick()
+      await lone.run(50)
+    }
+  }
+  return { lone, append, commit, heartbeat, value: () => lone.get(7, 'k') }
+}
+
+describe('a follower that nobody reads', () => {
+  it('applies what it has gathered within a heartbeat', async () => {
+    const { commit, heartbeat, value } = await follower()
+    await commit('a')
+    await commit('b')
+    assert.equal(value(), null)
+    await heartbeat()
+    assert.equal(value(), 'b')
+  })
+
+  it('gathers neither many entries nor a long one', async () => {
+    const { commit, value } = await follower()
+    await commit(...Array.from({ length: 64 }, (_, i) => `${i}`))
+    assert.equal(value(), '63')
+    await commit('x'.repeat(64 * 1024))
+    assert.equal(value()?.length, 64 * 1024)
+  })
+
+  it('shows a reader all that is committed and no more, and goes on so for some seconds', async () => {
+    const { lone, append, commit, value } = await follower()
+    await commit('a')
+    await append('b')
+    assert.equal(lone.host.readable(3)?.appliedIndex, 2)
+    assert.equal(value(), 'a')
+    await commit('c')
+    assert.equal(value(), 'c')
+    await lone.run(5_000)
+    await commit('d')
+    assert.equal(value(), 'c')
+  })
+
+  it('applies at once in a group of the cluster itself', async () => {
+    const { commit, value } = await follower(4)
+    await commit('a')
+    assert.equal(value(), 'a')
+  })
+})
+
+describe('a commit index that came alone', () => {
+  it('is on disk with the next entries of its replica', async () => {
+    const { lone, append, commit } = await follower()
+    await commit('a')
+    await append('b')
+    lone.kill()
+    assert.equal(lone.open().recovered[0]!.hardState.commit, 2)
+  })
+
+  it('is on disk with the write of any replica, after a heartbeat', async () => {
+    const { lone, commit, heartbeat } = await follower()
+    await commit('a')
+    await heartbeat()
+    await lone.waitFor(lone.host.found(5, 11))
+    lone.kill()
+    assert.equal(lone.open().recovered.find(({ replica }) => replica === 7)!.hardState.commit, 2)
+  })
+})
