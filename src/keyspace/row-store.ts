@@ -12,7 +12,10 @@ import type { Packed } from '../lib/packed.ts'
 export interface RowStore {
   /** Where streams' records lie: rows say where each log starts and ends, the logs hold what is between. */
   readonly records: RecordStore
-  /** `isGlance`: the caller is done with the bytes before its next call, so they need not be copied for it. */
+  /**
+   * `isGlance`: the caller is done with the bytes before its next call, so they need not be copied for it; and of a row of
+   * kilobytes it needs the first `glanceBytes` alone.
+   */
   get(key: string, isGlance?: boolean): Bytes | undefined
   put(key: string, value: Bytes): void
   delete(key: string): void
@@ -50,3 +53,6 @@ export interface RecordStore {
   /** Where to cut so that what is left fits `bytesMax`, by whole files; the log's start when it fits. */
   cutFor(log: string, bytesMax: number): number
 }
+
+/** More than a string's header has before its value. */
+export const glanceBytes = 32

@@ -6,9 +6,10 @@
  *   response  nil: no field of the oneof · value · success (+ affected) · count · list (of keys, values or both)
  */
 import { isUtf8 } from 'node:buffer'
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { RoundhouseError } from '../errors.ts'
 import {
-  type CommandRequest,
+  CommandRequest,
   CommandResponse,
   type KeyValue,
   type Transfer as WireTransfer,
@@ -17,7 +18,7 @@ import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { varintBytes } from '../lib/varint.ts'
 import type { Call, CallResult, Session, Transfer } from '../node/ports.ts'
 import { ByteSink } from './byte-sink.ts'
-import { encodeMessage, toSafeInteger } from './proto-io.ts'
+import { decodeMessage, encodeMessage, toSafeInteger } from './proto-io.ts'
 
 type Reply = CallResult['reply']
 type ListItem = Extract<Reply, { kind: 'list' }>['items'][number]
@@ -43,6 +44,28 @@ function refuse(what: string, accepted: string): never {
 }
 
 // --- Requests -------------------------------------------------------------------------------------------------------
+
+/** From here on a request's arguments are not copied. A shorter one may be a view of much else, which they would keep alive. */
+const longRequestBytes = 64 * 1024
+const argsField = 3
+
+/** As `decodeMessage` does it. The generated code copies every argument; here those of a long request stay views. */
+export function decodeRequest(bytes: Bytes): CommandRequest {
+  if (bytes.length < longRequestBytes) return decodeMessage(CommandRequest, bytes)
+  const reader = new BinaryReader(bytes)
+  const args: Buffer[] = []
+  const others: Bytes[] = []
+  while (reader.pos < reader.len) {
+    const from = reader.pos
+    const [field, type] = reader.tag()
+    if (field === argsField && type === WireType.LengthDelimited) args.push(asBuffer(reader.bytes()))
+    else {
+      reader.skip(type, field)
+      others.push(bytes.subarray(from, reader.pos))
+    }
+  }
+  return Object.assign(decodeMessage(CommandRequest, Buffer.concat(others)), { args })
+}
 
 /** What a request says of a call; how long it may take is the wire's to add. Throws INVALID_ARGUMENT. */
 export type RequestedCall = Omit<Call, 'timeoutMs' | 'signal'>

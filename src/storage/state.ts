@@ -14,6 +14,7 @@ import type {
   StateStore,
 } from '../shard/ports.ts'
 import type { CheckpointRecord } from './checkpoint-record.ts'
+import { LongRows } from './long-rows.ts'
 import { Memtable, mergeLayers } from './memtable.ts'
 import {
   generationDirectory,
@@ -72,6 +73,7 @@ class LayeredState implements ReplicaState {
   private memtable = new Memtable()
   /** On its way into the base; null when no checkpoint runs. */
   private frozen: Memtable | null = null
+  private longRows = new LongRows()
   private record: CheckpointRecord | null
   /** The checkpoint or install under way, for those who must wait for it. Never rejects. */
   private running: Promise<void> | null = null
@@ -112,7 +114,8 @@ class LayeredState implements ReplicaState {
     if (fresh !== undefined) return fresh ?? undefined
     const frozen = this.frozen?.get(key)
     if (frozen !== undefined) return frozen ?? undefined
-    return this.record === null ? undefined : this.base.get(this.replica, key, isGlance)
+    if (this.record === null) return undefined
+    return (isGlance ? this.longRows.headOf(key) : undefined) ?? this.base.get(this.replica, key, isGlance)
   }
 
   get records(): RecordStore {
@@ -157,6 +160,7 @@ class LayeredState implements ReplicaState {
       () => `a row's key has 1 to ${keyBytesMax} bytes, not ${key.length}`,
     )
     this.memtable.set(key, value)
+    this.longRows.note(key, value)
   }
 
   range(from: string, to: string): Iterable<readonly [string, Bytes]> {
@@ -246,6 +250,7 @@ class LayeredState implements ReplicaState {
       staged.install(() => {
         this.memtable = new Memtable()
         this.frozen = null
+        this.longRows = new LongRows()
         this.refused = null
         this.showRecord(manifest)
         // Those of the generation before are read no more; the new ones are opened by the first who asks.

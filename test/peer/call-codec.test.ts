@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
+import { CommandRequest, CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { CallResult } from '../../src/node/ports.ts'
-import { encodeResponse, readResponse, writeResponse } from '../../src/peer/call-codec.ts'
-import { encodeMessage } from '../../src/peer/proto-io.ts'
+import { decodeRequest, encodeResponse, readResponse, writeResponse } from '../../src/peer/call-codec.ts'
+import { decodeMessage, encodeMessage } from '../../src/peer/proto-io.ts'
 
 type Reply = CallResult['reply']
 
@@ -54,5 +54,48 @@ describe('the bytes of an answer', () => {
       assert.deepEqual(readResponse(response), { reply: given, revision: 9, lagMs: 2 })
       assert.equal(response.id, 5n)
     }
+  })
+})
+
+describe('a long request', () => {
+  const long = Buffer.alloc(64 * 1024, 7)
+  const encoded = (fields: Partial<CommandRequest>) =>
+    encodeMessage(CommandRequest, CommandRequest.fromPartial(fields))
+
+  it('has arguments that are views of it', () => {
+    const request = encoded({ command: 'SET', key: 'k', args: [long] })
+    assert.equal(decodeRequest(request).args[0]!.buffer, request.buffer)
+  })
+
+  it('is read as by the generated code, or refused where it is damaged', () => {
+    const buffer = bytes.map(each => Buffer.from(each))
+    const fields = fc.record(
+      { command: fc.string(), args: fc.array(buffer, { maxLength: 3 }), session: buffer, shard: fc.nat() },
+      { requiredKeys: [] },
+    )
+    const damage = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 })
+    const part = fc.tuple(fields, damage).map(([given, changes]) => {
+      const whole = encoded(given)
+      for (const [at, byte] of changes) whole[at % whole.length] = byte
+      return { whole, isDamaged: changes.length > 0 }
+    })
+    const outcome = (decode: () => CommandRequest) => {
+      try {
+        return decode()
+      } catch {
+        return 'refused'
+      }
+    }
+    const middle = encoded({ args: [long] })
+    fc.assert(
+      fc.property(part, part, (before, after) => {
+        const request = Buffer.concat([before.whole, middle, after.whole])
+        const read = outcome(() => decodeRequest(request))
+        // The generated code takes a stray end of a group for the end of the message.
+        if (read === 'refused' && (before.isDamaged || after.isDamaged)) return
+        assert.deepEqual(read, decodeMessage(CommandRequest, request))
+      }),
+      { numRuns: 1_000, seed: 1 },
+    )
   })
 })

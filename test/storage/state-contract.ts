@@ -1,9 +1,12 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../src/errors.ts'
+import { glanceBytes } from '../../src/keyspace/row-store.ts'
+import { prefixes } from '../../src/keyspace/rows.ts'
 import { BrokenInvariant } from '../../src/lib/assert.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../src/shard/ports.ts'
+import { longRowLimits } from '../../src/storage/long-rows.ts'
 
 /** A state store on something that survives it. */
 export interface StateHarness {
@@ -80,6 +83,52 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.get('row', true), undefined)
       assert.equal(text(state.get('row 2', true)), values[2])
       assert.deepEqual(kept.map(text), values)
+    })
+
+    it('shows at a glance how a long string begins now, whatever replaced it', async () => {
+      const key = `${prefixes.header}long`
+      const long = (head: string) => fromUtf8(head.padEnd(longRowLimits.bytesMin, '.'))
+      const state = store.open(1)
+      const glance = () => text(state.get(key, true))?.slice(0, 5)
+      let index = 0
+      const write = async (value: Bytes | null) => {
+        if (value === null) state.delete(key)
+        else state.put(key, value)
+        await state.checkpoint(meta(++index))
+      }
+      for (const value of [
+        long('first'),
+        long('again'),
+        fromUtf8('short'),
+        long('third'),
+        null,
+        long('last'),
+      ]) {
+        await write(value)
+        assert.equal(glance(), text(value ?? undefined)?.slice(0, 5))
+        assert.equal(state.get(key)?.length, value?.length)
+      }
+      assert.equal(state.get(key, true)?.length, glanceBytes, 'the row is not read')
+
+      const source = store.open(2)
+      source.put(key, long('other'))
+      await source.checkpoint(meta(50))
+      const snapshot = await source.takeSnapshot()
+      const staged = state.stage(snapshot.manifest)
+      transfer(snapshot, staged)
+      await staged.verify()
+      await staged.install()
+      snapshot.release()
+      assert.equal(glance(), 'other')
+    })
+
+    it('forgets how the oldest long strings begin, and reads them', async () => {
+      const state = store.open(1)
+      const { rowsMax, bytesMin } = longRowLimits
+      for (let i = 0; i <= rowsMax; i++) state.put(`${prefixes.header}${i}`, new Uint8Array(bytesMin))
+      await state.checkpoint(meta(1))
+      const lengths = [0, 1].map(i => state.get(`${prefixes.header}${i}`, true)?.length)
+      assert.deepEqual(lengths, [bytesMin, glanceBytes])
     })
 
     it('leaves nothing of a session’s answer, whether it goes before, during or after a checkpoint', async () => {

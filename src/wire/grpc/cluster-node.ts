@@ -13,7 +13,7 @@ import { RoundhouseError } from '../../errors.ts'
 import {
   AtomicRequest,
   ClusterNodeService,
-  CommandRequest,
+  type CommandRequest,
   CommandResponse,
   HeartbeatRequest,
   HeartbeatResponse,
@@ -22,6 +22,7 @@ import { crc32 } from '../../lib/crc.ts'
 import { CallOrder } from '../../node/call-order.ts'
 import type { Call, Session } from '../../node/ports.ts'
 import {
+  decodeRequest,
   encodeResponse,
   type RequestedCall,
   readRequest,
@@ -42,10 +43,10 @@ import { OrderedWindow } from './ordered-window.ts'
 
 export const clusterNodeMethods = {
   heartbeat: rawMethod(ClusterNodeService.heartbeat, HeartbeatRequest),
-  runCommand: rawMethod(ClusterNodeService.runCommand, CommandRequest),
+  runCommand: rawMethod(ClusterNodeService.runCommand, decodeRequest),
   atomic: rawMethod(ClusterNodeService.atomic, AtomicRequest),
   // A chunk weighs in the window before it is read, so that a few large ones fill it.
-  streamCommand: rawMethod(ClusterNodeService.streamCommand, CommandRequest, it => it.transfer?.length ?? 0),
+  streamCommand: rawMethod(ClusterNodeService.streamCommand, decodeRequest, it => it.transfer?.length ?? 0),
 }
 
 const windowLimits = { requestsMax: grpcLimits.windowRequestsMax, bytesMax: grpcLimits.windowBytesMax }

@@ -23,12 +23,15 @@ export type Arrived<Message> = Sized &
 /** Fields of a request, arguments among them: the arguments' own limit is told by their number, this by its kind. */
 const fieldsMax = callLimits.argumentsMax + 100
 
+type Decode<Message> = (bytes: Bytes) => Message
+
 /** The method with our ways in and out. `sizeOf` adds what the answer will weigh, where the request says so. */
 export function rawMethod<Message>(
   method: { readonly path: string; readonly requestStream: boolean; readonly responseStream: boolean },
-  type: Decoder<Message>,
+  type: Decoder<Message> | Decode<Message>,
   sizeOf: (message: Message) => number = () => 0,
 ): MethodDefinition<Arrived<Message>, Buffer> {
+  const decode = typeof type === 'function' ? type : (bytes: Bytes) => decodeMessage(type, bytes)
   return {
     path: method.path,
     requestStream: method.requestStream,
@@ -36,7 +39,7 @@ export function rawMethod<Message>(
     requestSerialize: () => {
       throw new Error(`${method.path} is served here, not called`)
     },
-    requestDeserialize: bytes => arrive(bytes, type, method.path, sizeOf),
+    requestDeserialize: bytes => arrive(bytes, decode, method.path, sizeOf),
     responseSerialize: bytes => bytes,
     responseDeserialize: bytes => bytes,
   }
@@ -44,7 +47,7 @@ export function rawMethod<Message>(
 
 function arrive<Message>(
   bytes: Bytes,
-  type: Decoder<Message>,
+  decode: Decode<Message>,
   path: string,
   sizeOf: (message: Message) => number,
 ): Arrived<Message> {
@@ -59,7 +62,7 @@ function arrive<Message>(
     return { message: null, error, bytes: bytes.length }
   }
   try {
-    const message = decodeMessage(type, bytes)
+    const message = decode(bytes)
     return { message, error: null, bytes: bytes.length + sizeOf(message) }
   } catch {
     const error = new RoundhouseError('INVALID_ARGUMENT', {
