@@ -25,6 +25,8 @@ export class Checkpointer {
   isRunning = false
   /** One has ended since the replicas were looked at. */
   private hasEnded = false
+  /** Of all replicas together, when they were looked at. */
+  private shares = 0
   /** After one that found no room, on the monotonic clock. */
   private nextMs = 0
   /** When the last one began. */
@@ -56,6 +58,8 @@ export class Checkpointer {
     const isWanted = (replica: Replica) => replica.markedAt !== null || this.isDue(replica, nowMs)
     if (!isHeartbeat && !this.hasEnded && !dirty.some(isWanted)) return
     this.hasEnded = false
+    this.shares = 0
+    for (const each of this.replicas.all()) this.shares += this.sharesOf(each)
     const replica = this.candidate()
     if (replica !== null) void this.checkpoint(replica)
   }
@@ -71,7 +75,7 @@ export class Checkpointer {
       if (replica === undefined || replica.halted !== null) continue
       // First: under steady writes a replica is always behind its checkpoint, and would keep its entries past any budget.
       this.compact(replica, 0)
-      if (this.isBehind(replica, 1) && this.snapshotter.pinnedIndex(replica) === null) return replica
+      if (this.isBehind(replica) && this.snapshotter.pinnedIndex(replica) === null) return replica
     }
     // The one that has waited longest: on a slow disk the first few would be due again and again, and the others grow for ever.
     let oldest: Replica | null = null
@@ -86,18 +90,31 @@ export class Checkpointer {
   }
 
   private isDue(replica: Replica, nowMs: number): boolean {
-    const { memtableBytesMax, entriesBetweenCheckpointsMax, checkpointAgeMsMax } = this.limits
-    if (!this.isBehind(replica, 1)) return false
+    const { memtableBytesMax, checkpointAgeMsMax } = this.limits
+    if (!this.isBehind(replica)) return false
     if (replica.copiedAt !== null) {
       if (replica.state.memtableBytes < copiedMemtables * memtableBytesMax) return false
       replica.copiedAt = null
     }
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
-    if (replica.state.memtableBytes >= memtableBytesMax) return true
-    if (this.isBehind(replica, entriesBetweenCheckpointsMax)) return true
+    if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
     // All replicas come of age together. One after another without a pause, their checkpoints would hold up writes.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
     return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.begunMs >= pauseMs
+  }
+
+  /** What it has applied since its last checkpoint, in shares (host-options.ts). */
+  private sharesOf({ state, appliedIndex }: Replica): number {
+    const entries = appliedIndex - (state.checkpointed?.index ?? 0)
+    const { memtableBytesMax, entriesBetweenCheckpointsMax } = this.limits
+    return Math.max(state.memtableBytes / memtableBytesMax, entries / entriesBetweenCheckpointsMax)
+  }
+
+  private sharesAllowed(replica: Replica): number {
+    const { memtableBytesMax, busySharesMax, nodeSharesMax } = this.limits
+    // Records of streams are in no memtable, and yet the checkpoint must sync them.
+    const isLight = replica.appliedBytes < busySharesMax * memtableBytesMax
+    return isLight && this.shares < nodeSharesMax ? busySharesMax : 1
   }
 
   /**
@@ -118,7 +135,7 @@ export class Checkpointer {
       const checkpointed = replica?.state.checkpointed?.index ?? 0
       if (replica === undefined || replica.halted !== null) this.broken.delete(id)
       else if (checkpointed < index) {
-        if (this.isBehind(replica, 1)) return replica
+        if (this.isBehind(replica)) return replica
       } else {
         // A snapshot that is being sent may pin them a while longer.
         this.compact(replica, 0)
@@ -141,9 +158,9 @@ export class Checkpointer {
     if (term !== undefined) journal.compact(replica.id, index, term)
   }
 
-  private isBehind(replica: Replica, entries: number): boolean {
+  private isBehind(replica: Replica): boolean {
     if (replica.halted !== null || replica.isInstalling) return false
-    return replica.appliedIndex - (replica.state.checkpointed?.index ?? 0) >= entries
+    return replica.appliedIndex > (replica.state.checkpointed?.index ?? 0)
   }
 
   /** Checkpoints all replicas, as far as time allows: the next start replays the rest from the journal. */
@@ -152,7 +169,7 @@ export class Checkpointer {
     for (const replica of this.replicas.all()) {
       while (this.isRunning && clock.now() < untilMs) await sleep(clock, 2)
       if (clock.now() >= untilMs || this.loop.isStopped || clock.now() < this.nextMs) return
-      if (!this.isRunning && this.isBehind(replica, 1)) await this.checkpoint(replica)
+      if (!this.isRunning && this.isBehind(replica)) await this.checkpoint(replica)
     }
   }
 
@@ -164,6 +181,7 @@ export class Checkpointer {
     const started = clock.now()
     const meta = replica.checkpointMeta()
     replica.checkpointedAtMs = this.begunMs = started
+    replica.appliedBytes = 0
     try {
       // The rows are frozen when the call returns, so applying can go on.
       const durable = replica.state.checkpoint(meta)

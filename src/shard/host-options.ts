@@ -43,6 +43,12 @@ export interface HostLimits {
   /** … or so many entries after its last checkpoint, or so long after it: a restart replays what came since. */
   readonly entriesBetweenCheckpointsMax: number
   readonly checkpointAgeMsMax: number
+  /**
+   * Those bytes, or those entries, are a replica's *share*. A busy one may have so many shares, while all together have fewer
+   * than `nodeSharesMax`: what it writes again and again then reaches the disk once.
+   */
+  readonly busySharesMax: number
+  readonly nodeSharesMax: number
   /** Checkpointed entries that stay in the journal while there is room. */
   readonly entriesKept: number
   /** Messages waiting for a turn. More are dropped; Raft repeats them. */
@@ -53,6 +59,8 @@ export const hostLimits: HostLimits = {
   memtableBytesMax: 1024 * 1024,
   entriesBetweenCheckpointsMax: 4_000,
   checkpointAgeMsMax: 30_000,
+  busySharesMax: 8,
+  nodeSharesMax: 32,
   entriesKept: 4_000,
   inboxMax: 100_000,
 }

@@ -141,6 +141,8 @@ export class Replica {
   appliedTerm: number
   /** When its last checkpoint began, on the monotonic clock. */
   checkpointedAtMs: number
+  /** Of the entries that it has applied since then. */
+  appliedBytes = 0
   /** Why this replica has stopped taking part; null while it works. */
   halted: string | null = null
   /** Set while a snapshot replaces the rows: what is for the storage waits. */
@@ -712,6 +714,7 @@ export class Replica {
     const isNewTerm = entry.term !== this.appliedTerm
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
+    this.appliedBytes += entry.data.length
     if (this.machine.marked === entry.index) this.markedAt = entry.index
     this.noteCaughtUp()
     if (this.clockEntryIndex !== null && entry.index >= this.clockEntryIndex) this.clockEntryIndex = null

@@ -541,11 +541,11 @@ class LmdbBase implements StateBase {
   }
 }
 
-/** The rows in key order (LMDB fills neighbouring pages), cut into buffers that can be handed to another thread. */
+/** The rows, cut into buffers that can be handed to another thread. */
 function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer>> {
   let slice = Buffer.allocUnsafeSlow(Math.min(sliceBytes, rows.bytes + 64))
   let length = 0
-  for (const [key, value] of rows.sorted()) {
+  for (const [key, value] of rows.all()) {
     const needed = packedBytes(key, value)
     if (length + needed > slice.length) {
       if (length > 0) yield new Uint8Array(slice.buffer as ArrayBuffer, 0, length)

@@ -98,11 +98,6 @@ export class Memtable {
     return order
   }
 
-  /** All rows and tombstones in key order, for one who reads them once. */
-  *sorted(): Generator<readonly [string, Bytes | null]> {
-    for (const key of [...this.rows.keys()].sort()) yield [key, this.rows.get(key)!]
-  }
-
   /** All rows and tombstones, in no order. */
   all(): Iterable<readonly [string, Bytes | null]> {
     return this.rows

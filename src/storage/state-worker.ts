@@ -76,22 +76,25 @@ class Writer {
   }
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
+    const fail = (what: string) => new Error(`packed rows: ${what}`)
+    // In key order LMDB fills neighbouring pages. No key comes twice.
+    const sorted = packed
+      .flatMap(each => [...unpackRows(each, fail)])
+      .sort((a, b) => (a.key < b.key ? -1 : 1))
     this.root.transactionSync(() => {
       const before = this.record(replica)
       const generation = before?.generation ?? 1
       const rows = openRows(this.root, rowsName(replica, generation))
       const salt = rowSalt(replica, generation)
       const digest = new RowDigest(before)
-      for (const buffer of packed) {
-        for (const row of unpackRows(buffer, what => new Error(`packed rows: ${what}`))) {
-          const old = rows.getBinaryFast(row.key)
-          // The stored checksum says what to subtract; whether the old value still fits it is a reader's question.
-          if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
-          if (row.deleted) {
-            if (old !== undefined) void rows.remove(row.key)
-          } else {
-            this.put(rows, row, rowChecksum(row.key, row.value), salt, digest)
-          }
+      for (const row of sorted) {
+        const old = rows.getBinaryFast(row.key)
+        // The stored checksum says what to subtract; whether the old value still fits it is a reader's question.
+        if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
+        if (row.deleted) {
+          if (old !== undefined) void rows.remove(row.key)
+        } else {
+          this.put(rows, row, rowChecksum(row.key, row.value), salt, digest)
         }
       }
       this.flip(replica, meta, generation, digest)

@@ -820,8 +820,8 @@ export const mutations: readonly Mutation[] = [
     name: 'memtable-unbounded',
     why: 'Checkpoints are due by age and number of entries only: with large values, the memtable grows without a limit.',
     file: 'src/shard/checkpointer.ts',
-    find: 'if (replica.state.memtableBytes >= memtableBytesMax) return true',
-    replace: '',
+    find: 'Math.max(state.memtableBytes / memtableBytesMax, entries',
+    replace: 'Math.max(0, entries',
   },
 
   // --- Addresses ------------------------------------------------------------------------------------------------------

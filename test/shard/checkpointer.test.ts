@@ -24,6 +24,35 @@ describe('checkpoints of a node', () => {
     assert.ok(Math.max(...behind) < 100, behind.join())
   })
 
+  const put = async (lone: LoneHost, ids: readonly number[], count: number, value = 'v') => {
+    for (let i = 0; i < count; i++) for (const id of ids) await lone.put(id, 'k', value)
+    await lone.run(300)
+  }
+
+  it('wait for several shares of one busy replica', async () => {
+    const lone = await started({ entriesBetweenCheckpointsMax: 10, busySharesMax: 4 })
+    await put(lone, [1], 35)
+    assert.equal(lone.host.checkpointer.count, 0)
+    await put(lone, [1], 5)
+    assert.equal(lone.host.checkpointer.count, 1)
+  })
+
+  it('wait for one share only while all replicas together have too many', async () => {
+    const lone = await started({ entriesBetweenCheckpointsMax: 10, busySharesMax: 4, nodeSharesMax: 4 })
+    await put(lone, replicas, 10)
+    assert.equal(lone.host.checkpointer.count, 1)
+  })
+
+  it('wait for one share only where entries are long', async () => {
+    const lone = await started({
+      entriesBetweenCheckpointsMax: 10,
+      memtableBytesMax: 1_000,
+      busySharesMax: 4,
+    })
+    await put(lone, [1], 10, 'v'.repeat(500))
+    assert.equal(lone.host.checkpointer.count, 1)
+  })
+
   it('keep the journal within its budget while writes never pause', async () => {
     const lone = await started({})
     for (let round = 0; round < 1_000; round++) {

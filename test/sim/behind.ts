@@ -82,7 +82,7 @@ export async function leaveBehind(
 function hasten({ node }: SimMachine): () => void {
   if (node === null) return () => {}
   const { limits } = node.host as unknown as { readonly limits: HostLimits }
-  const { entriesBetweenCheckpointsMax, entriesKept } = limits
-  Object.assign(limits, { entriesBetweenCheckpointsMax: 1, entriesKept: 0 })
-  return () => Object.assign(limits, { entriesBetweenCheckpointsMax, entriesKept })
+  const { entriesBetweenCheckpointsMax, busySharesMax, entriesKept } = limits
+  Object.assign(limits, { entriesBetweenCheckpointsMax: 1, busySharesMax: 1, entriesKept: 0 })
+  return () => Object.assign(limits, { entriesBetweenCheckpointsMax, busySharesMax, entriesKept })
 }

@@ -11,7 +11,7 @@ import type { Node } from '../../src/node/node.ts'
 import { callBytesMax, callsMax } from '../../src/node/router.ts'
 import { readsWaitingMax } from '../../src/raft/read-only.ts'
 import type { Inflights } from '../../src/raft/tracker.ts'
-import { type HostLimits, hostLimits } from '../../src/shard/host-options.ts'
+import type { HostLimits } from '../../src/shard/host-options.ts'
 import { nodeUncommittedBytesMax, queuedMax, type Replica, sendersMax } from '../../src/shard/replica.ts'
 import { incomingMax } from '../../src/shard/snapshot-receiver.ts'
 import { ownEntryBytesMax } from './journal-rules.ts'
@@ -167,10 +167,11 @@ export class Bounds {
    * comes in meanwhile the journal bounds.
    */
   lookAtMemtables(node: Node, isDiskWell: boolean): void {
-    const { memtableBytesMax } = (node.host as unknown as HostInside).limits
+    const { limits } = node.host as unknown as HostInside
+    const memtableBytesMax = limits.busySharesMax * limits.memtableBytesMax
     const nowMs = this.nowMs()
     for (const replica of node.host.all()) {
-      const isOver = replica.state.memtableBytes > (memtableBytesMax ?? hostLimits.memtableBytesMax)
+      const isOver = replica.state.memtableBytes > memtableBytesMax
       if (!isOver || !isDiskWell || replica.halted !== null || replica.isInstalling) {
         this.over.delete(replica)
         continue

@@ -366,7 +366,10 @@ describe('a simulated cluster', () => {
   })
 
   it('gives a node another replica of the meta shard when its own is found broken before the register was read', async () => {
-    const cluster = new SimCluster(265, { isWatched: true, hostLimits: { entriesBetweenCheckpointsMax: 1 } })
+    const cluster = new SimCluster(265, {
+      isWatched: true,
+      hostLimits: { entriesBetweenCheckpointsMax: 1, busySharesMax: 1 },
+    })
     const { world, invariants } = cluster
     assert.ok(await cluster.boot(3))
     const third = cluster.machines[2]!

@@ -122,7 +122,7 @@ export class ClusterMachine implements Machine {
   private async boot(entriesKept: number): Promise<string[]> {
     this.cluster = new SimCluster(1, {
       shardCount: 1,
-      hostLimits: { entriesKept, entriesBetweenCheckpointsMax: 2 * entriesKept },
+      hostLimits: { entriesKept, entriesBetweenCheckpointsMax: 2 * entriesKept, busySharesMax: 1 },
     })
     assert.ok(await this.cluster.boot(3), 'the cluster does not settle')
     const [...left] = this.cluster.machines
