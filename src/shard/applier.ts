@@ -12,7 +12,7 @@ const readMs = 5_000
  *
  * A follower that nobody reads lets a few entries gather, for one heartbeat at most. Of writes over many shards each would meet
  * its shard's objects outside of the processor's cache; gathered, only the first does. To Raft that is a slow state machine.
- * Whoever reads the replica calls `catchUp` first, and so sees all that it knows to be committed.
+ * Whoever reads the replica calls `catchUp` first, and so sees what it would have seen otherwise.
  */
 export class Applier {
   private readonly options: HostOptions
@@ -47,8 +47,15 @@ export class Applier {
     const hasGathered = replica.hasCommitted && this.mayGather(replica, nowMs)
     replica.readAtMs = nowMs
     if (!hasGathered || replica.halted !== null || replica.isInstalling || this.loop.isStopped) return
-    this.apply(replica, Number.POSITIVE_INFINITY)
-    this.loop.touch(replica)
+    try {
+      this.apply(replica, Number.POSITIVE_INFINITY)
+      this.loop.touch(replica)
+    } catch (error) {
+      // In a turn this would end the process; a reader would take it for its own failure. An entry may be half applied: the
+      // rows must neither be read nor checkpointed any more.
+      replica.halt((error as Error).message, false)
+      this.options.onFatal(error as Error)
+    }
   }
 
   private mayGather(replica: Replica, nowMs: number): boolean {

@@ -7,7 +7,7 @@ import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 import type { Snapshotter } from './snapshotter.ts'
 
-/** A replica whose checkpoint is to be copied may keep so many times in memory what others may. */
+/** A replica whose checkpoint is to be copied may keep so many shares of rows in memory after it. */
 const copiedMemtables = 4
 
 /**
@@ -90,10 +90,12 @@ export class Checkpointer {
   }
 
   private isDue(replica: Replica, nowMs: number): boolean {
-    const { memtableBytesMax, checkpointAgeMsMax } = this.limits
+    const { memtableBytesMax, busySharesMax, checkpointAgeMsMax } = this.limits
     if (!this.isBehind(replica)) return false
     if (replica.copiedAt !== null) {
-      if (replica.state.memtableBytes < copiedMemtables * memtableBytesMax) return false
+      // Until that checkpoint is made, memory still holds what came before it.
+      const before = (replica.state.checkpointed?.index ?? 0) < replica.copiedAt ? busySharesMax : 0
+      if (replica.state.memtableBytes < (before + copiedMemtables) * memtableBytesMax) return false
       replica.copiedAt = null
     }
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true

@@ -174,6 +174,8 @@ export class Host implements Loop {
   /** A check found an entry in the journal that can't be read. */
   entryLost(id: number, index: number, why: string): void {
     const replica = this.replicas.get(id)
+    // What is applied can be saved by a checkpoint.
+    if (replica !== undefined) this.applier.catchUp(replica)
     if (replica?.halted === null) this.checkpointer.entryLost(replica, index, why)
   }
 

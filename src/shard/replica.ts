@@ -95,7 +95,7 @@ const gatheredBytesMax = 64 * 1024
 /** All groups of a node together may keep so much proposed and not committed. */
 export const nodeUncommittedBytesMax = 256 * 1024 * 1024
 
-/** What is left of it; one turn's groups share it. */
+/** What is left of it; the groups share it. */
 export interface UncommittedRoom {
   bytesLeft: number
 }

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { RoundhouseError } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { draft, type Entry, type Message, type MessageKind } from '../../src/raft/types.ts'
 import { encodeConfiguration, noConfState } from '../../src/shard/configuration.ts'
@@ -81,6 +82,26 @@ describe('a follower that nobody reads', () => {
     await lone.run(5_000)
     await commit('d')
     assert.equal(value(), 'c')
+  })
+
+  it('ends the process where the disk fails while a reader has it catch up', async ({ mock }) => {
+    const { lone, commit } = await follower()
+    await commit('a')
+    const error = new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'EIO' })
+    mock.method(lone.host.replica(7)!.state, 'put', () => {
+      throw error
+    })
+    assert.equal(lone.host.readable(3), null)
+    assert.deepEqual(lone.life.fatal, [error])
+    await lone.restart()
+    assert.equal(lone.host.quarantined.size, 0)
+  })
+
+  it('goes on when a gathered entry is found broken in the journal', async () => {
+    const { lone, commit, value } = await follower()
+    await commit('a')
+    lone.host.entryLost(7, 2, 'a wrong checksum')
+    assert.equal(value(), 'a')
   })
 
   it('applies at once in a group of the cluster itself', async () => {

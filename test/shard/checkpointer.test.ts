@@ -53,6 +53,18 @@ describe('checkpoints of a node', () => {
     assert.equal(lone.host.checkpointer.count, 1)
   })
 
+  it('leave the one that is to be copied in place, though the replica was busy before it', async () => {
+    const lone = await started({ memtableBytesMax: 1_000, checkpointAgeMsMax: 5_000 })
+    await put(lone, [1], 1, 'v'.repeat(5_000))
+    const replica = lone.host.replica(1)!
+    const index = replica.proposeVerify()
+    replica.copiedAt = index
+    lone.host.touch(replica)
+    await put(lone, [1], 1)
+    await lone.run(10_000)
+    assert.equal(replica.state.checkpointed?.index, index)
+  })
+
   it('keep the journal within its budget while writes never pause', async () => {
     const lone = await started({})
     for (let round = 0; round < 1_000; round++) {
