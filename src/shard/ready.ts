@@ -154,7 +154,7 @@ export class ReadyHandler {
 }
 
 /**
- * Every record takes the newest hard state along. So no entry is on disk without the commit index that came with it or before
+ * Each of these takes the newest hard state along. So no entry is on disk without the commit index that came with it or before
  * it: a change of configuration is never there without the knowledge that the one before it is committed.
  */
 function recordOf(replica: Replica, entries: readonly Entry[]): JournalRecord {
