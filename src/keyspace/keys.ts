@@ -120,7 +120,8 @@ export class Keys {
 
   /** The key's header, expired or not. Without `hasValue`, a string's is left out. */
   load(name: string, hasValue = true): Header | undefined {
-    // A glance will do without the value: all else of a header is numbers and text, no view of the bytes.
+    // A glance will do without the value: all else of a header is numbers and text, no view of the bytes. And only a
+    // string's header is long enough to be cut.
     const bytes = this.rows.get(this.rowOf(name), !hasValue)
     return bytes && decodeHeader(bytes, hasValue)
   }

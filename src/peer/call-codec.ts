@@ -64,6 +64,9 @@ export function decodeRequest(bytes: Bytes): CommandRequest {
       others.push(bytes.subarray(from, reader.pos))
     }
   }
+  // The router's limit counts arguments: short ones must not keep a request alive that is long for other reasons.
+  if (2 * args.reduce((sum, { length }) => sum + length, 0) < bytes.length)
+    return decodeMessage(CommandRequest, bytes)
   return Object.assign(decodeMessage(CommandRequest, Buffer.concat(others)), { args })
 }
 

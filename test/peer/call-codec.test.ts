@@ -67,6 +67,11 @@ describe('a long request', () => {
     assert.equal(decodeRequest(request).args[0]!.buffer, request.buffer)
   })
 
+  it('is not kept alive by arguments that are a small part of it', () => {
+    const request = encoded({ command: 'SET', keyBytes: long, args: [Buffer.from('v')] })
+    assert.notEqual(decodeRequest(request).args[0]!.buffer, request.buffer)
+  })
+
   it('is read as by the generated code, or refused where it is damaged', () => {
     const buffer = bytes.map(each => Buffer.from(each))
     const fields = fc.record(
