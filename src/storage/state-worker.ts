@@ -1,5 +1,6 @@
 import {
   closeSync,
+  existsSync,
   fdatasyncSync,
   fsyncSync,
   linkSync,
@@ -289,7 +290,9 @@ function placeRecords(
   openLogs(recordHome, records, partitions).close()
   const directories = new Set<string>()
   for (const { log } of places)
-    for (let path = `${records}/${log}`; path !== '.'; path = dirname(path)) directories.add(path)
+    for (let path = `${records}/${log}`; path !== '.'; path = dirname(path))
+      // A partition that was emptied may still have had a file at the sender. `openLogs` has moved its directory away.
+      if (existsSync(join(home, path))) directories.add(path)
   for (const directory of [...directories, '']) disk.syncDirectory(directory)
 }
 

@@ -182,6 +182,17 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       })
     })
 
+    it('installs a snapshot of a partition that had a file and was then emptied', async () => {
+      const state = store.open(1)
+      at(state, 5).append(one, key, [pack(some(0, 3))])
+      await state.checkpoint(meta(5))
+      at(state, 6).trim(one, 3)
+      await state.checkpoint(meta(6))
+      await moved(state, store.open(2))
+      assert.equal(at(store.open(2), 7).append(one, key, [pack(some(3, 4))]), 3)
+      assert.deepEqual(valuesOf(store.open(2)), named(3, 4))
+    })
+
     it('begins where a copy begins, over checkpoints, restarts and snapshots', async () => {
       const copied = (state: ReplicaState, index: number, from: number, to: number) =>
         at(state, index).copy(one, key, from, Array(to - from).fill(index), some(from, to))
