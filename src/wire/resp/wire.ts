@@ -24,6 +24,13 @@ export class RespWire implements Wire {
   }
 
   accept(connection: Connection): Session {
+    try {
+      void connection.caller
+    } catch (error) {
+      const { socket } = connection
+      socket.end(`-NOAUTH ${(error as Error).message}\r\n`)
+      return { drain: () => socket.end(), cut: () => socket.destroy() }
+    }
     return new Conversation(connection, this.dispatcher, this.mode)
   }
 }
