@@ -25,8 +25,8 @@ import {
   variablesOf,
 } from './config/table.ts'
 import { RoundhouseError } from './errors.ts'
-import { halfOf } from './lib/certificates.ts'
-import { loadNodeCertificates, type NodeCertificateFiles } from './lib/node-certificates.ts'
+import { halfOf } from './net/tls/certificates.ts'
+import { loadNodeCertificates, type NodeCertificateFiles } from './net/tls/node-certificates.ts'
 
 // --- For the shell --------------------------------------------------------------------------------------------------
 

@@ -14,10 +14,10 @@ import { fstatSync } from 'node:fs'
 import * as module from 'node:module'
 import { isatty } from 'node:tty'
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
-import { runCli } from './cli/cli.ts'
-import { whenNpxEnds } from './cli/npx.ts'
-import { Interrupted, type Output, type Shell } from './cli/shell.ts'
-import { type Parts, verbsFor } from './cli/verbs.ts'
+import { runCli } from './cli/core/cli.ts'
+import { whenNpxEnds } from './cli/core/npx.ts'
+import { Interrupted, type Output, type Shell } from './cli/core/shell.ts'
+import { type Parts, verbsFor } from './cli/core/subcommands.ts'
 
 // From Node 22.1 on what is loaded from here on is compiled once, not at each start.
 ;(module as { enableCompileCache?: () => unknown }).enableCompileCache?.()
@@ -27,8 +27,8 @@ const roomyHeapBytes = 1024 ** 3
 if (getHeapStatistics().heap_size_limit >= roomyHeapBytes) setFlagsFromString('--heap-growing-percent=300')
 
 const parts: Parts = {
-  startNode: async (...start) => (await import('./start-node.ts')).startNode(...start),
-  openSurvivors: async (...open) => (await import('./recover-node.ts')).openSurvivors(...open),
+  startNode: async (...start) => (await import('./server/start-node.ts')).startNode(...start),
+  openSurvivors: async (...open) => (await import('./server/recover-node.ts')).openSurvivors(...open),
   openCopies: async directory => {
     const { LmdbStateStore } = await import('./storage/lmdb-state.ts')
     // Nodes on the same machine go first.

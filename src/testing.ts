@@ -6,15 +6,15 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import type { RunningNode } from './cli/serve.ts'
-import { NodeLink } from './client/node-link.ts'
-import { type Security, securityOf } from './client/tls.ts'
+import type { RunningNode } from './cli/server/serve.ts'
+import { NodeLink } from './client/core/node-link.ts'
+import { type Security, securityOf } from './client/core/tls.ts'
 import { readSettings } from './config.ts'
 import { isError } from './errors.ts'
 import { AdminClient, type StatusResponse } from './gen/roundhouse/v1/admin.ts'
-import { freePort } from './lib/free-port.ts'
 import { createLogger, silentLogger } from './lib/logger.ts'
-import { startNode } from './start-node.ts'
+import { freePort } from './net/free-port.ts'
+import { startNode } from './server/start-node.ts'
 
 export interface ClusterOptions {
   /** 3 by default. */

@@ -3,85 +3,82 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
 
-/** folder → the folders it may import from (itself aside). What is not listed here is not allowed. */
+const base = ['lib', 'errors.ts']
+/** The other folders that each folder may import from. Anything not listed is forbidden. */
 const floors: Record<string, readonly string[]> = {
   lib: [],
   'errors.ts': [],
-  config: ['lib', 'errors.ts'],
-  'config.ts': ['config', 'lib', 'errors.ts'],
   gen: [],
-  geo: [],
-  keyspace: ['geo', 'lib', 'errors.ts'],
-  commands: ['keyspace', 'geo', 'lib', 'errors.ts'],
-  access: ['commands', 'lib', 'errors.ts'],
-  raft: ['lib', 'errors.ts'],
-  ring: ['lib', 'errors.ts'],
-  gossip: ['lib', 'errors.ts'],
-  log: ['lib', 'errors.ts'],
-  storage: ['log', 'raft', 'keyspace', 'lib', 'errors.ts'],
-  peer: ['http2', 'gen', 'commands', 'raft', 'gossip', 'lib', 'errors.ts'],
-  shard: ['raft', 'commands', 'keyspace', 'lib', 'errors.ts'],
-  node: ['shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geo', 'lib', 'errors.ts'],
-  json: ['gen', 'lib'],
-  backup: ['shard', 'log', 'keyspace', 'json', 'lib', 'errors.ts'],
-  http2: ['lib'],
-  wire: ['access', 'json', 'http2', 'node', 'peer', 'commands', 'keyspace', 'geo', 'gen', 'lib', 'errors.ts'],
-  web: ['json', 'lib'],
-  client: ['json', 'gen', 'lib', 'errors.ts'],
-  linearizability: ['gen', 'lib', 'errors.ts'],
+  geometry: [],
+  api: ['gen', 'lib'],
+  net: base,
+  config: base,
+  'config.ts': ['config', 'net', ...base],
+  raft: base,
+  ring: ['api', ...base],
+  gossip: base,
+  keyspace: ['geometry', ...base],
+  commands: ['keyspace', 'geometry', 'api', ...base],
+  log: base,
+  storage: ['log', 'raft', 'keyspace', ...base],
+  shard: ['raft', 'commands', 'keyspace', ...base],
+  metadata: ['shard', 'commands', 'keyspace', 'api', ...base],
+  node: ['metadata', 'shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geometry', 'api', ...base],
+  auth: ['wire', 'node', 'metadata', 'commands', 'net', ...base],
+  peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
+  backup: ['shard', 'log', 'keyspace', 'api', 'net', ...base],
+  wire: [
+    'auth',
+    'node',
+    'metadata',
+    'peer',
+    'commands',
+    'keyspace',
+    'geometry',
+    'api',
+    'net',
+    'gen',
+    ...base,
+  ],
+  web: ['api', 'lib'],
+  client: ['api', 'net', 'gen', ...base],
+  bench: ['client', 'api', 'net', 'gen', ...base],
   cli: [
     'backup',
-    'access',
+    'auth',
     'client',
-    'json',
     'wire',
     'node',
     'commands',
+    'api',
+    'net',
     'gen',
-    'lib',
-    'errors.ts',
     'config',
     'config.ts',
+    ...base,
   ],
-  bench: ['http2', 'client', 'linearizability', 'gen', 'lib', 'errors.ts'],
-  'schedule-backups.ts': ['backup', 'node', 'storage', 'config', 'lib'],
-  'start-node.ts': [
-    'schedule-backups.ts',
+  server: [
     'cli',
     'wire',
+    'auth',
+    'backup',
     'node',
+    'metadata',
     'shard',
     'peer',
     'storage',
     'log',
     'commands',
-    'lib',
-    'errors.ts',
+    'api',
+    'net',
     'config',
     'config.ts',
+    ...base,
   ],
-  'recover-node.ts': ['cli', 'node', 'shard', 'storage', 'log', 'lib', 'errors.ts'],
-  'testing.ts': ['start-node.ts', 'cli', 'client', 'config.ts', 'gen', 'lib', 'errors.ts'],
-  'main.ts': [
-    'start-node.ts',
-    'recover-node.ts',
-    'cli',
-    'bench',
-    'wire',
-    'node',
-    'shard',
-    'peer',
-    'storage',
-    'log',
-    'ring',
-    'commands',
-    'lib',
-    'errors.ts',
-    'config',
-    'config.ts',
-  ],
+  'testing.ts': ['server', 'cli', 'client', 'net', 'config.ts', 'gen', ...base],
+  'main.ts': ['server', 'cli', 'bench', 'storage', ...base],
 }
-const pure = ['raft', 'ring', 'gossip', 'commands', 'keyspace', 'geo', 'access']
+const pure = ['raft/', 'ring/', 'gossip/', 'commands/', 'keyspace/', 'geometry/', 'metadata/', 'auth/rules/']
 const impure =
   /from 'node:|\bDate\.now\b|\bMath\.random\b|\bset(Timeout|Interval|Immediate)\b|\bprocess\.|\basync\b|\bawait\b|\bBuffer\b/
 
@@ -135,7 +132,7 @@ describe('architecture', () => {
       loaded.add(name)
       for (const { target, typeOnly } of importsOf(name)) if (!typeOnly) load(target)
     }
-    for (const name of ['main.ts', 'cli/get.ts']) load(name)
+    for (const name of ['main.ts', 'cli/keys/get.ts']) load(name)
     const packages = /^import (?!type )[^'"]*'(?:yargs|yaml|smol-toml|pino|cli-|lmdb|koffi)/m
     const heavy = [...loaded].filter(
       name =>
@@ -146,7 +143,7 @@ describe('architecture', () => {
 
   it('keeps the pure rooms pure', () => {
     const wrong = files
-      .filter(name => pure.includes(roomOf(name)))
+      .filter(name => pure.some(folder => name.startsWith(folder)))
       .filter(name =>
         impure.test(readFileSync(join(src, name), 'utf8').replaceAll(/\/\*[\s\S]*?\*\/|\/\/.*$/gm, '')),
       )

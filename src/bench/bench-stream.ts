@@ -1,8 +1,8 @@
 /** The stream that a workload is about, and the requests that fill it: in turn to each of its partitions. */
 import { randomBytes } from 'node:crypto'
+import { tagOfSlot } from '../api/slot.ts'
 import { ProduceRequest, type Record } from '../gen/log/v1/log.ts'
 import type { Random } from '../lib/prng.ts'
-import { tagOfSlot } from '../lib/slot.ts'
 import type { BenchCluster } from './ports.ts'
 import { ValueBlock } from './value-block.ts'
 

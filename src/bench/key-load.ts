@@ -1,9 +1,9 @@
 /** Commands on keys, each sent to the node that leads its key's shard. */
 import { randomBytes } from 'node:crypto'
+import { shardOfSlot, slotOf } from '../api/slot.ts'
 import type { CommandRequest } from '../gen/clusterpb/cluster.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
 import { Prng } from '../lib/prng.ts'
-import { shardOfSlot, slotOf } from '../lib/slot.ts'
 import type { Done } from './drive.ts'
 import { type Lane, openLane } from './lane.ts'
 import { type Load, sendAll } from './load.ts'

@@ -5,7 +5,7 @@
  * each at a time.
  */
 import { type ServiceError, status } from '@grpc/grpc-js'
-import type { Security } from '../client/tls.ts'
+import type { Security } from '../client/core/tls.ts'
 import { ClusterNodeService, type CommandRequest, type CommandResponse } from '../gen/clusterpb/cluster.ts'
 import { LogService, type ProduceRequest, type ProduceResponse } from '../gen/log/v1/log.ts'
 import { Fifo } from '../lib/fifo.ts'

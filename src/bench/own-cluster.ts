@@ -4,9 +4,9 @@
  * which those of `dev start` can't. Everything is gone when it is stopped.
  */
 import { join } from 'node:path'
-import { NodeLink } from '../client/node-link.ts'
-import { securityWith } from '../client/tls.ts'
-import type { Stub, UnaryMethod } from '../client/wire.ts'
+import { NodeLink } from '../client/core/node-link.ts'
+import { securityWith } from '../client/core/tls.ts'
+import type { Stub, UnaryMethod } from '../client/core/wire.ts'
 import { AdminClient, type StatusResponse } from '../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../gen/roundhouse/v1/streams.ts'
 import { OwnProcess, ownPort, removeDirectory, temporaryDirectory } from './own-process.ts'

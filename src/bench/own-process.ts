@@ -7,7 +7,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { accessSync, constants, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
-import { freePort } from '../lib/free-port.ts'
+import { freePort } from '../net/free-port.ts'
 
 /** The end of what it printed is kept, to explain why it ended. */
 const outputCharsMax = 8_000

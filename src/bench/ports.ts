@@ -1,5 +1,5 @@
 /** Input of the bench, its ports to a cluster, and its results. */
-import type { Security } from '../client/tls.ts'
+import type { Security } from '../client/core/tls.ts'
 import type { CommandRequest, CommandResponse } from '../gen/clusterpb/cluster.ts'
 import type { MapResponse, StatsResponse } from '../gen/roundhouse/v1/admin.ts'
 import type { RunAgainst } from './against/ports.ts'

@@ -1,6 +1,7 @@
 /** Which of a client's lanes leads to the node that a key's shard is led by, or to any node where the plan says so. */
+
+import { shardOfSlot, slotOf } from '../api/slot.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
-import { shardOfSlot, slotOf } from '../lib/slot.ts'
 import type { Snapshot } from './cost.ts'
 import type { BenchCluster, BenchPlan } from './ports.ts'
 

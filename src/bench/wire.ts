@@ -4,15 +4,15 @@
  * fails at once.
  */
 import type { Socket } from 'node:net'
-import type { Security } from '../client/tls.ts'
-import { ClientConnection } from '../http2/client-connection.ts'
-import { errorCodes } from '../http2/frame.ts'
-import { requestBlock, statusIn } from '../http2/grpc-call.ts'
-import { type HeaderList, headerOf } from '../http2/hpack.ts'
-import type { Stream, StreamReceiver } from '../http2/stream.ts'
-import { dial } from '../lib/dial.ts'
-import { grpcFrame } from '../lib/grpc-frame.ts'
-import { GrpcReader } from '../lib/grpc-reader.ts'
+import type { Security } from '../client/core/tls.ts'
+import { dial } from '../net/dial.ts'
+import { grpcFrame } from '../net/grpc/frame.ts'
+import { GrpcReader } from '../net/grpc/reader.ts'
+import { ClientConnection } from '../net/http2/client-connection.ts'
+import { errorCodes } from '../net/http2/frame.ts'
+import { requestBlock, statusIn } from '../net/http2/grpc-call.ts'
+import { type HeaderList, headerOf } from '../net/http2/hpack.ts'
+import type { Stream, StreamReceiver } from '../net/http2/stream.ts'
 
 /** Answers that may come before they are read. */
 const receiveWindowBytes = 4 * 2 ** 20

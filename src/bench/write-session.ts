@@ -1,5 +1,5 @@
 /** Writes of one slot carry it: they go one after another, so all below a sequence is acknowledged. */
-import { sessionId } from '../lib/sessions.ts'
+import { sessionId } from '../api/sessions.ts'
 
 export class WriteSession {
   private readonly id = sessionId(Date.now())

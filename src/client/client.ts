@@ -3,20 +3,8 @@
  * cheap view of one engine; `with`, `stale` and `buffers` make further views of the same one, with other settings.
  */
 
-import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './addresses.ts'
-import { agentOf } from './agent.ts'
-import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './atomic.ts'
-import type { EngineReply } from './call.ts'
-import { type ConsumeOptions, Consumer } from './consumer.ts'
-import { Engine } from './engine.ts'
-import { engineDefaults } from './engine-options.ts'
-import { Geo } from './geo.ts'
-import { inputBytes, refusedInput } from './input.ts'
-import { any, duration, integer, type Kinds, oneOf, optionsOf, size, text, wordsOf } from './options.ts'
-import { Partitions } from './partitions.ts'
-import { Pipeline } from './pipeline.ts'
-import { type Produced, Producer } from './producer.ts'
-import { type NewRecord, type RecordOptions, recordOptions, wireRecord } from './record.ts'
+import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
+import { Pipeline } from './commands/pipeline.ts'
 import {
   type Decode,
   decodeBytes,
@@ -27,8 +15,7 @@ import {
   readReply,
   readValue,
   type Value,
-} from './reply.ts'
-import { Streams } from './streams.ts'
+} from './commands/reply.ts'
 import {
   type CommandSpec,
   commands,
@@ -38,9 +25,22 @@ import {
   type KeyPositions,
   keysAmong,
   type ScanOptions,
-} from './table.ts'
-import { authorizationOf, securityOf, type TlsOptions } from './tls.ts'
-import { placeOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch.ts'
+} from './commands/table.ts'
+import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './core/addresses.ts'
+import { agentOf } from './core/agent.ts'
+import type { EngineReply } from './core/call.ts'
+import { Engine } from './core/engine.ts'
+import { engineDefaults } from './core/engine-options.ts'
+import { inputBytes, refusedInput } from './core/input.ts'
+import { any, duration, integer, type Kinds, oneOf, optionsOf, size, text, wordsOf } from './core/options.ts'
+import { authorizationOf, securityOf, type TlsOptions } from './core/tls.ts'
+import { Geo } from './geo/geo.ts'
+import { type ConsumeOptions, Consumer } from './streams/consumer.ts'
+import { Partitions } from './streams/partitions.ts'
+import { type Produced, Producer } from './streams/producer.ts'
+import { type NewRecord, type RecordOptions, recordOptions, wireRecord } from './streams/record.ts'
+import { Streams } from './streams/streams.ts'
+import { placeOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch/watch.ts'
 
 export interface CallOptions {
   /** How long a call may take once it is on its way, ms, from 1 to 300,000, or such as `5s`. */

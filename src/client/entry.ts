@@ -1,8 +1,6 @@
 /** What `import { … } from 'roundhouse'` gives. */
 
-export type { WatchCursor } from '../lib/watch-cursor.ts'
-export type { AtomicAppend, AtomicCommand, AtomicResult } from './atomic.ts'
-export { CallError, type CallErrorCode, type Outcome } from './call-error.ts'
+export type { WatchCursor } from '../api/watch-cursor.ts'
 export {
   type CallOptions,
   Client,
@@ -11,7 +9,20 @@ export {
   type ProduceOptions,
   type Reply,
 } from './client.ts'
-export type { ConsumeOptions, Consumer, Positions } from './consumer.ts'
+export type { AtomicAppend, AtomicCommand, AtomicResult } from './commands/atomic.ts'
+export type { Pipeline } from './commands/pipeline.ts'
+export type { Page, ScoredMember, Value } from './commands/reply.ts'
+export type {
+  ExpireOptions,
+  Input,
+  ScanOptions,
+  SetOptions,
+  ZaddOptions,
+  ZrangeOptions,
+} from './commands/table.ts'
+export { CallError, type CallErrorCode, type Outcome } from './core/call-error.ts'
+export type { TlsOptions } from './core/tls.ts'
+export type { GeoFormat } from './geo/export.ts'
 export type {
   Geo,
   GeoArea,
@@ -24,13 +35,11 @@ export type {
   GeoSaveOptions,
   GeoThing,
   NearThing,
-} from './geo.ts'
-export type { GeoFormat } from './geo-export.ts'
-export type { GeoEvent, GeoWatcher, GeoWatchOptions } from './geo-watch.ts'
-export type { Pipeline } from './pipeline.ts'
-export type { Produced } from './producer.ts'
-export type { HeadersInput, NewRecord, RecordOptions, StreamRecord } from './record.ts'
-export type { Page, ScoredMember, Value } from './reply.ts'
+} from './geo/geo.ts'
+export type { GeoEvent, GeoWatcher, GeoWatchOptions } from './geo/watch.ts'
+export type { ConsumeOptions, Consumer, Positions } from './streams/consumer.ts'
+export type { Produced } from './streams/producer.ts'
+export type { HeadersInput, NewRecord, RecordOptions, StreamRecord } from './streams/record.ts'
 export type {
   CreateOptions,
   PartitionInfo,
@@ -39,13 +48,11 @@ export type {
   StreamInfo,
   Streams,
   TruncateOptions,
-} from './streams.ts'
-export type { ExpireOptions, Input, ScanOptions, SetOptions, ZaddOptions, ZrangeOptions } from './table.ts'
-export type { TlsOptions } from './tls.ts'
+} from './streams/streams.ts'
 export {
   CompactedError,
   type WatchEvent,
   type Watcher,
   type WatchOptions,
   type WatchTarget,
-} from './watch.ts'
+} from './watch/watch.ts'

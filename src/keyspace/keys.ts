@@ -3,7 +3,7 @@ import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { firstLimits, type JudgedLimits, limits, readLimits, wideLimits } from './limits.ts'
-import type { RowStore } from './row-store.ts'
+import type { RowStore } from './rows/row-store.ts'
 import {
   decodeHeader,
   dueKey,
@@ -18,7 +18,7 @@ import {
   readCount,
   systemRows,
   writeCount,
-} from './rows.ts'
+} from './rows/rows.ts'
 
 export type ValueType = Header['type']
 type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>

@@ -1,10 +1,10 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
-import { randomPlace } from './choice.ts'
-import { isLongName } from './element-names.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
-import { decodeField, decodeHeader, decodeScore, endOf, type Header, prefixes } from './rows.ts'
+import { isLongName } from './rows/element-names.ts'
+import { decodeField, decodeHeader, decodeScore, endOf, type Header, prefixes } from './rows/rows.ts'
+import { randomPlace } from './types/choice.ts'
 
 /**
  * Going through keys, or the elements of one, a page at a time. A page goes on behind a name: rows are ordered by their

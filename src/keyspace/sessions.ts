@@ -4,8 +4,8 @@ import { ByteReader } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import { limits } from './limits.ts'
-import type { RowStore } from './row-store.ts'
-import { dueKey, emptyRow, numberKey, prefixes, readCount, systemRows, writeCount } from './rows.ts'
+import type { RowStore } from './rows/row-store.ts'
+import { dueKey, emptyRow, numberKey, prefixes, readCount, systemRows, writeCount } from './rows/rows.ts'
 
 /**
  * Who wrote what already: the part of a replica's state that makes a retried write apply once.

@@ -1,13 +1,13 @@
 import { assert } from '../lib/assert.ts'
 import { toLatin1 } from '../lib/bytes.ts'
-import type { Fences } from './fences.ts'
-import type { Groups } from './groups.ts'
-import type { Hashes } from './hashes.ts'
+import type { Fences } from './geo/fences.ts'
+import type { Places } from './geo/objects.ts'
+import type { Groups } from './groups/groups.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
-import type { Places } from './places.ts'
-import { dueRange, endOf, numberKey, parseDueKey, prefixes, readNumberKey } from './rows.ts'
+import { dueRange, endOf, numberKey, parseDueKey, prefixes, readNumberKey } from './rows/rows.ts'
 import type { SessionTable } from './sessions.ts'
+import type { Hashes } from './types/hashes.ts'
 
 /**
  * Removes unreachable rows: expired keys, fields and sessions, and what deleted collections and trimmed lists left behind. No

@@ -2,11 +2,11 @@ import type { Release } from '../commands/machine/release.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
+import type { ClusterSettings } from '../metadata/metadata.ts'
 import type { Hash64 } from '../ring/ring.ts'
 import type { HostLimits } from '../shard/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica.ts'
-import type { ClusterSettings } from './meta-register.ts'
 import type { ClockMemory, NodeDisk, Peers } from './ports.ts'
 
 /** What a node is made with: who it is, its settings, and its ports to the world. */

@@ -1,13 +1,13 @@
 import { RoundhouseError } from '../errors.ts'
+import { type JoinRequest, metaCommands } from '../metadata/commands.ts'
+import { levelOfNode } from '../metadata/feature-level.ts'
+import { expectedOf, type RegisteredNode } from '../metadata/metadata.ts'
 import type { Host } from '../shard/host.ts'
-import type { Controller } from './controller.ts'
-import { levelOfNode } from './feature-level.ts'
-import type { ClusterAnswer, JoinAnswer, Membership } from './membership.ts'
-import { type JoinRequest, metaCommands } from './meta-commands.ts'
-import { expectedOf, type RegisteredNode } from './meta-register.ts'
+import type { Controller } from './cluster/controller.ts'
+import type { ClusterAnswer, JoinAnswer, Membership } from './cluster/membership.ts'
+import type { DigestRequest, Verifier } from './cluster/verifier.ts'
 import type { Identity } from './ports.ts'
 import { requireJoined } from './require.ts'
-import type { DigestRequest, Verifier } from './verifier.ts'
 
 /** Answers a method of its own, or gives null for one that it does not know. */
 interface Answerer {

@@ -1,13 +1,13 @@
 import type { Reply } from '../commands/command.ts'
 import type { Operation } from '../commands/machine/envelope.ts'
 import type { DiskState, MemberRecord } from '../gossip/member.ts'
-import type { RecordBody } from '../keyspace/record.ts'
+import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import type { RestoreRequest } from '../metadata/backups.ts'
+import type { StreamRecord } from '../metadata/metadata.ts'
 import type { Outbox, PeerMessage, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
-import type { CallOrder } from './call-order.ts'
-import type { RestoreRequest } from './meta-backups.ts'
-import type { StreamRecord } from './meta-register.ts'
-import type { ThingWatchService, WatchService } from './watch-ports.ts'
+import type { CallOrder } from './routing/call-order.ts'
+import type { ThingWatchService, WatchService } from './watch/ports.ts'
 
 /** The two sides of a node: what wires call (`Service`), what peers call (`PeerService`), and how it reaches peers (`Peers`). */
 

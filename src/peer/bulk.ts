@@ -10,11 +10,11 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import { crc32 } from '../lib/crc.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
+import { decodeMessage, encodeMessage } from '../net/grpc/proto-io.ts'
 import type { Transfer } from '../node/ports.ts'
 import { writeTransfer } from './call-codec.ts'
 import { cancelSoon } from './cancel.ts'
 import type { Channel } from './channel.ts'
-import { decodeMessage, encodeMessage } from './proto-io.ts'
 
 const path = '/clusterpb.ClusterNode/StreamCommand'
 

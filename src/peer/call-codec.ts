@@ -16,9 +16,9 @@ import {
 } from '../gen/clusterpb/cluster.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import { varintBytes } from '../lib/varint.ts'
+import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Session, Transfer } from '../node/ports.ts'
 import { ByteSink } from './byte-sink.ts'
-import { decodeMessage, encodeMessage, toSafeInteger } from './proto-io.ts'
 
 type Reply = CallResult['reply']
 type ListItem = Extract<Reply, { kind: 'list' }>['items'][number]

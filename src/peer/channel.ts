@@ -5,10 +5,10 @@
  * texts are no interface.)
  */
 import { type ChannelCredentials, Client, connectivityState, type ServiceError, status } from '@grpc/grpc-js'
+import { peerHeader } from '../auth/peer-proof.ts'
 import { type RemoteError, RoundhouseError } from '../errors.ts'
-import { headerInterceptor } from '../lib/call-header.ts'
-import { peerHeader } from './proof.ts'
-import { remoteErrorOf } from './status.ts'
+import { headerInterceptor } from '../net/grpc/call-header.ts'
+import { remoteErrorOf } from '../net/grpc/status.ts'
 
 export const channelOptions = {
   // Connections are not shared between channels: bulk data would find its way back onto the others' connection.

@@ -11,19 +11,19 @@
  */
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
-import { ClientConnection } from '../http2/client-connection.ts'
-import { errorCodes } from '../http2/frame.ts'
-import { requestBlock, statusIn } from '../http2/grpc-call.ts'
-import type { Stream } from '../http2/stream.ts'
+import { peerHeader } from '../auth/peer-proof.ts'
 import type { Clock } from '../lib/clock.ts'
-import { dial } from '../lib/dial.ts'
-import { writeMessage, writeParts } from '../lib/grpc-frame.ts'
 import type { Random } from '../lib/prng.ts'
+import { dial } from '../net/dial.ts'
+import { writeMessage, writeParts } from '../net/grpc/frame.ts'
+import { ClientConnection } from '../net/http2/client-connection.ts'
+import { errorCodes } from '../net/http2/frame.ts'
+import { requestBlock, statusIn } from '../net/http2/grpc-call.ts'
+import type { Stream } from '../net/http2/stream.ts'
 import type { Identity } from '../node/ports.ts'
 import type { PeerMessage } from '../shard/ports.ts'
 import type { Channels } from './channel.ts'
 import { type EncodedFrame, encodeFrames, encodeHandshake, type Lane, lanes } from './frames.ts'
-import { peerHeader } from './proof.ts'
 
 export const linkLimits = {
   /** Encoded and not yet taken by the connection, both lanes together. */

@@ -10,15 +10,15 @@ import {
   type sendUnaryData,
   type UntypedServiceImplementation,
 } from '@grpc/grpc-js'
+import { type CallerOf, requireIdentity } from '../auth/caller.ts'
 import { RoundhouseError } from '../errors.ts'
 import { AskRequest, AskResponse, PeerService as Contract } from '../gen/roundhouse/v1/peer.ts'
 import type { Clock } from '../lib/clock.ts'
+import { decodeMessage, encodeMessage } from '../net/grpc/proto-io.ts'
+import type { GrpcStatus } from '../net/grpc/status.ts'
 import type { PeerService } from '../node/ports.ts'
 import { malformedFrame } from './byte-source.ts'
-import { type CallerOf, requireIdentity } from './caller.ts'
 import { decodeFrame, identityOf, readHandshake } from './frames.ts'
-import { decodeMessage, encodeMessage } from './proto-io.ts'
-import type { GrpcStatus } from './status.ts'
 
 const raw = (bytes: Buffer) => bytes
 

@@ -6,10 +6,10 @@
  * with words, where a broken handshake would only tell it that the connection is gone (see caller.ts).
  */
 import type { ChannelCredentials } from '@grpc/grpc-js'
-import type { CertificateWatch } from '../lib/certificate-watch.ts'
-import type { Certificates } from '../lib/certificates.ts'
-import type { NodeCertificates } from '../lib/node-certificates.ts'
-import { TlsChannelCredentials } from '../lib/tls-channel.ts'
+import type { CertificateWatch } from '../net/tls/certificate-watch.ts'
+import type { Certificates } from '../net/tls/certificates.ts'
+import { TlsChannelCredentials } from '../net/tls/channel.ts'
+import type { NodeCertificates } from '../net/tls/node-certificates.ts'
 
 export interface NodeCredentials {
   /** Of the port. */

@@ -14,6 +14,7 @@ import { AskRequest, AskResponse } from '../gen/roundhouse/v1/peer.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Random } from '../lib/prng.ts'
+import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Heartbeat, Identity, Peers, Transfer } from '../node/ports.ts'
 import type { PeerMessage } from '../shard/ports.ts'
 import { BulkStream } from './bulk.ts'
@@ -23,7 +24,6 @@ import { Channels } from './channel.ts'
 import type { Lane } from './frames.ts'
 import { Link, type LinkCounters } from './link.ts'
 import { readMembers, writeMember } from './member-codec.ts'
-import { decodeMessage, encodeMessage, toSafeInteger } from './proto-io.ts'
 
 export interface GrpcPeersOptions {
   /** Who this node is; asked at every dial, for a joiner learns its cluster late. */

@@ -14,8 +14,9 @@
  * changes nothing. Bounds come before zones: "distinct zones" is a preference, as on the ring. In one zone a join copies
  * exactly the new node's share; with zones, what `spread` mends for the sake of safety may come on top.
  */
+
+import { isShardCount, shardCountMax } from '../api/slot.ts'
 import { assert } from '../lib/assert.ts'
-import { isShardCount, shardCountMax } from '../lib/slot.ts'
 import { chooseLeaders } from './leaders.ts'
 import { ReplicaTable } from './replica-table.ts'
 import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'

@@ -1,4 +1,4 @@
-import type { RowStore } from '../keyspace/row-store.ts'
+import type { RowStore } from '../keyspace/rows/row-store.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Entry, HardState, Message } from '../raft/types.ts'
 

@@ -9,8 +9,8 @@ import {
   verifyEnvelope,
 } from '../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
-import { ChangeRing } from '../keyspace/changes.ts'
-import { MovementRing } from '../keyspace/movements.ts'
+import { MovementRing } from '../keyspace/geo/movements.ts'
+import { ChangeRing } from '../keyspace/watch/changes.ts'
 import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import { BusyMap } from '../lib/busy-map.ts'

@@ -31,11 +31,11 @@ import { RoundhouseError } from '../errors.ts'
 import { assert } from '../lib/assert.ts'
 import { fromUtf8 } from '../lib/bytes.ts'
 import { crc32 } from '../lib/crc.ts'
-import { isLockName, type LockResult, lockDirectory } from '../lib/directory-lock.ts'
-import { isNoSpace } from '../lib/no-space.ts'
 import type { Random } from '../lib/prng.ts'
 import { systemReason } from '../lib/system-reason.ts'
+import { isLockName, type LockResult, lockDirectory } from './directory-lock.ts'
 import { reserveName } from './disk-space.ts'
+import { isNoSpace } from './no-space.ts'
 
 const format = 1
 const fileName = 'node.json'

@@ -8,10 +8,10 @@
  * Each file is twice as large as the one before it, up to the most: a node that holds little takes little.
  */
 import { emptyBytes } from '../lib/bytes.ts'
-import { isNoSpace } from '../lib/no-space.ts'
 import type { Disk, File } from '../log/ports.ts'
 import { zeroFill } from '../log/store.ts'
 import { align, frameAlignment } from './frame.ts'
+import { isNoSpace } from './no-space.ts'
 
 const prefix = 'segment-'
 /** Zeroes go out in commits of this size, so that a batch's sync never waits behind a whole file. */

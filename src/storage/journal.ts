@@ -14,7 +14,6 @@ import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import { Durations } from '../lib/durations.ts'
-import { isNoSpace } from '../lib/no-space.ts'
 import type { Random } from '../lib/prng.ts'
 import type { Disk } from '../log/ports.ts'
 import type { Entry } from '../raft/types.ts'
@@ -35,6 +34,7 @@ import { SegmentReferences, segmentKey } from './journal-index.ts'
 import { isStoredAt, type ReplicaLog, ReplicaLogs } from './journal-log.ts'
 import { type Damage, type Recovered, recoverJournal } from './journal-recovery.ts'
 import { eraseFrame, rewriteFrame, type Segment, SegmentFiles } from './journal-segments.ts'
+import { isNoSpace } from './no-space.ts'
 
 /** How long the last frame may be mistaken for a torn one, if it rots and the node crashes. */
 export const sealAfterMs = 50

@@ -1,5 +1,5 @@
-import { glanceBytes } from '../keyspace/row-store.ts'
-import { prefixes } from '../keyspace/rows.ts'
+import { glanceBytes } from '../keyspace/rows/row-store.ts'
+import { prefixes } from '../keyspace/rows/rows.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
 export const longRowLimits = { bytesMin: 8 * 1024, rowsMax: 128 } as const

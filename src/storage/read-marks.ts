@@ -9,8 +9,8 @@
  */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
-import { isNoSpace } from '../lib/no-space.ts'
 import { libc } from '../log/libc.ts'
+import { isNoSpace } from './no-space.ts'
 
 const fileName = 'reading'
 const slotBytes = 8

@@ -1,11 +1,10 @@
 import { RoundhouseError } from '../errors.ts'
-import { decodePartition, logStart, partitionIdOf, partitionLog } from '../keyspace/partitions.ts'
-import { sumAt, sumBytes, timestampOf } from '../keyspace/record.ts'
-import type { RecordStore } from '../keyspace/row-store.ts'
+import type { RecordStore } from '../keyspace/rows/row-store.ts'
+import { decodePartition, logStart, partitionIdOf, partitionLog } from '../keyspace/streams/partitions.ts'
+import { sumAt, sumBytes, timestampOf } from '../keyspace/streams/record.ts'
 import { assert } from '../lib/assert.ts'
 import { firstWhere } from '../lib/bisect.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import { isNoSpace } from '../lib/no-space.ts'
 import { type Packed, PackedWalk } from '../lib/packed.ts'
 import type { Random } from '../lib/prng.ts'
 import type { MapFile } from '../log/mapped-file.ts'
@@ -13,6 +12,7 @@ import type { Disk } from '../log/ports.ts'
 import { RecordBlock, recordHeaderBytes } from '../log/record-block.ts'
 import { SegmentedLog } from '../log/segmented-log.ts'
 import type { WarmSegments } from '../log/warm-segments.ts'
+import { isNoSpace } from './no-space.ts'
 
 /**
  * The logs of records of one replica: a segmented log each, in

@@ -5,7 +5,7 @@ import {
   type Partition,
   partitionIdOf,
   partitionLog,
-} from '../keyspace/partitions.ts'
+} from '../keyspace/streams/partitions.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Disk } from '../log/ports.ts'
 import { baseOffsetOf, segmentName, storeSuffix } from '../log/segment-home.ts'

@@ -14,9 +14,8 @@ import { constants } from 'node:os'
 import { dirname, join } from 'node:path'
 import { parentPort, workerData } from 'node:worker_threads'
 import { isError, RoundhouseError } from '../errors.ts'
-import { endOf, prefixes } from '../keyspace/rows.ts'
+import { endOf, prefixes } from '../keyspace/rows/rows.ts'
 import { crc32 } from '../lib/crc.ts'
-import { isNoSpace } from '../lib/no-space.ts'
 import { systemRandom } from '../lib/prng.ts'
 import { FileDisk } from '../log/file-disk.ts'
 import { freeBytes } from '../log/free-bytes.ts'
@@ -41,6 +40,7 @@ import {
   rowSalt,
   rowsName,
 } from './lmdb-env.ts'
+import { isNoSpace } from './no-space.ts'
 import { reading, workerMarks } from './read-marks.ts'
 import { openLogs, recordPartPlace } from './record-logs.ts'
 import { type PackedRow, RowDigest, rowChecksum, unpackRows } from './row-codec.ts'

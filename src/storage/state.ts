@@ -1,6 +1,6 @@
 import { isError } from '../errors.ts'
-import type { RecordStore } from '../keyspace/row-store.ts'
-import { endOf, prefixes } from '../keyspace/rows.ts'
+import type { RecordStore } from '../keyspace/rows/row-store.ts'
+import { endOf, prefixes } from '../keyspace/rows/rows.ts'
 import { isPutOnce } from '../keyspace/sessions.ts'
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'

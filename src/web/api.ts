@@ -1,5 +1,5 @@
 /** Calls to the node that serves the page. */
-import type { JsonBytes } from '../json/bytes.ts'
+import type { JsonBytes } from '../api/json/bytes.ts'
 
 export interface Problem {
   /** 0: no answer. */

@@ -1,5 +1,5 @@
 /** The first line of the page: is the cluster well, and if not, what is wrong and what to do. */
-import type { PageNode, Picture } from '../json/picture.ts'
+import type { PageNode, Picture } from '../api/json/cluster-view.ts'
 import { amount, durationText, listText } from './format.ts'
 
 export interface Health {

@@ -1,6 +1,6 @@
 /** The cluster as it is: follows `/page/events` while the page is seen, and connects anew whatever happens. */
 import { useEffect, useState } from 'preact/hooks'
-import type { Picture, SecondRow } from '../json/picture.ts'
+import type { Picture, SecondRow } from '../api/json/cluster-view.ts'
 import { call, type Problem, problemOf } from './api.ts'
 
 export interface Live {

@@ -1,7 +1,7 @@
 /** Small parts that several views use. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { PageNode } from '../json/picture.ts'
+import type { PageNode } from '../api/json/cluster-view.ts'
 import { type Problem, problemOf } from './api.ts'
 import { commandLine } from './command-line.ts'
 import { useTheme } from './theme.ts'

@@ -1,5 +1,5 @@
 /** Bytes that users stored, as text. */
-import type { JsonBytes } from '../json/bytes.ts'
+import type { JsonBytes } from '../api/json/bytes.ts'
 
 /** What is no UTF-8 is shown as base64. */
 export function textOf(bytes: JsonBytes): string {

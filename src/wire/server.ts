@@ -1,19 +1,20 @@
 /** What the node serves on its ports: the list of wires, and what they share. */
-import { GuardedGrpc, GuardedHttp } from './access/guarded-protocols.ts'
-import { Connections } from './connections.ts'
+
+import { Refusals } from '../net/refusals.ts'
 import { GrpcService } from './grpc/service.ts'
 import { Http1Wire } from './http/http1.ts'
 import { Http2Requests } from './http/http2.ts'
 import { httpService } from './http/routes.ts'
-import { Http2Wire } from './http2.ts'
-import { Listener, type Wire } from './listener.ts'
 import { LoggerheadWire } from './loggerhead/wire.ts'
-import { connectionLimits, connectionsWithin, type ServerOptions } from './options.ts'
-import { Refusals } from './refusals.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
 import { RespWire } from './resp/wire.ts'
+import { Connections } from './shared/connections.ts'
+import { GuardedGrpc, GuardedHttp } from './shared/guarded-protocols.ts'
+import { Http2Wire } from './shared/http2.ts'
+import { Listener, type Wire } from './shared/listener.ts'
+import { connectionLimits, connectionsWithin, type ServerOptions } from './shared/options.ts'
 
-export type { ServerOptions } from './options.ts'
+export type { ServerOptions } from './shared/options.ts'
 
 export interface Server {
   /** Accepted at a time. */

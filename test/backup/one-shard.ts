@@ -1,8 +1,8 @@
 /** Backups of one shard, and shards that are made of them, without a cluster. */
-import { dump } from '../../src/backup/dump.ts'
-import { type TimedRecord, WriteBack, type WriteTarget } from '../../src/backup/write-back.ts'
-import { encodeRecord } from '../../src/keyspace/record.ts'
-import type { RowStore } from '../../src/keyspace/row-store.ts'
+import { dump } from '../../src/backup/dump/dump.ts'
+import { type TimedRecord, WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
+import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
+import { encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { Shard } from '../commands/shard.ts'
 
 /** As the catalogue would have it. */

@@ -10,7 +10,7 @@ import {
   type sendUnaryData,
   status,
 } from '@grpc/grpc-js'
-import type { Output, Shell } from '../../src/cli/shell.ts'
+import type { Output, Shell } from '../../src/cli/core/shell.ts'
 import { ClusterNodeService, type CommandRequest, CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
 import { HealthCheckResponse_ServingStatus, HealthService } from '../../src/gen/grpc/health/v1/health.ts'
 import {

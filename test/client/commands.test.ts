@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
+import { commands, factsOf } from '../../src/client/commands/table.ts'
 import { type Client, connect, type GeoArea } from '../../src/client/entry.ts'
-import { commands, factsOf } from '../../src/client/table.ts'
 import { commands as served } from '../../src/commands/table.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { errorOf } from './fake-nodes.ts'

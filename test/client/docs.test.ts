@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
-import { commands } from '../../src/client/table.ts'
+import { commands } from '../../src/client/commands/table.ts'
 import { startCluster } from '../../src/testing.ts'
 import { modulePath } from '../lib/program.ts'
 

@@ -1,8 +1,9 @@
 /** Nodes that are only their wire: real servers on free ports, which note what they are asked and answer what a test says. */
+
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { type CallError, type Client, type ConnectOptions, connect } from '../../src/client/entry.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { systemClock } from '../../src/lib/clock.ts'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
 import type { Call, CallResult, ClusterStatus, NodeStatus } from '../../src/node/ports.ts'
 import { createServer, type Server } from '../../src/wire/server.ts'
 import { FakePeerService, FakeService, someStatus } from '../wire/grpc/fake-service.ts'

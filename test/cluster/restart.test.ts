@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { Load } from '../lib/cluster-load.ts'
 

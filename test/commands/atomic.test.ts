@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { Reply } from '../../src/commands/command.ts'
 import { atomicArgs, atomicReply, operationsOf, repliesOf } from '../../src/commands/server/atomic.ts'
 import { parseCall } from '../../src/commands/table.ts'
-import { encodeRecord } from '../../src/keyspace/record.ts'
+import { encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Shard } from './shard.ts'
 

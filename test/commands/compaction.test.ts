@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { Reply } from '../../src/commands/command.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/record.ts'
+import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { refusal, Shard } from './shard.ts'
 

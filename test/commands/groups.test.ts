@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { DescribedGroup } from '../../src/commands/groups/group-describe.ts'
-import type { Partition } from '../../src/keyspace/group-rows.ts'
+import type { Partition } from '../../src/keyspace/groups/rows.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { readMembership } from './membership.ts'
 import { plain, refusal, Shard } from './shard.ts'

@@ -5,7 +5,7 @@ import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { clockEnvelope, StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
 import { plain, refusal, Shard, sessionId, toBytes } from './shard.ts'
 

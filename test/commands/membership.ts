@@ -1,5 +1,5 @@
-import type { Partition } from '../../src/keyspace/group-rows.ts'
-import type { Membership } from '../../src/keyspace/groups.ts'
+import type { Membership } from '../../src/keyspace/groups/groups.ts'
+import type { Partition } from '../../src/keyspace/groups/rows.ts'
 
 /** What JOIN and HEARTBEAT answered, read again by who asked; generation 0 where there was no membership. */
 export function readMembership(items: readonly (readonly [key: string, value: string])[]): Membership {

@@ -4,8 +4,8 @@ import fc from 'fast-check'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
 import { isError } from '../../src/errors.ts'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
-import { decodeHeader, prefixes } from '../../src/keyspace/rows.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { decodeHeader, prefixes } from '../../src/keyspace/rows/rows.ts'
 import { type Plain, plain, Shard, sessionId } from './shard.ts'
 
 /**

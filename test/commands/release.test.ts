@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { levelOf, supportedLevel, thisRelease } from '../../src/commands/machine/release.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
-import { metaCommands } from '../../src/node/meta-commands.ts'
+import { metaCommands } from '../../src/metadata/commands.ts'
 
 describe('this release', () => {
   it('supports the level of every command that it has', () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import type { Plan, Reply } from '../../src/commands/command.ts'
 import {
   readElementCursor,
@@ -12,7 +13,6 @@ import { commands, parseCall } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { fromLatin1, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
 import { refusal, Shard, toBytes } from './shard.ts'
 
 /** Shards with the keys that belong there; plans are followed as a router does. */

@@ -9,7 +9,7 @@ import {
   sweepEnvelope,
 } from '../../src/commands/machine/machine.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'

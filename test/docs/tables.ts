@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { familyOf } from '../../src/cli/help.ts'
+import { familyOf } from '../../src/cli/core/help.ts'
 import { commands } from '../../src/commands/table.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/config/table.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'

@@ -9,7 +9,7 @@ import { type ClientHttp2Session, type ClientHttp2Stream, connect as connectHttp
 import { connect, type Socket } from 'node:net'
 import { describe, it, type TestContext } from 'node:test'
 import { CommandRequest } from '../../src/gen/clusterpb/cluster.ts'
-import { encodeMessage } from '../../src/peer/proto-io.ts'
+import { encodeMessage } from '../../src/net/grpc/proto-io.ts'
 import { grpcLimits } from '../../src/wire/grpc/limits.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { freePort, type NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'

@@ -2,17 +2,17 @@
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { ServiceDefinition } from '@grpc/grpc-js'
+import { authenticationDisabled } from '../../src/auth/caller.ts'
 import { CommandResponse, HeartbeatResponse } from '../../src/gen/clusterpb/cluster.ts'
-import { ClientConnection } from '../../src/http2/client-connection.ts'
-import { headerOf } from '../../src/http2/hpack.ts'
-import { framePrefixBytes, grpcFrame } from '../../src/lib/grpc-frame.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { authenticationDisabled } from '../../src/peer/caller.ts'
-import { decodeMessage } from '../../src/peer/proto-io.ts'
-import { Connection } from '../../src/wire/connections.ts'
+import { framePrefixBytes, grpcFrame } from '../../src/net/grpc/frame.ts'
+import { decodeMessage } from '../../src/net/grpc/proto-io.ts'
+import { ClientConnection } from '../../src/net/http2/client-connection.ts'
+import { headerOf } from '../../src/net/http2/hpack.ts'
+import { Refusals } from '../../src/net/refusals.ts'
 import { GrpcCalls } from '../../src/wire/grpc/calls.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
-import { Refusals } from '../../src/wire/refusals.ts'
+import { Connection } from '../../src/wire/shared/connections.ts'
 import {
   ack,
   block,
@@ -40,7 +40,7 @@ import {
   types,
   Wire,
   windowFrame,
-} from '../http2/caller.ts'
+} from '../net/http2/caller.ts'
 import type { Family } from './family.ts'
 import { connections, frozenClock, gateOptions, OneShard, throwUnexpected } from './gate.ts'
 import { Mutator } from './mutate.ts'

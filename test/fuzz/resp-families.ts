@@ -2,7 +2,7 @@
  * What Redis's clients send, broken: a command that the node's door takes, a refusal in Redis's words, or the end of it. And what a
  * Redis answers.
  */
-import { NotRedis, ReplyParser } from '../../src/backup/redis-replies.ts'
+import { NotRedis, ReplyParser } from '../../src/backup/redis-import/replies.ts'
 import { redisCommand } from '../../src/commands/redis/call.ts'
 import { redisError } from '../../src/commands/redis/error.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'

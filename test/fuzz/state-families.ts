@@ -6,11 +6,11 @@ import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { supportedLevel } from '../../src/commands/machine/release.ts'
 import { type Answer, decodeAnswer, encodeAnswer } from '../../src/commands/shared/answer.ts'
 import { RoundhouseError } from '../../src/errors.ts'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { metaCommands, RegisterReader } from '../../src/node/meta-commands.ts'
-import { metaGroup, type Register } from '../../src/node/meta-register.ts'
+import { metaCommands, RegisterReader } from '../../src/metadata/commands.ts'
+import { metaGroup, type Register } from '../../src/metadata/metadata.ts'
 import {
   decodeChange,
   decodeConfiguration,

@@ -1,4 +1,6 @@
 /** Streams from end to end: their requests, what a node asks another about them, records, groups, and files of records. */
+
+import { authenticationDisabled } from '../../src/auth/caller.ts'
 import { parseCall } from '../../src/commands/table.ts'
 import { AtomicRequest, AtomicResponse } from '../../src/gen/clusterpb/cluster.ts'
 import {
@@ -27,10 +29,11 @@ import {
   encodeMember,
   encodeOffset,
   partitionKey,
-} from '../../src/keyspace/group-rows.ts'
+} from '../../src/keyspace/groups/rows.ts'
 import { Keyspace } from '../../src/keyspace/keyspace.ts'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
-import { decodePartition } from '../../src/keyspace/partitions.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { prefixes } from '../../src/keyspace/rows/rows.ts'
+import { decodePartition } from '../../src/keyspace/streams/partitions.ts'
 import {
   decodeKept,
   decodeRecord,
@@ -38,8 +41,7 @@ import {
   keepRecord,
   recordStamp,
   timestampOf,
-} from '../../src/keyspace/record.ts'
-import { prefixes } from '../../src/keyspace/rows.ts'
+} from '../../src/keyspace/streams/record.ts'
 import { BrokenInvariant } from '../../src/lib/assert.ts'
 import { Malformed } from '../../src/lib/byte-reader.ts'
 import { type Bytes, equalBytes } from '../../src/lib/bytes.ts'
@@ -48,10 +50,9 @@ import { pack, unpack } from '../../src/lib/packed.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
-import { encodeBatch, produceLimits } from '../../src/node/stream-batch.ts'
-import { readWaitRequest } from '../../src/node/stream-tails.ts'
-import { authenticationDisabled } from '../../src/peer/caller.ts'
-import { decodeMessage, encodeMessage } from '../../src/peer/proto-io.ts'
+import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
+import { encodeBatch, produceLimits } from '../../src/node/streams/batch.ts'
+import { readWaitRequest } from '../../src/node/streams/tails.ts'
 import { openLogs, recordPartPlace } from '../../src/storage/record-logs.ts'
 import { scrubRecords } from '../../src/storage/record-scrub.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'

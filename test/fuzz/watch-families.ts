@@ -1,10 +1,11 @@
 /** Watches: what clients ask for, what nodes ask each other and answer, cursors as text. */
+
+import { cursorText, parseCursor } from '../../src/api/watch-cursor.ts'
 import { CopyStreamRequest } from '../../src/gen/roundhouse/v1/streams.ts'
 import { WatchRequest, WatchResponse } from '../../src/gen/roundhouse/v1/watch.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { cursorText, parseCursor } from '../../src/lib/watch-cursor.ts'
-import { readAnswer, readChangesRequest } from '../../src/node/changes-request.ts'
-import { decodeMessage, encodeMessage } from '../../src/peer/proto-io.ts'
+import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
+import { readAnswer, readChangesRequest } from '../../src/node/watch/changes-request.ts'
 import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
 import { WatchHandlers, watchMethods } from '../../src/wire/grpc/watch.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'

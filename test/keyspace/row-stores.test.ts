@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
-import { Overlay } from '../../src/keyspace/overlay.ts'
-import type { RowStore } from '../../src/keyspace/row-store.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
+import { Overlay } from '../../src/keyspace/rows/overlay.ts'
+import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
 import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts'
 
 const key = fc.string({ unit: fc.constantFrom('a', 'b', '\u0000', '\u00ff'), maxLength: 3 })

@@ -5,8 +5,8 @@
  */
 import { randomBytes } from 'node:crypto'
 import { Channel, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
-import { errorOf } from '../../src/cli/remote-error.ts'
-import { statusFailure } from '../../src/client/failure.ts'
+import { errorOf } from '../../src/cli/core/remote-error.ts'
+import { statusFailure } from '../../src/client/core/failure.ts'
 import type { RemoteError, RoundhouseError } from '../../src/errors.ts'
 import { ClusterNodeClient, CommandRequest, type CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
 import {

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { check } from '../../src/linearizability/check.ts'
-import { kvModel } from '../../src/linearizability/kv-model.ts'
-import type { Model } from '../../src/linearizability/model.ts'
-import type { Operation } from '../../src/linearizability/operation.ts'
-import { registerModel } from '../../src/linearizability/register-model.ts'
+import { check } from '../../src/bench/linearizability/check.ts'
+import { kvModel } from '../../src/bench/linearizability/kv-model.ts'
+import type { Model } from '../../src/bench/linearizability/model.ts'
+import type { Operation } from '../../src/bench/linearizability/operation.ts'
+import { registerModel } from '../../src/bench/linearizability/register-model.ts'
 import {
   anyOperations,
   appendCall,

@@ -6,8 +6,8 @@
  * `:key` may be missing where there is one object. `:time` (nanoseconds), `:index` and `:error` are understood, other
  * keys passed over. Values are strings, integers, nil, true, false, keywords, and vectors of two of these.
  */
-import { HistoryError } from '../../src/linearizability/event.ts'
-import type { Value } from '../../src/linearizability/operation.ts'
+import { HistoryError } from '../../src/bench/linearizability/event.ts'
+import type { Value } from '../../src/bench/linearizability/operation.ts'
 import type { JepsenLine, JepsenValue } from './jepsen.ts'
 
 const accepted =

@@ -3,8 +3,8 @@
  * search over all orders that shares nothing with it but the models.
  */
 import fc from 'fast-check'
-import type { Model, State } from '../../src/linearizability/model.ts'
-import type { Operation, Value } from '../../src/linearizability/operation.ts'
+import type { Model, State } from '../../src/bench/linearizability/model.ts'
+import type { Operation, Value } from '../../src/bench/linearizability/operation.ts'
 
 /** `[process, f, args, result, calledAt, returnedAt]`; a return of null means that the outcome is unknown. */
 export type Row = [

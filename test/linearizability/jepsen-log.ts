@@ -6,7 +6,7 @@
  *
  * There is one register. What other loggers say, and what the nemesis did, is passed over.
  */
-import { HistoryError } from '../../src/linearizability/event.ts'
+import { HistoryError } from '../../src/bench/linearizability/event.ts'
 import type { JepsenLine, JepsenValue } from './jepsen.ts'
 
 const logLine = /^(?:TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\s+(\S+)\s+-\s(.*)$/

@@ -2,8 +2,8 @@
  * How Jepsen's histories say what was asked and answered, shared by its log lines and its EDN maps: one `value` that is
  * the argument in a call and the answer (or the argument again) in a completion.
  */
-import { HistoryError, type HistoryEvent } from '../../src/linearizability/event.ts'
-import type { Operation, Value } from '../../src/linearizability/operation.ts'
+import { HistoryError, type HistoryEvent } from '../../src/bench/linearizability/event.ts'
+import type { Operation, Value } from '../../src/bench/linearizability/operation.ts'
 
 /** What stands for a value: nil, one value, a pair, or a keyword such as `:timed-out`, which explains a failure. */
 export type JepsenValue =

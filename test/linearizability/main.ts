@@ -6,11 +6,11 @@
 import { createReadStream } from 'node:fs'
 import { getSystemErrorMap } from 'node:util'
 import yargs from 'yargs'
-import { check, type Figures, type Progress, type Verdict } from '../../src/linearizability/check.ts'
-import { HistoryError } from '../../src/linearizability/event.ts'
-import type { Operation } from '../../src/linearizability/operation.ts'
-import { type History, type ModelName, models } from '../../src/linearizability/read-history.ts'
-import { windowText } from '../../src/linearizability/window-text.ts'
+import { check, type Figures, type Progress, type Verdict } from '../../src/bench/linearizability/check.ts'
+import { HistoryError } from '../../src/bench/linearizability/event.ts'
+import type { Operation } from '../../src/bench/linearizability/operation.ts'
+import { type History, type ModelName, models } from '../../src/bench/linearizability/read-history.ts'
+import { windowText } from '../../src/bench/linearizability/window-text.ts'
 import { formats, readAnyHistory } from './formats.ts'
 
 const exitCodes = { linearizable: 0, 'not-linearizable': 1, usage: 2, fault: 70, unknown: 75 } as const

@@ -2,15 +2,15 @@ import xxhash from 'xxhash-wasm'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import type { Applied } from '../../src/commands/machine/machine.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import {
   type FoundRequest,
   type JoinRequest,
   metaCommands,
   RegisterReader,
-} from '../../src/node/meta-commands.ts'
-import type { ClusterSettings, Operation, Register, RegisteredNode } from '../../src/node/meta-register.ts'
+} from '../../src/metadata/commands.ts'
+import type { ClusterSettings, Operation, Register, RegisteredNode } from '../../src/metadata/metadata.ts'
 
 const { h64 } = await xxhash()
 export const hash64 = (text: string) => h64(text)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { metaGroup } from '../../src/node/meta-register.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { Call, CallResult } from '../../src/node/ports.ts'
 import { SimCluster, SimMachine } from '../sim/sim-cluster.ts'
 

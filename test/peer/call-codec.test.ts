@@ -3,9 +3,9 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { CommandRequest, CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
 import type { CallResult } from '../../src/node/ports.ts'
 import { decodeRequest, encodeResponse, readResponse, writeResponse } from '../../src/peer/call-codec.ts'
-import { decodeMessage, encodeMessage } from '../../src/peer/proto-io.ts'
 
 type Reply = CallResult['reply']
 

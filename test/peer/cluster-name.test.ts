@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { PeerCertificate } from 'node:tls'
-import { tlsOptions } from '../../src/lib/tls-channel.ts'
+import { tlsOptions } from '../../src/net/tls/channel.ts'
 import { ClusterName } from '../../src/peer/cluster-name.ts'
 
 describe('the name of a cluster', () => {

@@ -2,7 +2,7 @@
  * Where things of a simulation are saved, and areas around them. All places lie next to the equator, at five longitudes; an area has
  * some neighbouring ones of them. So what is inside is known without geometry.
  */
-import type { Shape } from '../../src/geo/area.ts'
+import type { Shape } from '../../src/geometry/area.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 
 export interface DrawnArea {

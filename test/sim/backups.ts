@@ -2,13 +2,14 @@
  * Shards that are backed up and restored while nodes fail. A backup has all that was acknowledged before it began, as of one moment,
  * and nothing twice. What is restored, beside what is there, is the same and goes on, also where a restore was run again.
  */
-import type { Line } from '../../src/backup/lines.ts'
-import { WriteBack, type WriteTarget } from '../../src/backup/write-back.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/record.ts'
-import type { RowStore } from '../../src/keyspace/row-store.ts'
+
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
+import type { Line } from '../../src/backup/format/lines.ts'
+import { WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
+import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
+import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import type { Node } from '../../src/node/node.ts'

@@ -6,9 +6,9 @@
  * may always go (a limit must not stop progress), the window counts what it lets in, a checkpoint takes its time. The others
  * are those of production.
  */
-import { changeLimits } from '../../src/keyspace/changes.ts'
+import { changeLimits } from '../../src/keyspace/watch/changes.ts'
 import type { Node } from '../../src/node/node.ts'
-import { callBytesMax, callsMax } from '../../src/node/router.ts'
+import { callBytesMax, callsMax } from '../../src/node/routing/router.ts'
 import { readsWaitingMax } from '../../src/raft/read-only.ts'
 import type { Inflights } from '../../src/raft/tracker.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'

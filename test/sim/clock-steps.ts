@@ -3,7 +3,7 @@
  * believed must leave no trace: no stamp, and no node's idea of the time, is ahead of the true time. One that lasts is followed no
  * faster than is promised.
  */
-import { clockLimits } from '../../src/node/cluster-clock.ts'
+import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 
 /** Clocks in order are this far apart, greetings and steering included. */
 const slackMs = 750

@@ -2,7 +2,7 @@
  * A partition that is compacted under load, by whoever comes by, from what any replica says. Never to be seen: an offset with
  * two contents, offsets that do not rise, and a record that is gone though none of its key came after it.
  */
-import { decodeKept, encodeRecord } from '../../src/keyspace/record.ts'
+import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'

@@ -3,10 +3,11 @@
  * nobody else has; the others elect another one, which commits in its term and dies. Of the two that are left the one
  * with the shorter log must win, and one of them must win soon: its log ends in the later term.
  */
+
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import type { Reply } from '../../src/commands/command.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
 import { encodeChange } from '../../src/shard/configuration.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { textOf } from './client.ts'

@@ -5,7 +5,7 @@
  * and says now and then what it must not say any more.
  */
 
-import type { Membership } from '../../src/keyspace/groups.ts'
+import type { Membership } from '../../src/keyspace/groups/groups.ts'
 import { readMembership } from '../commands/membership.ts'
 import type { Client, Outcome } from './client.ts'
 import { itemsOf } from './client.ts'

@@ -11,7 +11,7 @@
  * - journals keep what they confirmed (journal-rules.ts); what callers are told stays true (answers.ts); memory and queues are
  *   bounded (bounds.ts)
  */
-import { metaGroup } from '../../src/node/meta-register.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { Configuration } from '../../src/shard/configuration.ts'
 import type { PeerMessage } from '../../src/shard/ports.ts'

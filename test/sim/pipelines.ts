@@ -5,9 +5,9 @@
  */
 import { hasCode } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { CallOrder } from '../../src/node/call-order.ts'
-import { isUnknown } from '../../src/node/failed-calls.ts'
 import { plainCall } from '../../src/node/ports.ts'
+import { CallOrder } from '../../src/node/routing/call-order.ts'
+import { isUnknown } from '../../src/node/routing/failed-calls.ts'
 import { type Client, textOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 

@@ -1,11 +1,11 @@
 /** What campaigns found, as short stories of their own: seeds change their meaning with every draw that is added. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { thisRelease } from '../../src/commands/machine/release.ts'
 import type { RoundhouseError } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
-import { metaGroup } from '../../src/node/meta-register.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import { type CopyService, plainCall } from '../../src/node/ports.ts'
 import { nextCommand, nextRelease } from './releases.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'

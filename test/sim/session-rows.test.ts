@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { MemoryRows } from '../../src/keyspace/memory-rows.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { SessionTable } from '../../src/keyspace/sessions.ts'
 import { wrongSessionRow } from './session-rows.ts'
 

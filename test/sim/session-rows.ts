@@ -4,7 +4,7 @@
  */
 import { decodeAnswer } from '../../src/commands/shared/answer.ts'
 import { limits } from '../../src/keyspace/limits.ts'
-import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows.ts'
+import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.ts'
 import { ByteReader } from '../../src/lib/byte-reader.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 

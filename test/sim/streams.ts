@@ -4,7 +4,7 @@
  * decreases. One partition is written by atomic entries alone, each with a count in a key beside it: they must agree.
  */
 import type { Reply } from '../../src/commands/command.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/record.ts'
+import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import type { Client, Outcome } from './client.ts'

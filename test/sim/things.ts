@@ -4,10 +4,11 @@
  * twice or in another order; nor two things apart that every entry moves together. Each thing is written by one client at a time; one whose write is of unknown outcome is left alone
  * from then on, with what may or may not have happened at its end.
  */
-import { shapeWords } from '../../src/keyspace/fences.ts'
-import { decodeKept } from '../../src/keyspace/record.ts'
+
+import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/api/slot.ts'
+import { shapeWords } from '../../src/keyspace/geo/fences.ts'
+import { decodeKept } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
-import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/lib/slot.ts'
 import { type DrawnArea, Road, wholeEarth } from './areas.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'

@@ -3,12 +3,12 @@
  * contents of one change, a cursor that goes back, or one that passes over a change which any replica applied, unless the
  * watch said that it was COMPACTED. What replicas applied is read from their own rings.
  */
-import type { Change } from '../../src/keyspace/changes.ts'
+import type { Change } from '../../src/keyspace/watch/changes.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
-import { metaGroup } from '../../src/node/meta-register.ts'
+import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { Node } from '../../src/node/node.ts'
-import type { OpenWatch } from '../../src/node/watch-ports.ts'
+import type { OpenWatch } from '../../src/node/watch/ports.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
 const everything = { kind: 'prefix', prefix: '' } as const

@@ -1,16 +1,17 @@
 /**
  * What clients do to a simulated cluster, and what they may rightly expect. Registers, counters and texts go into a
- * history that is searched for an order afterwards (src/linearizability); the other families have rules of their own, that need
+ * history that is searched for an order afterwards (src/bench/linearizability); the other families have rules of their own, that need
  * no search: nothing that was acknowledged is missing, nothing is there twice or was never written, nothing that was gone
  * comes back.
  */
+
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
+import { check } from '../../src/bench/linearizability/check.ts'
+import { kvModel } from '../../src/bench/linearizability/kv-model.ts'
+import type { Value } from '../../src/bench/linearizability/operation.ts'
 import { commands } from '../../src/commands/table.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { shardOfSlot, slotOf } from '../../src/lib/slot.ts'
-import { check } from '../../src/linearizability/check.ts'
-import { kvModel } from '../../src/linearizability/kv-model.ts'
-import type { Value } from '../../src/linearizability/operation.ts'
 import { randomCall } from '../commands/redis/random-calls.ts'
 import { Backups } from './backups.ts'
 import { type CallCounters, Client, History, itemsOf, type Outcome, Session } from './client.ts'

@@ -20,9 +20,9 @@ import { createInterface } from 'node:readline'
 import { after, describe, it } from 'node:test'
 import fc from 'fast-check'
 import { isError } from '../../src/errors.ts'
-import { lockDirectory } from '../../src/lib/directory-lock.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { openDataDirectory, parseIdentity } from '../../src/storage/data-directory.ts'
+import { lockDirectory } from '../../src/storage/directory-lock.ts'
 import { programArguments } from '../lib/program.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'data-'))

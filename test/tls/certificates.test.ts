@@ -3,8 +3,8 @@ import { writeFileSync } from 'node:fs'
 import { before, describe, it } from 'node:test'
 import { readSettings } from '../../src/config.ts'
 import { isError } from '../../src/errors.ts'
-import { type CertificateFiles, loadCertificates, namesHost } from '../../src/lib/certificates.ts'
-import { nodeOfUri, nodeUri } from '../../src/lib/node-uri.ts'
+import { type CertificateFiles, loadCertificates, namesHost } from '../../src/net/tls/certificates.ts'
+import { nodeOfUri, nodeUri } from '../../src/net/tls/node-uri.ts'
 import { CertificateDirectory, openssl } from './certificates.ts'
 
 describe('certificates of a node', () => {

@@ -3,7 +3,7 @@ import { execFileSync } from 'node:child_process'
 import { copyFileSync, cpSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import type { CertificateFiles } from '../../src/lib/certificates.ts'
+import type { CertificateFiles } from '../../src/net/tls/certificates.ts'
 
 export const certsProgram = resolve(import.meta.dirname, '../../certs.sh')
 

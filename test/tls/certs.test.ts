@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { chmodSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { isIssuedBy, subjectOf } from '../../src/lib/certificates.ts'
+import { isIssuedBy, subjectOf } from '../../src/net/tls/certificates.ts'
 import { CertificateDirectory, certsProgram, emptyDirectory } from './certificates.ts'
 
 const certificate = (home: CertificateDirectory, name: string) =>

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { rmSync } from 'node:fs'
 import { describe, it } from 'node:test'
-import { checkCertificates, devTlsOf } from '../../src/cli/dev-tls.ts'
+import { checkCertificates, devTlsOf } from '../../src/cli/dev/tls.ts'
 import { isError } from '../../src/errors.ts'
-import { subjectOf } from '../../src/lib/certificates.ts'
+import { subjectOf } from '../../src/net/tls/certificates.ts'
 import { CertificateDirectory } from './certificates.ts'
 
 const mistakesOf = (run: () => unknown): string => {

@@ -1,15 +1,15 @@
 /** The real gRPC port over TLS, with fakes behind it, as start-node.ts puts it together. */
 import { readFileSync } from 'node:fs'
-import { CertificateWatch } from '../../src/lib/certificate-watch.ts'
-import { type CertificateFiles, loadCertificates } from '../../src/lib/certificates.ts'
+import type { AccessControl } from '../../src/auth/access.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { type LogFields, type Logger, silentLogger } from '../../src/lib/logger.ts'
-import { loadNodeCertificates, type NodeCertificates, pathsOf } from '../../src/lib/node-certificates.ts'
-import { TlsChannelCredentials } from '../../src/lib/tls-channel.ts'
-import type { AccessControl } from '../../src/wire/access/access.ts'
-import type { ConnectionLimits } from '../../src/wire/options.ts'
-import type { Refusal } from '../../src/wire/refusals.ts'
+import type { Refusal } from '../../src/net/refusals.ts'
+import { CertificateWatch } from '../../src/net/tls/certificate-watch.ts'
+import { type CertificateFiles, loadCertificates } from '../../src/net/tls/certificates.ts'
+import { TlsChannelCredentials } from '../../src/net/tls/channel.ts'
+import { loadNodeCertificates, type NodeCertificates, pathsOf } from '../../src/net/tls/node-certificates.ts'
 import { createServer } from '../../src/wire/server.ts'
+import type { ConnectionLimits } from '../../src/wire/shared/options.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 
 export interface LogLine {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { PageNode, Picture, ShardRow } from '../../src/json/picture.ts'
+import type { PageNode, Picture, ShardRow } from '../../src/api/json/cluster-view.ts'
 import { commandLine } from '../../src/web/command-line.ts'
 import { bytesText, countText, durationText, latencyText, listText } from '../../src/web/format.ts'
 import { healthOf } from '../../src/web/health.ts'

@@ -3,7 +3,7 @@
  * after it. Writes and reads go to the leader, where they cost it least.
  */
 import { join } from 'node:path'
-import { securityOf } from '../../client/tls.ts'
+import { securityOf } from '../../client/core/tls.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { inPath, OwnProcess, ownPort, removeDirectory, temporaryDirectory } from '../own-process.ts'
 import { etcdPaths, putRequest, rangeRequest, rangeValue, statusOf } from './etcd-messages.ts'

@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { grpcFrame } from '../../lib/grpc-frame.ts'
+import { grpcFrame } from '../../net/grpc/frame.ts'
 import { cpuOf, OwnProcess } from '../own-process.ts'
 
 export interface H2loadCommand {

@@ -3,7 +3,7 @@
  * the only difference between the sides is what their servers make of a call. Where a node is killed, what is asked of it
  * fails at once, and once.
  */
-import type { Security } from '../../client/tls.ts'
+import type { Security } from '../../client/core/tls.ts'
 import { Wire } from '../wire.ts'
 
 export type RawAnswer = (failure: string | null, response: Uint8Array) => void

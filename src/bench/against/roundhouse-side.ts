@@ -1,7 +1,8 @@
 /** Our side: a cluster that runs already, or one that is started for the comparison. Each call goes to the key's leader. */
+
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { ClusterNodeService, CommandRequest, CommandResponse, Read } from '../../gen/clusterpb/cluster.ts'
 import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { shardOfSlot, slotOf } from '../../lib/slot.ts'
 import { OwnCluster, type OwnClusterOptions } from '../own-cluster.ts'
 import type { BenchCluster } from '../ports.ts'
 import type { CallName } from './ports.ts'

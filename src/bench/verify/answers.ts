@@ -1,7 +1,7 @@
 /** What nodes answer, as the history and the ledger keep it. */
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import type { Value } from '../../linearizability/operation.ts'
-import type { RecordedCall, Recorder } from '../../linearizability/recorder.ts'
+import type { Value } from '../linearizability/operation.ts'
+import type { RecordedCall, Recorder } from '../linearizability/recorder.ts'
 import type { Answer, Caller, Deadline } from './calls.ts'
 import type { Outcome, SeriesKind } from './ledger.ts'
 

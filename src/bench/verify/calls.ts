@@ -6,10 +6,11 @@
  *   refused   certainly nothing was done: no try did more than be refused
  *   unknown   a try of a write was not answered: it may take effect, now or later
  */
+
+import { sessionId } from '../../api/sessions.ts'
 import type { ErrorKind } from '../../errors.ts'
 import { CommandRequest, type CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import type { Random } from '../../lib/prng.ts'
-import { sessionId } from '../../lib/sessions.ts'
 
 export interface Store {
   /** Where a try may go. */

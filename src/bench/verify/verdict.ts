@@ -4,11 +4,11 @@
  * otherwise unknown.
  */
 import { createReadStream } from 'node:fs'
-import { check, type Verdict } from '../../linearizability/check.ts'
-import type { Model } from '../../linearizability/model.ts'
-import type { Operation } from '../../linearizability/operation.ts'
-import { readHistory } from '../../linearizability/read-history.ts'
-import type { Window } from '../../linearizability/window.ts'
+import { check, type Verdict } from '../linearizability/check.ts'
+import type { Model } from '../linearizability/model.ts'
+import type { Operation } from '../linearizability/operation.ts'
+import { readHistory } from '../linearizability/read-history.ts'
+import type { Window } from '../linearizability/window.ts'
 import type { FinalReads } from './final-reads.ts'
 import type { Ledger } from './ledger.ts'
 

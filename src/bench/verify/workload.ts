@@ -6,10 +6,11 @@
  * Registers, counters and lists are left and begun anew after some use: what is unknown about them would pile up, and
  * the checker's work with it. Memory grows with the calls and is bounded by their number (`callsMax`, `onceMax`).
  */
+
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Random } from '../../lib/prng.ts'
-import { shardOfSlot, slotOf } from '../../lib/slot.ts'
-import type { Value } from '../../linearizability/operation.ts'
-import type { Recorder } from '../../linearizability/recorder.ts'
+import type { Value } from '../linearizability/operation.ts'
+import type { Recorder } from '../linearizability/recorder.ts'
 import { type Answer, Caller, type Store } from './calls.ts'
 import { Watcher, WorkloadClient } from './clients.ts'
 import { Ledger, type Series, type SeriesKind } from './ledger.ts'

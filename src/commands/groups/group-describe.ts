@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { Partition } from '../../keyspace/group-rows.ts'
+import type { Partition } from '../../keyspace/groups/rows.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { quote, toUtf8 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'

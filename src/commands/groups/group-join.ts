@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import { strategies } from '../../keyspace/assignment.ts'
-import type { Joining } from '../../keyspace/groups.ts'
+import { strategies } from '../../keyspace/groups/assignment.ts'
+import type { Joining } from '../../keyspace/groups/groups.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
 import { write } from '../command.ts'

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { decodeWhole, type WholeValue } from '../../keyspace/whole-value.ts'
+import { decodeWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'

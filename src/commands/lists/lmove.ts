@@ -1,4 +1,4 @@
-import type { End } from '../../keyspace/lists.ts'
+import type { End } from '../../keyspace/types/lists.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { moveElement } from '../shared/move-element.ts'

@@ -1,4 +1,4 @@
-import type { ListSearch } from '../../keyspace/lists.ts'
+import type { ListSearch } from '../../keyspace/types/lists.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { int64Min, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'

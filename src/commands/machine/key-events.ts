@@ -1,4 +1,4 @@
-import type { ChangeKind, EventSource } from '../../keyspace/changes.ts'
+import type { ChangeKind, EventSource } from '../../keyspace/watch/changes.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { eventsOf } from '../redis/events.ts'
 import { sweep } from '../server/sweep.ts'

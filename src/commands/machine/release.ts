@@ -1,5 +1,5 @@
-import { shortNameBytesMax } from '../../keyspace/element-names.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { shortNameBytesMax } from '../../keyspace/rows/element-names.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { commands } from '../table.ts'
 import type { CommandTable } from './machine.ts'

@@ -1,4 +1,4 @@
-import type { Choice } from '../../keyspace/choice.ts'
+import type { Choice } from '../../keyspace/types/choice.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { int64Min, parseAmount } from './integer.ts'
 import { refuseOptions, refuseSyntax } from './refusals.ts'

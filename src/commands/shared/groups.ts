@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { Partition } from '../../keyspace/group-rows.ts'
-import type { Membership } from '../../keyspace/groups.ts'
+import type { Membership } from '../../keyspace/groups/groups.ts'
+import type { Partition } from '../../keyspace/groups/rows.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, quote, toLatin1 } from '../../lib/bytes.ts'
 import type { Command, ListItem, Reply } from '../command.ts'

@@ -1,6 +1,6 @@
+import { slotOf } from '../../api/slot.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
-import { slotOf } from '../../lib/slot.ts'
 
 /** Of commands that take two keys to be one entry. Throws CROSS_SHARD, which names both. */
 export function checkOneSlot(first: Bytes, other: Bytes): void {

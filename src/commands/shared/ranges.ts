@@ -1,5 +1,5 @@
-import type { Place } from '../../keyspace/counted-tree.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { Place } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseIndex } from './lists.ts'
 import { refuseMemberBound, refuseScoreBound } from './refusals.ts'

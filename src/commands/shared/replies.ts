@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { Entry } from '../../keyspace/counted-tree.ts'
 import { limits } from '../../keyspace/limits.ts'
+import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import type { ListItem, Reply } from '../command.ts'
 import { scoreBytes } from './score.ts'

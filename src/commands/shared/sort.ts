@@ -1,7 +1,7 @@
+import { slotOf } from '../../api/slot.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { slotOf } from '../../lib/slot.ts'
 import { parseIndex } from './lists.ts'
 import { refuseOptions, refuseSyntax } from './refusals.ts'
 import { valueList } from './replies.ts'

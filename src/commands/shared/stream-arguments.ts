@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { PartitionId } from '../../keyspace/partitions.ts'
-import { validateRecord } from '../../keyspace/record.ts'
+import type { PartitionId } from '../../keyspace/streams/partitions.ts'
+import { validateRecord } from '../../keyspace/streams/record.ts'
 import { type Bytes, fromLatin1, quote } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'

@@ -1,5 +1,5 @@
-import type { Entry } from '../../keyspace/counted-tree.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { parseAmount } from './integer.ts'

@@ -1,4 +1,4 @@
-import type { AddRule } from '../../keyspace/sorted-sets.ts'
+import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { refuseNotANumber, refuseOptions, refuseSyntax } from '../shared/refusals.ts'

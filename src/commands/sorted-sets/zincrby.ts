@@ -1,4 +1,4 @@
-import type { AddRule } from '../../keyspace/sorted-sets.ts'
+import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { write } from '../command.ts'
 import { refuseNotANumber } from '../shared/refusals.ts'
 import { valueOrNil } from '../shared/replies.ts'

@@ -1,4 +1,4 @@
-import { shuffled } from '../../keyspace/choice.ts'
+import { shuffled } from '../../keyspace/types/choice.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { checkChoice, readChoice } from '../shared/chosen.ts'

@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import { decodeKept } from '../../keyspace/record.ts'
+import { decodeKept } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'

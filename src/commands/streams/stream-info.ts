@@ -1,4 +1,4 @@
-import { recordCount } from '../../keyspace/partitions.ts'
+import { recordCount } from '../../keyspace/streams/partitions.ts'
 import { read } from '../command.ts'
 import { partitionOf, partitionUsage, texts } from '../shared/stream-arguments.ts'
 

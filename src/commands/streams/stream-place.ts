@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import type { PlacedRecord } from '../../keyspace/partitions.ts'
+import type { PlacedRecord } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'

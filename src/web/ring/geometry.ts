@@ -5,7 +5,7 @@
  *   slots    16,384 cells: 16 slots from the outside in, then the next column
  *   hubs     the nodes, each with the replicas that it holds
  */
-import { slotCount } from '../../lib/slot.ts'
+import { slotCount } from '../../api/slot.ts'
 
 export const bands = { tokens: [0.965, 1], slots: [0.745, 0.95], hubs: 0.7 } as const
 export const slotsPerColumn = 16

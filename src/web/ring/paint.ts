@@ -1,5 +1,5 @@
 /** Draws the ring on a canvas whose middle is 0, 0 and whose radius is 1. */
-import type { Picture } from '../../json/picture.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
 import { isDown } from '../health.ts'
 import { bands, type Hub, onCircle, seedRadius } from './geometry.ts'
 import type { Replicas } from './replicas.ts'

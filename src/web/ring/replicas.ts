@@ -2,7 +2,7 @@
  * The replicas as dots that wander: each lives at the hub of its node, those that lead in the middle. One that is copied to
  * another node sets out from the leader that it is copied from.
  */
-import type { Picture } from '../../json/picture.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
 import { type Hub, type Point, seed } from './geometry.ts'
 
 export interface Dot {

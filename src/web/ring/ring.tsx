@@ -4,9 +4,9 @@
  * of one stands below it as text.
  */
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
-import type { Picture } from '../../json/picture.ts'
-import { addHeat } from '../../lib/heat.ts'
-import { shardOfSlot, slotCount, slotsOfShard } from '../../lib/slot.ts'
+import { addHeat } from '../../api/heat.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
+import { shardOfSlot, slotCount, slotsOfShard } from '../../api/slot.ts'
 import { amount, countText, listText } from '../format.ts'
 import { isStill, useTheme } from '../theme.ts'
 import { hubs, slotAt } from './geometry.ts'

@@ -1,7 +1,8 @@
 /** The band of slots as pixels: for each pixel its slot is known, so a new picture is one look-up for each. */
-import type { Picture } from '../../json/picture.ts'
-import { addHeat, heatLevel } from '../../lib/heat.ts'
-import { shardOfSlot, slotCount } from '../../lib/slot.ts'
+
+import { addHeat, heatLevel } from '../../api/heat.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
+import { shardOfSlot, slotCount } from '../../api/slot.ts'
 import { mix, type Rgb, rgbOf } from '../colors.ts'
 import { slotAt } from './geometry.ts'
 

@@ -1,7 +1,8 @@
 /** The first view: a sentence, what to do, then figures, the ring and the nodes. */
-import type { Picture } from '../../json/picture.ts'
-import { addHeat } from '../../lib/heat.ts'
-import { slotCount, slotsOfShard } from '../../lib/slot.ts'
+
+import { addHeat } from '../../api/heat.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
+import { slotCount, slotsOfShard } from '../../api/slot.ts'
 import { call } from '../api.ts'
 import { Chart } from '../chart.tsx'
 import { isOfCheckout } from '../command-line.ts'

@@ -1,7 +1,7 @@
 /** One key: what it holds, how long it stays, where it is. Texts can be edited; all else by a command. */
 import { useState } from 'preact/hooks'
-import type { JsonBytes } from '../../json/bytes.ts'
-import { slotOf } from '../../lib/slot.ts'
+import type { JsonBytes } from '../../api/json/bytes.ts'
+import { slotOf } from '../../api/slot.ts'
 import { type Reply, run } from '../api.ts'
 import { amount, durationText } from '../format.ts'
 import { useLive } from '../live.ts'

@@ -1,6 +1,6 @@
 /** Keys by their beginning, and beside them the one that was chosen. */
 import { useEffect, useState } from 'preact/hooks'
-import type { JsonBytes } from '../../json/bytes.ts'
+import type { JsonBytes } from '../../api/json/bytes.ts'
 import { type Problem, problemOf, run } from '../api.ts'
 import { amount } from '../format.ts'
 import { Trouble } from '../parts.tsx'

@@ -1,5 +1,5 @@
 /** One node: how it is, and what it holds. */
-import type { Picture } from '../../json/picture.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import { isDown } from '../health.ts'
 import { Command, Facts, Meter } from '../parts.tsx'

@@ -1,7 +1,8 @@
 /** One shard: who has it, and which of its slots are busy. */
-import type { Picture } from '../../json/picture.ts'
-import { addHeat, heatLevel } from '../../lib/heat.ts'
-import { slotCount, slotsOfShard } from '../../lib/slot.ts'
+
+import { addHeat, heatLevel } from '../../api/heat.ts'
+import type { Picture } from '../../api/json/cluster-view.ts'
+import { slotCount, slotsOfShard } from '../../api/slot.ts'
 import { countText } from '../format.ts'
 import { Command, Facts, NodeName } from '../parts.tsx'
 import { useTheme } from '../theme.ts'

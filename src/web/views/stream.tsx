@@ -1,6 +1,6 @@
 /** One stream: its partitions, who reads it and how far, and its last records as they come. */
 import { useState } from 'preact/hooks'
-import type { GroupView, StreamView as View } from '../../json/stream-view.ts'
+import type { GroupView, StreamView as View } from '../../api/json/stream-view.ts'
 import { call, get } from '../api.ts'
 import { amount, bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'

@@ -1,5 +1,5 @@
 /** All streams, with who is furthest behind. */
-import type { StreamSummary } from '../../json/stream-view.ts'
+import type { StreamSummary } from '../../api/json/stream-view.ts'
 import { get } from '../api.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'

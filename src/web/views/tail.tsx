@@ -3,8 +3,8 @@
  * and says how many it left out: a busy stream must not flood the browser.
  */
 import { useEffect, useRef, useState } from 'preact/hooks'
-import type { JsonBytes } from '../../json/bytes.ts'
-import type { StreamView } from '../../json/stream-view.ts'
+import type { JsonBytes } from '../../api/json/bytes.ts'
+import type { StreamView } from '../../api/json/stream-view.ts'
 import { call, type Problem, problemOf } from '../api.ts'
 import { amount } from '../format.ts'
 import { Trouble } from '../parts.tsx'

@@ -32,10 +32,10 @@ import {
   type ShardStatus as WireShard,
 } from '../../gen/roundhouse/v1/admin.ts'
 import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
+import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../../node/ports.ts'
-import { encodeMessage } from '../../peer/proto-io.ts'
-import type { Connections } from '../connections.ts'
-import type { ServerOptions } from '../options.ts'
+import type { Connections } from '../shared/connections.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
 export const adminMethods = {

@@ -1,7 +1,7 @@
 /** Header blocks of answers: the same bytes for all callers, whatever came before. */
 
-import { encodeHeaders, type HeaderList } from '../../http2/hpack.ts'
-import type { GrpcStatus } from '../../peer/status.ts'
+import type { GrpcStatus } from '../../net/grpc/status.ts'
+import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
 
 const answerFields = [':status', '200', 'content-type', 'application/grpc+proto']
 

@@ -6,9 +6,9 @@ import { RoundhouseError } from '../../errors.ts'
 import type { AtomicRequest, Append as WireAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { CallResult, Service, Session } from '../../node/ports.ts'
 import { readRequest, readSession, writeResponse } from '../../peer/call-codec.ts'
-import { encodeMessage } from '../../peer/proto-io.ts'
 
 /**
  * clusterpb.ClusterNode/Atomic: commands and appends of records as the arguments of one ATOMIC call, and its replies apart

@@ -9,6 +9,7 @@ import type {
   sendUnaryData,
   UntypedServiceImplementation,
 } from '@grpc/grpc-js'
+import { type Caller, type CallerOf, requireIdentity, requireNode } from '../../auth/caller.ts'
 import { RoundhouseError } from '../../errors.ts'
 import {
   AtomicRequest,
@@ -19,8 +20,10 @@ import {
   HeartbeatResponse,
 } from '../../gen/clusterpb/cluster.ts'
 import { crc32 } from '../../lib/crc.ts'
-import { CallOrder } from '../../node/call-order.ts'
+import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
+import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call, Session } from '../../node/ports.ts'
+import { CallOrder } from '../../node/routing/call-order.ts'
 import {
   decodeRequest,
   encodeResponse,
@@ -30,11 +33,8 @@ import {
   writeChunk,
   writeErrorResponse,
 } from '../../peer/call-codec.ts'
-import { type Caller, type CallerOf, requireIdentity, requireNode } from '../../peer/caller.ts'
 import { readMembers, writeMember } from '../../peer/member-codec.ts'
-import { encodeMessage, toSafeInteger } from '../../peer/proto-io.ts'
-import { factsOf, isExpected, statusOf } from '../../peer/status.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { readAtomic, writeAtomic } from './atomic.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'

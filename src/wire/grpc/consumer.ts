@@ -6,9 +6,9 @@
 import type { ServerWritableStream } from '@grpc/grpc-js'
 import { isError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { isTransient } from '../../node/controller.ts'
+import { isTransient } from '../../node/cluster/controller.ts'
 import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
-import type { CallMemory } from '../connections.ts'
+import type { CallMemory } from '../shared/connections.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'
 
 export type Position =

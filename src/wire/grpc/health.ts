@@ -7,7 +7,7 @@ import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc
 import type { HealthImplementation } from 'grpc-health-check'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { statusOf } from '../../peer/status.ts'
+import { statusOf } from '../../net/grpc/status.ts'
 import type { GrpcCall } from './call.ts'
 import type { GrpcCalls } from './calls.ts'
 import { grpcLimits } from './limits.ts'

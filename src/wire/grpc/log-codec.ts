@@ -5,13 +5,13 @@
  */
 import type { BinaryReader } from '@bufbuild/protobuf/wire'
 import type { ProduceRequest } from '../../gen/log/v1/log.ts'
-import { type RecordHeader, RecordPositions } from '../../keyspace/record.ts'
+import { type RecordHeader, RecordPositions } from '../../keyspace/streams/record.ts'
 import { ByteReader } from '../../lib/byte-reader.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { varintBytes } from '../../lib/varint.ts'
+import type { Decoder } from '../../net/grpc/proto-io.ts'
 import type { Produced, ProducedRecord } from '../../node/ports.ts'
-import { produceLimits } from '../../node/stream-batch.ts'
-import type { Decoder } from '../../peer/proto-io.ts'
+import { produceLimits } from '../../node/streams/batch.ts'
 
 /** A ProduceRequest with its records as the node takes them. */
 export interface ArrivedBatch extends Pick<ProduceRequest, 'stream' | 'session' | 'sequence' | 'ackedBelow'> {

@@ -19,8 +19,9 @@ import {
   LogService,
 } from '../../gen/log/v1/log.ts'
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import { CallOrder } from '../../node/call-order.ts'
-import { defaultStream } from '../../node/meta-streams.ts'
+import { defaultStream } from '../../metadata/streams.ts'
+import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
+import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import {
   type Batch,
   offsetAt,
@@ -29,10 +30,9 @@ import {
   type Session,
   type StreamService,
 } from '../../node/ports.ts'
+import { CallOrder } from '../../node/routing/call-order.ts'
 import { callLimits } from '../../peer/call-codec.ts'
-import { encodeMessage, toSafeInteger } from '../../peer/proto-io.ts'
-import { isExpected, statusOf } from '../../peer/status.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { Consumer, type Position, startOf } from './consumer.ts'
 import { grpcLimits } from './limits.ts'
 import {

@@ -6,10 +6,10 @@
 import type { MethodDefinition, ServerUnaryCall, sendUnaryData } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { type Decoder, decodeMessage, hasMoreFields } from '../../net/grpc/proto-io.ts'
+import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
 import { callLimits } from '../../peer/call-codec.ts'
-import { type Decoder, decodeMessage, hasMoreFields } from '../../peer/proto-io.ts'
-import { type GrpcStatus, isExpected, statusOf } from '../../peer/status.ts'
-import type { CallMemory } from '../connections.ts'
+import type { CallMemory } from '../shared/connections.ts'
 import { grpcLimits } from './limits.ts'
 import type { Sized } from './ordered-window.ts'
 

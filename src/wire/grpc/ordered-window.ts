@@ -11,7 +11,7 @@
  *   requests in →  [ answered | running | answered | running ]  → responses out, from the left, as far as answered
  */
 import type { ServerDuplexStream } from '@grpc/grpc-js'
-import type { CallMemory } from '../connections.ts'
+import type { CallMemory } from '../shared/connections.ts'
 
 export interface WindowLimits {
   readonly requestsMax: number

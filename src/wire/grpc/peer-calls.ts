@@ -5,11 +5,11 @@
 import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js'
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call } from '../../node/ports.ts'
 import { decodeCalls, PackedWriter, unansweredMax } from '../../peer/call-messages.ts'
-import { isExpected, statusOf } from '../../peer/status.ts'
-import type { CallMemory } from '../connections.ts'
-import type { ServerOptions } from '../options.ts'
+import type { CallMemory } from '../shared/connections.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { memoryOf } from './method.ts'
 
 type CallsStream = ServerDuplexStream<Buffer, Buffer>

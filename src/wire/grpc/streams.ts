@@ -19,9 +19,9 @@ import {
   TruncateStreamResponse,
   type Stream as WireStream,
 } from '../../gen/roundhouse/v1/streams.ts'
+import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { PartitionStatus, StreamService } from '../../node/ports.ts'
-import { encodeMessage, toSafeInteger } from '../../peer/proto-io.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
 type StreamRecord = ReturnType<StreamService['list']>[number]

@@ -1,6 +1,6 @@
 /** What is answered where bytes came that are no request. */
 import { RoundhouseError } from '../../errors.ts'
-import type { Unreadable } from '../../lib/grpc-reader.ts'
+import type { Unreadable } from '../../net/grpc/reader.ts'
 
 export function notOneMessage(): RoundhouseError {
   const accepted = 'one gRPC message: 0, its length in 4 bytes, its bytes'

@@ -17,12 +17,12 @@ import {
   WatchResponse,
 } from '../../gen/roundhouse/v1/watch.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
+import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
+import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Service } from '../../node/ports.ts'
-import type { OpenWatch, WatchOptions, WatchResult } from '../../node/watch-ports.ts'
-import { encodeMessage, toSafeInteger } from '../../peer/proto-io.ts'
-import { isExpected, statusOf } from '../../peer/status.ts'
-import type { CallMemory } from '../connections.ts'
-import type { ServerOptions } from '../options.ts'
+import type { OpenWatch, WatchOptions, WatchResult } from '../../node/watch/ports.ts'
+import type { CallMemory } from '../shared/connections.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { type Arrived, memoryOf, rawMethod } from './method.ts'
 
 export const watchMethods = { watch: rawMethod(WatchContract.watch, WatchRequest) }

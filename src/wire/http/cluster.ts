@@ -1,8 +1,9 @@
 /** What operators ask, answered as the command line does for tools. */
+
+import { nodeJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
+import { requireAdmin } from '../../auth/caller.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
-import { nodeJson, rebalanceJson, shardJson, statusJson } from '../../json/status.ts'
 import type { Service } from '../../node/ports.ts'
-import { requireAdmin } from '../../peer/caller.ts'
 import { statusMessage } from '../grpc/admin.ts'
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'

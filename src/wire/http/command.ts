@@ -1,8 +1,9 @@
 /** `POST /command`: any command, as a list of words or as a line of them, answered as `run -o json` prints it. */
+
+import { bytesOfJson } from '../../api/json/bytes.ts'
+import { replyJson } from '../../api/json/reply.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { bytesOfJson } from '../../json/bytes.ts'
-import { replyJson } from '../../json/reply.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { splitWords, UnfinishedLine } from '../../lib/words.ts'
 import { encodeResponse } from '../../peer/call-codec.ts'

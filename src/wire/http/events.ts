@@ -4,7 +4,7 @@
  * after that id may come twice.
  */
 import type { Clock } from '../../lib/clock.ts'
-import { factsOf } from '../../peer/status.ts'
+import { factsOf } from '../../net/grpc/status.ts'
 import type { HttpAnswer, HttpRequest, Outlet } from './exchange.ts'
 
 const eventLimits = {

@@ -1,6 +1,6 @@
 /** A request of HTTP and its answer, whichever version brings them: routes know nothing else. */
 import type { Bytes } from '../../lib/bytes.ts'
-import type { Connection } from '../connections.ts'
+import type { Connection } from '../shared/connections.ts'
 
 export interface HttpRequest {
   readonly method: string

@@ -1,6 +1,6 @@
 /** An error as an answer: its kind decides the status, its code and facts are in the body, so that nobody matches on text. */
 import { type ErrorCode, type ErrorKind, RoundhouseError } from '../../errors.ts'
-import { factsOf } from '../../peer/status.ts'
+import { factsOf } from '../../net/grpc/status.ts'
 import { type HttpAnswer, json } from './exchange.ts'
 
 const statusOfKind = {

@@ -3,11 +3,11 @@
  * not take is theirs.
  */
 import { RoundhouseError } from '../../errors.ts'
-import { errorCodes } from '../../http2/frame.ts'
-import { encodeHeaders, type HeaderList } from '../../http2/hpack.ts'
-import type { Stream, StreamReceiver } from '../../http2/stream.ts'
-import type { CallMemory, Connection } from '../connections.ts'
-import type { RequestService } from '../http2.ts'
+import { errorCodes } from '../../net/http2/frame.ts'
+import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
+import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import type { CallMemory, Connection } from '../shared/connections.ts'
+import type { RequestService } from '../shared/http2.ts'
 import { Abandonment } from './abandonment.ts'
 import type { HttpAnswer, HttpRequest } from './exchange.ts'
 import { failure } from './failure.ts'

@@ -1,5 +1,5 @@
 /** How answers without an end are written, by either version: counted for the connection until the client has taken them. */
-import type { CallMemory } from '../connections.ts'
+import type { CallMemory } from '../shared/connections.ts'
 import type { Outlet } from './exchange.ts'
 
 /** `send` tells when the system has the bytes, or never. */

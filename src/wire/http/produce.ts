@@ -4,11 +4,11 @@
  * are there.
  */
 import xxhash from 'xxhash-wasm'
+import { type GivenRecord, NoRecord, recordOfJson } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { type GivenRecord, NoRecord, recordOfJson } from '../../json/record.ts'
 import type { Produced, StreamService } from '../../node/ports.ts'
-import { packBatch, partitionOfKey, produceLimits } from '../../node/stream-batch.ts'
-import type { ServerOptions } from '../options.ts'
+import { packBatch, partitionOfKey, produceLimits } from '../../node/streams/batch.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { type HttpAnswer, type HttpRequest, json } from './exchange.ts'
 import { failure } from './failure.ts'
 import { integerOf } from './query.ts'

@@ -2,12 +2,13 @@
  * The two calls of Proglog's first server: `POST /` appends a record to the stream `default`, `GET /` with a body reads one.
  * Without a body, browsers get the page and others the list of routes.
  */
+
+import { bytesOfBase64 } from '../../api/json/bytes.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { bytesOfBase64 } from '../../json/bytes.ts'
-import { decodeKept } from '../../keyspace/record.ts'
-import { defaultStream } from '../../node/meta-streams.ts'
+import { decodeKept } from '../../keyspace/streams/record.ts'
+import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
 import { pageAnswer } from './page/files.ts'
 import { idempotency, sessionOf } from './run.ts'

@@ -1,7 +1,8 @@
 /** What is served by HTTP, whichever version brings it. */
-import type { Connections } from '../connections.ts'
-import type { ServerOptions } from '../options.ts'
-import type { Refusals } from '../refusals.ts'
+
+import type { Refusals } from '../../net/refusals.ts'
+import type { Connections } from '../shared/connections.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { adminDataRoute } from './admin-data.ts'
 import { checkRoutes } from './checks.ts'
 import { clusterRoutes } from './cluster.ts'

@@ -2,7 +2,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
 
 export type Run = (

@@ -1,8 +1,9 @@
 /** `/streams`: the catalogue, answered as `stream … -o json` prints it. */
+
+import { partitionJson, streamJson } from '../../api/json/stream.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { partitionJson, streamJson } from '../../json/stream.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { type HttpRequest, json } from './exchange.ts'
 import { integerOf } from './query.ts'
 import { bytesOfPart, type Route } from './service.ts'

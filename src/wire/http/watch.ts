@@ -1,10 +1,11 @@
 /** `GET /watch`: changes of a key, or of all keys with a prefix, as events. */
+
+import { changeJson } from '../../api/json/change.ts'
+import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { changeJson } from '../../json/change.ts'
 import { fromLatin1, fromUtf8 } from '../../lib/bytes.ts'
-import { cursorText, parseCursor } from '../../lib/watch-cursor.ts'
-import type { WatchOptions } from '../../node/watch-ports.ts'
-import type { ServerOptions } from '../options.ts'
+import type { WatchOptions } from '../../node/watch/ports.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom } from './events.ts'
 import type { HttpRequest } from './exchange.ts'
 import type { Route } from './service.ts'

@@ -1,4 +1,4 @@
-import { eastwards } from '../../geo/area.ts'
+import { eastwards } from '../../geometry/area.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { parseFloat64 } from './numbers.ts'
 

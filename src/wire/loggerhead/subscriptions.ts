@@ -1,6 +1,6 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
-import type { OpenWatch, ThingWatchService } from '../../node/watch-ports.ts'
+import type { OpenWatch, ThingWatchService } from '../../node/watch/ports.ts'
 import { areaLines } from './answers.ts'
 import type { Query } from './queries.ts'
 

@@ -1,9 +1,9 @@
 /** Loggerhead's ports, one to read and one to write: its programs go on as they are. */
-import { Sessions } from '../../lib/sessions.ts'
-import { AccessSession } from '../access/session.ts'
-import type { Connection } from '../connections.ts'
-import type { Session, Wire } from '../listener.ts'
-import { type LoggerheadLimits, loggerheadLimits, type ServerOptions } from '../options.ts'
+import { Sessions } from '../../api/sessions.ts'
+import type { Connection } from '../shared/connections.ts'
+import type { Session, Wire } from '../shared/listener.ts'
+import { type LoggerheadLimits, loggerheadLimits, type ServerOptions } from '../shared/options.ts'
+import { AccessSession } from '../shared/session.ts'
 import { Conversation } from './conversation.ts'
 import type { PortKind } from './queries.ts'
 

@@ -1,7 +1,8 @@
 /** CLUSTER: what clients of Redis Cluster read to find the node of a key. */
+
+import { slotCount, slotOf } from '../../api/slot.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
-import { slotCount, slotOf } from '../../lib/slot.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'

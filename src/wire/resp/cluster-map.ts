@@ -3,8 +3,8 @@
  * has led for a while, clients don't follow each election, and what comes to the wrong node meanwhile is forwarded.
  */
 import { createHash } from 'node:crypto'
+import { shardOfSlot } from '../../api/slot.ts'
 import type { Clock } from '../../lib/clock.ts'
-import { shardOfSlot } from '../../lib/slot.ts'
 import type { NodeStatus, Service, ShardStatus } from '../../node/ports.ts'
 
 /** After that a new leader takes its slots in the map; one whose predecessor is down does so at once. */

@@ -1,4 +1,7 @@
 /** Dispatches the commands of Redis clients: to the connection itself, into its transaction, or to the node. */
+
+import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
+import { slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
 import { redisCommand } from '../../commands/redis/call.ts'
 import { redisError, unknownCommandError } from '../../commands/redis/error.ts'
@@ -6,9 +9,7 @@ import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { hasCode, isError } from '../../errors.ts'
 import { type Bytes, toName } from '../../lib/bytes.ts'
-import { type SequenceNumber, Sessions } from '../../lib/sessions.ts'
-import { slotOf } from '../../lib/slot.ts'
-import type { ServerOptions } from '../options.ts'
+import type { ServerOptions } from '../shared/options.ts'
 import { blockingCommands } from './blocking-commands.ts'
 import { clientCommands } from './client-commands.ts'
 import { clusterCommands, hostFor } from './cluster-commands.ts'

@@ -1,8 +1,8 @@
 /** SUBSCRIBE, PUBLISH and their like: messages to those that are subscribed now (node/channels.ts). */
 import { Glob } from '../../commands/shared/glob.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { isOfKeys } from '../../node/channels.ts'
 import type { ChannelKind } from '../../node/ports.ts'
+import { isOfKeys } from '../../node/pubsub/channels.ts'
 import { type Answer, describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
 import { array, bulk, integer, text } from './values.ts'
 

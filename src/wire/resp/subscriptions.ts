@@ -1,8 +1,9 @@
 /** The channels that one connection listens to. */
+
+import { slotOf } from '../../api/slot.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
-import { slotOf } from '../../lib/slot.ts'
-import { notifiedKey } from '../../node/key-notifications.ts'
 import type { ChannelKind, ChannelService, Subscriber } from '../../node/ports.ts'
+import { notifiedKey } from '../../node/pubsub/key-notifications.ts'
 import type { Conversation } from './conversation.ts'
 import { bulk, text } from './values.ts'
 

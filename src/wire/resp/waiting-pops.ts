@@ -8,7 +8,7 @@ import { hasCode } from '../../errors.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { plainCall, type Service } from '../../node/ports.ts'
-import type { OpenWatch } from '../../node/watch-ports.ts'
+import type { OpenWatch } from '../../node/watch/ports.ts'
 
 export interface WaitingPop {
   /** The command that tells how many elements a key has. */

@@ -1,6 +1,6 @@
 /** The wire of Redis's clients: whatever begins with a whole line that no other wire has taken. */
-import type { Connection } from '../connections.ts'
-import type { Session, Wire } from '../listener.ts'
+import type { Connection } from '../shared/connections.ts'
+import type { Session, Wire } from '../shared/listener.ts'
 import { Conversation, type RedisMode } from './conversation.ts'
 import type { Dispatcher } from './dispatcher.ts'
 

@@ -5,7 +5,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:net'
-import { slotCount } from '../../../src/lib/slot.ts'
+import { slotCount } from '../../../src/api/slot.ts'
 import { freePort } from '../../commands/redis/real-redis.ts'
 
 const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`

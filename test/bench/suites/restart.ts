@@ -2,10 +2,11 @@
  * Nodes that come back: one of three and one alone with keys, one alone with streams (each of three would hold the same
  * bytes). One that is killed is killed in the middle of writes, so that its journal has what no checkpoint has yet.
  */
+
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import type { OwnCluster, OwnNode } from '../../../src/bench/own-cluster.ts'
 import { keyPrefix } from '../../../src/bench/workload.ts'
 import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
-import { shardOfSlot, slotOf } from '../../../src/lib/slot.ts'
 import { filling } from './growth.ts'
 import { pause } from './pause.ts'
 import { Records, recordBytes } from './records.ts'

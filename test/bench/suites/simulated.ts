@@ -1,6 +1,6 @@
 /** What more nodes cost than a machine can run: the ring, placement and gossip alone, of the sizes that clusters may have. */
 import xxhash from 'xxhash-wasm'
-import { shardOfSlot, slotOf } from '../../../src/lib/slot.ts'
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import { type Placement, type PlacementMember, place } from '../../../src/ring/place.ts'
 import { Ring, vNodeCountDefault } from '../../../src/ring/ring.ts'
 import { Network } from '../../gossip/network.ts'

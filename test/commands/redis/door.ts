@@ -1,3 +1,4 @@
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import type { Command, Plan, Reply } from '../../../src/commands/command.ts'
 import { encodeEnvelope, prepareOperation } from '../../../src/commands/machine/envelope.ts'
 import { clockEnvelope } from '../../../src/commands/machine/machine.ts'
@@ -10,7 +11,6 @@ import { commands, parseCall } from '../../../src/commands/table.ts'
 import { isError } from '../../../src/errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import { shardOfSlot, slotOf } from '../../../src/lib/slot.ts'
 import { Shard } from '../shard.ts'
 
 /** What a client of RESP2 sees: texts (a char a byte), integers, null, arrays. An error is its text behind a `-`. */

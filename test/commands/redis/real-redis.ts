@@ -5,7 +5,7 @@ import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { type RedisReply, RefusedReply, ReplyParser } from '../../../src/backup/redis-replies.ts'
+import { type RedisReply, RefusedReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
 import type { RedisDoor, Seen } from './door.ts'
 
 /** A connection that speaks RESP2: calls are answered in their order. */

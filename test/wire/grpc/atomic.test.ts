@@ -15,7 +15,7 @@ import {
   LogClient,
   ProduceRequest,
 } from '../../../src/gen/log/v1/log.ts'
-import { errorInfoOf } from '../../../src/lib/error-info.ts'
+import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 
 const bytes = (text: string) => Buffer.from(text)

@@ -6,13 +6,17 @@ import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
+import { encodeMessage } from '../../../src/net/grpc/proto-io.ts'
 import type { CallResult } from '../../../src/node/ports.ts'
 import { encodeFrames, encodeHandshake } from '../../../src/peer/frames.ts'
-import { encodeMessage } from '../../../src/peer/proto-io.ts'
 import { draft } from '../../../src/raft/types.ts'
-import { callBytes, firstAnswerBytes } from '../../../src/wire/connections.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
-import { type ConnectionLimits, connectionLimits, connectionsWithin } from '../../../src/wire/options.ts'
+import { callBytes, firstAnswerBytes } from '../../../src/wire/shared/connections.ts'
+import {
+  type ConnectionLimits,
+  connectionLimits,
+  connectionsWithin,
+} from '../../../src/wire/shared/options.ts'
 import { wholeOf } from '../../peer/encoded.ts'
 import { value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'

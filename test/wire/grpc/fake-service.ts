@@ -1,7 +1,6 @@
 /** A node that is only its ports: it notes what it is asked and answers what a test says. */
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { Channels } from '../../../src/node/channels.ts'
 import type {
   Call,
   CallResult,
@@ -17,7 +16,8 @@ import type {
   Transfer,
   VerifyResult,
 } from '../../../src/node/ports.ts'
-import type { ThingWatchService } from '../../../src/node/watch-ports.ts'
+import { Channels } from '../../../src/node/pubsub/channels.ts'
+import type { ThingWatchService } from '../../../src/node/watch/ports.ts'
 import type { PeerMessage } from '../../../src/shard/ports.ts'
 import { FakeStreams } from './fake-streams.ts'
 import { FakeWatches } from './fake-watches.ts'

@@ -1,9 +1,9 @@
 /** Streams in memory behind the port that wires see: one replica, which is always right. */
 import type { Operation } from '../../../src/commands/machine/envelope.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
-import { keepRecord, recordStamp, timestampOf } from '../../../src/keyspace/record.ts'
+import { keepRecord, recordStamp, timestampOf } from '../../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8 } from '../../../src/lib/bytes.ts'
-import type { StreamRecord } from '../../../src/node/meta-register.ts'
+import type { StreamRecord } from '../../../src/metadata/metadata.ts'
 import type {
   Batch,
   CopiedRecord,
@@ -17,7 +17,7 @@ import type {
   StreamOptions,
   StreamService,
 } from '../../../src/node/ports.ts'
-import { encodeBatch } from '../../../src/node/stream-batch.ts'
+import { encodeBatch } from '../../../src/node/streams/batch.ts'
 
 interface FakeStream {
   record: StreamRecord

@@ -1,5 +1,5 @@
 /** Watches behind the port that wires see, of which a test says what comes. */
-import type { OpenWatch, WatchOptions, WatchResult, WatchService } from '../../../src/node/watch-ports.ts'
+import type { OpenWatch, WatchOptions, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
 
 export class FakeWatches implements WatchService {
   readonly opened: WatchOptions[] = []

@@ -3,9 +3,9 @@ import { credentials } from '@grpc/grpc-js'
 import { ClusterNodeClient } from '../../../src/gen/clusterpb/cluster.ts'
 import { AdminClient } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import type { ConnectionLimits, ServerOptions } from '../../../src/wire/options.ts'
-import type { Refusal } from '../../../src/wire/refusals.ts'
+import type { Refusal } from '../../../src/net/refusals.ts'
 import { createServer, type Server } from '../../../src/wire/server.ts'
+import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
 import { FakePeerService, FakeService } from './fake-service.ts'
 
 export interface Harness {

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { ConsumeResponse, ProduceRequest, ProduceResponse } from '../../../src/gen/log/v1/log.ts'
-import { encodeRecord, keepRecord, recordStamp } from '../../../src/keyspace/record.ts'
+import { encodeRecord, keepRecord, recordStamp } from '../../../src/keyspace/streams/record.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
-import { produceLimits } from '../../../src/node/stream-batch.ts'
-import { decodeMessage } from '../../../src/peer/proto-io.ts'
+import { decodeMessage } from '../../../src/net/grpc/proto-io.ts'
+import { produceLimits } from '../../../src/node/streams/batch.ts'
 import {
   encodeBatchResponse,
   encodeProduced,

@@ -21,10 +21,10 @@ import {
   ProduceRequest,
   type ProduceResponse,
 } from '../../../src/gen/log/v1/log.ts'
-import { encodeRecord } from '../../../src/keyspace/record.ts'
+import { encodeRecord } from '../../../src/keyspace/streams/record.ts'
 import { crc32 } from '../../../src/lib/crc.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
-import { errorInfoOf } from '../../../src/lib/error-info.ts'
+import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
 /** The contract of the seeds, and nothing of ours. */

@@ -4,7 +4,7 @@ import { type ClientUnaryCall, Metadata, type ServiceError, status } from '@grpc
 import { RemoteError, RoundhouseError } from '../../../src/errors.ts'
 import { CommandRequest, type CommandResponse } from '../../../src/gen/clusterpb/cluster.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
-import { errorInfoOf } from '../../../src/lib/error-info.ts'
+import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
 import type { CallResult } from '../../../src/node/ports.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'

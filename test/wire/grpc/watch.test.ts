@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test'
 import { type ClientReadableStream, credentials, type ServiceError, status } from '@grpc/grpc-js'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { WatchClient, WatchRequest, WatchResponse } from '../../../src/gen/roundhouse/v1/watch.ts'
-import type { WatchResult } from '../../../src/node/watch-ports.ts'
+import type { WatchResult } from '../../../src/node/watch/ports.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
 /** One entry that sets so many keys. */

@@ -2,7 +2,7 @@
 import { request } from 'node:http'
 import { RoundhouseError } from '../../../src/errors.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
-import type { ServerOptions } from '../../../src/wire/options.ts'
+import type { ServerOptions } from '../../../src/wire/shared/options.ts'
 import { Shard } from '../../commands/shard.ts'
 import { type Harness, startServer } from '../grpc/harness.ts'
 

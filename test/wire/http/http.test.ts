@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
-import { replyJson } from '../../../src/json/reply.ts'
+import { replyJson } from '../../../src/api/json/reply.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { get } from 'node:http'
 import { after, before, describe, it } from 'node:test'
-import type { Picture } from '../../../src/json/picture.ts'
+import type { Picture } from '../../../src/api/json/cluster-view.ts'
 import { quantile, Seconds } from '../../../src/wire/http/page/seconds.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'

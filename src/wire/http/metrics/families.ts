@@ -5,7 +5,7 @@
  */
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
 import type { ClusterStatus, NodeStatus } from '../../../node/ports.ts'
-import type { Measured } from '../../options.ts'
+import type { Measured } from '../../shared/options.ts'
 import type { GroupLag } from './group-lag.ts'
 
 /** What one scrape sees. */

@@ -1,6 +1,6 @@
 /** `/metrics`: prom-client writes what the node has counted, and what it knows of the process. Nothing is done between scrapes. */
 import type { Metric, Registry } from 'prom-client'
-import type { ServerOptions } from '../../options.ts'
+import type { ServerOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { families, type Scrape } from './families.ts'
 import { GroupLags } from './group-lag.ts'

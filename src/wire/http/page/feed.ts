@@ -4,11 +4,11 @@
  * the picture that shows it.
  */
 
+import { addHeat, packHeat } from '../../../api/heat.ts'
+import type { ClusterPart, PageNode, Picture, ShardRow } from '../../../api/json/cluster-view.ts'
+import { slotCount } from '../../../api/slot.ts'
 import { isError } from '../../../errors.ts'
-import type { ClusterPart, PageNode, Picture, ShardRow } from '../../../json/picture.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import { addHeat, packHeat } from '../../../lib/heat.ts'
-import { slotCount } from '../../../lib/slot.ts'
 import type { ClusterStatus, NodeFigures, NodeStatus, Service } from '../../../node/ports.ts'
 import type { HttpAnswer, Outlet } from '../exchange.ts'
 import { GroupLags } from '../metrics/group-lag.ts'

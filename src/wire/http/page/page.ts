@@ -1,5 +1,5 @@
 /** The routes behind the page at `/`. They are the page's own, and change with it. */
-import type { ServerOptions } from '../../options.ts'
+import type { ServerOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
 import { assetAnswer } from './files.ts'

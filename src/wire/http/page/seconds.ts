@@ -1,5 +1,5 @@
 /** What all nodes measured, second by second: rows of the same second are added up, and latencies taken from the sum. */
-import type { SecondRow } from '../../../json/picture.ts'
+import type { SecondRow } from '../../../api/json/cluster-view.ts'
 import { durationBoundsMs } from '../../../lib/durations.ts'
 
 const secondsMax = 300

@@ -1,11 +1,12 @@
 /** What the page shows of streams. Readers of the same one within a second share an answer: ten tabs cost what one does. */
+
+import type { GroupView, StreamSummary, StreamView } from '../../../api/json/stream-view.ts'
 import type { DescribedGroup } from '../../../commands/groups/group-describe.ts'
-import type { GroupView, StreamSummary, StreamView } from '../../../json/stream-view.ts'
 import { toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import type { StreamRecord } from '../../../node/meta-register.ts'
+import type { StreamRecord } from '../../../metadata/metadata.ts'
 import { plainCall, type StreamDescription } from '../../../node/ports.ts'
-import type { ServerOptions } from '../../options.ts'
+import type { ServerOptions } from '../../shared/options.ts'
 import { json } from '../exchange.ts'
 import type { Route } from '../service.ts'
 import { nameOf } from '../streams.ts'

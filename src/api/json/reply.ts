@@ -1,0 +1,49 @@
+/** A command's reply in JSON: what `run -o json` prints and HTTP answers. */
+import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
+import { jsonOf } from './bytes.ts'
+
+/** `{type, reply, revision, …}`: what a tool needs to tell one reply from another without guessing. */
+export function replyJson(response: CommandResponse): Record<string, unknown> {
+  const reply = response.response
+  const revision = Number(response.revision)
+  switch (reply?.$case) {
+    case undefined:
+      return { type: 'nil', reply: null, revision }
+    case 'value':
+      return { type: 'value', reply: jsonOf(reply.value), revision }
+    case 'success':
+      return {
+        type: 'success',
+        reply: reply.value,
+        ...(response.affected === undefined ? {} : { affected: Number(response.affected) }),
+        revision,
+      }
+    case 'count':
+      return { type: 'count', reply: Number(reply.value), revision }
+    case 'list':
+      return {
+        type: 'list',
+        reply: reply.value.list.map(itemJson),
+        ...(response.cursor !== undefined && response.cursor.length > 0
+          ? { cursor: jsonOf(response.cursor) }
+          : {}),
+        revision,
+      }
+    case 'map': {
+      const map = Object.entries(reply.value.map).map(([name, values]) => [name, values.list.map(itemJson)])
+      return { type: 'map', reply: Object.fromEntries(map), revision }
+    }
+  }
+}
+
+function itemJson(item: KeyValue): unknown {
+  const key = keyOf(item)
+  if (key === undefined) return item.value === undefined ? null : jsonOf(item.value)
+  return item.value === undefined ? { key: jsonOf(key) } : { key: jsonOf(key), value: jsonOf(item.value) }
+}
+
+/** undefined in lists of values; an empty field of a hash is a field. */
+export function keyOf(item: KeyValue): Uint8Array | undefined {
+  if (item.keyBytes.length > 0) return item.keyBytes
+  return item.key === undefined ? undefined : Buffer.from(item.key)
+}

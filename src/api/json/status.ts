@@ -1,0 +1,56 @@
+/** A cluster's status in JSON: what `status -o json` and its kin print and HTTP answers. */
+import type {
+  Backup,
+  NodeStatus,
+  RebalanceStatus,
+  ShardStatus,
+  StatusResponse,
+} from '../../gen/roundhouse/v1/admin.ts'
+import { snakeJson } from './snake.ts'
+
+export function statusJson(status: StatusResponse): Record<string, unknown> {
+  return {
+    cluster_id: status.clusterId,
+    epoch: Number(status.epoch),
+    feature_level: status.featureLevel,
+    nodes: status.nodes.map(nodeJson),
+    shards: status.shards.map(shardJson),
+    meta: status.meta === undefined ? null : shardJson(status.meta),
+    rebalance: status.rebalance === undefined ? null : rebalanceJson(status.rebalance),
+    restoring: status.restoring,
+    backups: status.backups.map(backupJson),
+  }
+}
+
+function backupJson(backup: Backup): Record<string, unknown> {
+  return {
+    node_id: backup.nodeId,
+    directory: backup.directory,
+    started: new Date(Number(backup.startedMs)).toISOString(),
+    finished: new Date(Number(backup.finishedMs)).toISOString(),
+    keys: Number(backup.keys),
+    records: Number(backup.records),
+    bytes: Number(backup.bytes),
+    error: backup.error === '' ? null : backup.error,
+  }
+}
+
+export function nodeJson(node: NodeStatus): Record<string, unknown> {
+  return { ...snakeJson(node), rules: node.rules || null }
+}
+
+export function shardJson(shard: ShardStatus): Record<string, unknown> {
+  return {
+    shard_id: shard.shardId,
+    slots: [shard.slotFrom, shard.slotTo],
+    term: Number(shard.term),
+    leader: shard.leader === '' ? null : shard.leader,
+    voters: shard.voters,
+    learners: shard.learners,
+    applied: Number(shard.applied),
+  }
+}
+
+export function rebalanceJson(rebalance: RebalanceStatus): Record<string, unknown> {
+  return { ...snakeJson(rebalance), eta_s: rebalance.etaS ?? null, blocked_by: rebalance.blockedBy || null }
+}

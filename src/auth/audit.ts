@@ -1,0 +1,112 @@
+/**
+ * `--audit-stream`: who logged in, what was refused, what administrators did and how the rules changed, each a record of a
+ * stream. No call waits for it or fails because of it: events go into a queue, and while the stream can't be written to, a
+ * full queue loses the newest ones and says how many.
+ */
+import { type Clock, sleep } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
+import type { Random } from '../lib/prng.ts'
+import type { Session, StreamService } from '../node/ports.ts'
+import type { AccessEvent } from './events.ts'
+
+export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, timeoutMs: 5_000 } as const
+
+/** Shards refuse older sessions that they don't know. */
+const sessionMsMax = 40 * 60_000
+
+interface AuditOptions {
+  readonly stream: string
+  readonly nodeId: string
+  readonly clock: Clock
+  readonly random: Random
+  readonly log: Logger
+}
+
+export class AuditTrail {
+  private readonly options: AuditOptions
+  private readonly queue: Uint8Array[] = []
+  private lost = 0
+  private streams: StreamService | null = null
+  private isWriting = false
+  private isClosed = false
+
+  constructor(options: AuditOptions) {
+    this.options = options
+  }
+
+  /** From here on what was noted is written. */
+  open(streams: StreamService): void {
+    this.streams = streams
+    void this.write()
+  }
+
+  note(event: AccessEvent): void {
+    if (this.queue.length >= auditLimits.queueMax) {
+      this.lost++
+      return
+    }
+    const { nodeId, clock } = this.options
+    const at = new Date(clock.wall()).toISOString()
+    const lost = this.lost === 0 ? {} : { lost_before: this.lost }
+    this.lost = 0
+    this.queue.push(Buffer.from(JSON.stringify({ at, node: nodeId, ...event, ...lost })))
+    void this.write()
+  }
+
+  close(): void {
+    this.isClosed = true
+  }
+
+  private async write(): Promise<void> {
+    if (this.isWriting || this.streams === null) return
+    this.isWriting = true
+    while (this.queue.length > 0 && !this.isClosed) {
+      const batch = this.queue.slice(0, auditLimits.batchMax)
+      await this.append(this.streams, batch)
+      this.queue.splice(0, batch.length)
+    }
+    this.isWriting = false
+  }
+
+  /** Until it is done. The session makes one of several tries. */
+  private async append(streams: StreamService, values: readonly Uint8Array[]): Promise<void> {
+    const { stream, clock, log } = this.options
+    const records = values.map(value => ({ value, key: null, headers: [], type: 0 }))
+    let session = this.newSession()
+    let beganMs = clock.now()
+    let isReported = false
+    while (!this.isClosed) {
+      try {
+        // One partition, so that there is one order.
+        await streams.produce({ stream, partition: 0, records, session, timeoutMs: auditLimits.timeoutMs })
+        return
+      } catch (error) {
+        const isMissing = (error as { readonly code?: string }).code === 'NO_SUCH_STREAM'
+        if (isMissing && (await this.create(streams))) continue
+        if (!isReported)
+          log.warn('the audit stream can’t be written to: it is retried', { error: error as Error })
+        isReported = true
+        await sleep(clock, auditLimits.retryMs)
+        if (clock.now() - beganMs < sessionMsMax) continue
+        session = this.newSession()
+        beganMs = clock.now()
+      }
+    }
+  }
+
+  private async create(streams: StreamService): Promise<boolean> {
+    const kept = { retentionMs: null, retentionBytes: null }
+    return streams.create({ name: this.options.stream, partitions: 1, ...kept, ifMissing: true }).then(
+      () => true,
+      () => false,
+    )
+  }
+
+  /** Its name is six bytes of time, and chance. */
+  private newSession(): Session {
+    const { clock, random } = this.options
+    const id = Buffer.from(random.bytes(16))
+    id.writeUIntBE(clock.wall(), 0, 6)
+    return { id, sequence: 1, ackedBelow: 1 }
+  }
+}

@@ -1,0 +1,38 @@
+/** Identifies the caller of a TLS connection by its certificate. */
+import type { Socket } from 'node:net'
+import type { TLSSocket } from 'node:tls'
+import { RoundhouseError } from '../errors.ts'
+import { nameOf, validityError } from '../net/tls/certificates.ts'
+import { type Caller, callerOfCertificate } from './caller.ts'
+
+export type Authentication =
+  | { readonly caller: Caller; readonly error: null }
+  | { readonly caller: null; readonly error: RoundhouseError }
+
+export function authenticate(socket: Socket, wallMs: number): Authentication {
+  const why = isTls(socket) ? refusalOf(socket, wallMs) : 'the connection is none of TLS'
+  return why === null
+    ? { caller: callerOfCertificate((socket as TLSSocket).getPeerX509Certificate()!), error: null }
+    : { caller: null, error: new RoundhouseError('UNAUTHENTICATED', { why }) }
+}
+
+/** `authorized` alone would not do: a resumed session without a certificate counts as authorized. */
+function refusalOf(socket: TLSSocket, wallMs: number): string | null {
+  const certificate = socket.getPeerX509Certificate()
+  if (certificate === undefined)
+    return 'the caller presents no certificate; this node asks for one of its CA (TLS_CERT_PATH and TLS_KEY_PATH)'
+  const who = `the caller's certificate, of ${nameOf(certificate)},`
+  const when = validityError(certificate, wallMs)
+  if (when !== null) return `${who} ${when}`
+  if (socket.authorized) return null
+  return `${who} is not of this node's CA (${codeOf(socket.authorizationError)})`
+}
+
+function isTls(socket: Socket): socket is TLSSocket {
+  return typeof (socket as TLSSocket).getPeerX509Certificate === 'function'
+}
+
+/** OpenSSL's name of what is wrong; the type says Error, and it is a text. */
+function codeOf(error: unknown): string {
+  return typeof error === 'string' ? error : ((error as NodeJS.ErrnoException | null)?.code ?? 'not verified')
+}

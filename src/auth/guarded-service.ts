@@ -1,0 +1,406 @@
+/**
+ * The node as one caller may use it: the same ports, with an authorization check before each call. Protocols get this in
+ * place of the node, so none of them can skip the check.
+ *
+ * Rights are looked up with each call and each record, key or message that is handed out: what is withdrawn ends at once,
+ * also in the middle of a stream.
+ */
+
+import type { Reply } from '../commands/command.ts'
+import { RoundhouseError } from '../errors.ts'
+import { fromLatin1, quote } from '../lib/bytes.ts'
+import { defaultStream } from '../metadata/streams.ts'
+import type {
+  Call,
+  CallResult,
+  ChannelService,
+  CopyService,
+  PeerService,
+  Service,
+  StreamService,
+  Subscriber,
+} from '../node/ports.ts'
+import { notifiedKey } from '../node/pubsub/key-notifications.ts'
+import type {
+  OpenWatch,
+  ThingWatchService,
+  WatchOptions,
+  WatchResult,
+  WatchService,
+} from '../node/watch/ports.ts'
+import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
+import { type Action, objectOf, type Rights } from './rules/rights.ts'
+
+export interface Guard {
+  /** For people. */
+  readonly who: string
+  /** As they are now. Throws UNAUTHENTICATED where the caller is not known (any more). */
+  rights(): Rights
+  /** Aborts at the next change of the rules. */
+  changed(): AbortSignal
+  /** The stream that only nodes write to; null: there is none. */
+  readonly auditStream: string | null
+  /** What was refused. */
+  onDenied(error: RoundhouseError): void
+  /** What an administrator did, or tried: `error` says why it failed. */
+  onAdministered(what: string, error: Error | null): void
+}
+
+export function guardedService(service: Service, guard: Guard): Service {
+  const deny = (action: string, object: string): never => {
+    const error = new RoundhouseError('DENIED', {
+      who: guard.who,
+      what: `${action} ${object === 'cluster' ? object : quote(fromLatin1(object)).slice(1, -1)}`,
+      needed: 'the rules of this cluster do not allow it',
+    })
+    guard.onDenied(error)
+    throw error
+  }
+  const auditObject = guard.auditStream === null ? null : objectOf('stream', guard.auditStream)
+  const authorize = (action: Action, object: string) => {
+    if (!guard.rights().may(action, object)) deny(action, object)
+  }
+  /** Records of the audit stream come from nodes alone, whatever rights a caller has. */
+  const authorizeAppend = (action: Action, object: string) => {
+    if (object === auditObject) deny('produce', object)
+    authorize(action, object)
+  }
+  const administer: Administer = async (what, object, run) => {
+    authorize('admin', object)
+    return noted(guard, what, run())
+  }
+  const denyPeer = (what: string): never => refusePeer(guard, what)
+  const streams = guardedStreams(service.streams, { authorize, authorizeAppend, administer }, guard)
+
+  const authorizeAll = (found: CommandNeeds | null): void => {
+    switch (found?.kind) {
+      case undefined:
+      case 'names':
+        // Also where the command is refused for itself: unauthenticated callers must not learn what exists.
+        guard.rights()
+        return
+      case 'objects':
+        guard.rights()
+        // The only streams among them are those that fences write to.
+        for (const { action, object } of found.needs) authorizeAppend(action, object)
+        return
+      case 'several':
+        for (const { command, args } of found.operations) {
+          const needs = needsOf(command, args)
+          // Neither is allowed within an entry, and what would refuse it comes later.
+          if (needs?.kind === 'several' || needs?.kind === 'names') authorize('write', 'key:*')
+          else authorizeAll(needs)
+        }
+        return
+      case 'stream': {
+        const check = found.isAppend ? authorizeAppend : authorize
+        check(found.action, streamObject(found.stream))
+        return
+      }
+      case 'group': {
+        const { streams: ids, extent } = found.need
+        for (const id of ids) authorize('consume', streamObject(id))
+        if (extent === 'all') authorize('consume', 'stream:*')
+        const rights = guard.rights()
+        const mayAny = () =>
+          service.streams.list().some(({ name }) => rights.may('consume', objectOf('stream', name)))
+        if (extent === 'any' && !rights.may('consume', 'stream:*') && !mayAny()) deny('consume', 'stream:*')
+      }
+    }
+  }
+  /** One that is not in the catalogue may have been there: only who may do it to all may know. */
+  const streamObject = (id: number) => {
+    const found = service.streams.list().find(each => each.id === id)
+    return found === undefined ? 'stream:*' : objectOf('stream', found.name)
+  }
+
+  return {
+    nodeId: service.nodeId,
+    execute(call: Call): Promise<CallResult> {
+      let needs: CommandNeeds | null
+      try {
+        if (call.hops > 0 || call.shard !== null || call.isChecked === true) denyPeer('forward calls')
+        const known = firstKeyActions(call.command, call.args)
+        if (known !== undefined) {
+          const rights = guard.rights()
+          const key = call.args[0]!
+          for (const action of known) if (!rights.mayOnKey(action, key)) deny(action, objectOf('key', key))
+          return service.execute(call)
+        }
+        needs = needsOf(call.command, call.args)
+        authorizeAll(needs)
+      } catch (error) {
+        return Promise.reject(error)
+      }
+      const result = service.execute(call)
+      if (isFlush(needs)) return noted(guard, call.command.toUpperCase(), result)
+      if (needs?.kind !== 'names') return result
+      return result.then(found => ({ ...found, reply: readableOf(found.reply, needs.of, guard.rights()) }))
+    },
+    heartbeat: () => denyPeer('speak as a peer'),
+    readChunk: () => denyPeer('read snapshots'),
+    status: () => service.status(),
+    stats: () => service.stats(),
+    isWell: () => service.isWell(),
+    isServing: () => service.isServing(),
+    leave: (node, ...args) => administer(`leave ${node}`, 'cluster', () => service.leave(node, ...args)),
+    replace: (dead, replacement) =>
+      administer(`replace ${dead} ${replacement}`, 'cluster', () => service.replace(dead, replacement)),
+    verify: shard => administer(`verify ${shard}`, 'cluster', () => service.verify(shard)),
+    async rebalance(action) {
+      if (action !== 'show')
+        return administer(`rebalance ${action}`, 'cluster', () => service.rebalance(action))
+      authorize('read', 'cluster')
+      return service.rebalance(action)
+    },
+    figures: {
+      async of(...args) {
+        authorize('read', 'cluster')
+        return service.figures.of(...args)
+      },
+      ring() {
+        authorize('read', 'cluster')
+        return service.figures.ring()
+      },
+    },
+    streams,
+    watches: guardedWatches(service.watches, authorize, guard),
+    things: guardedThings(service.things, authorize),
+    channels: guardedChannels(service.channels, authorize, guard),
+    keyNotifications: service.keyNotifications,
+    copies: guardedCopies(service.copies, authorize, guard),
+  }
+}
+
+/** It writes to all keys at once. */
+function isFlush(needs: CommandNeeds | null): boolean {
+  if (needs?.kind !== 'objects' || needs.needs.length !== 1) return false
+  const { action, object } = needs.needs[0]!
+  return action === 'write' && object === 'key:*'
+}
+
+function refusePeer(guard: Guard, what: string): never {
+  const error = new RoundhouseError('NOT_A_PEER', { who: guard.who, what })
+  guard.onDenied(error)
+  throw error
+}
+
+/** The calls of nodes, for callers that are none. */
+export function noPeerService(guard: Guard): PeerService {
+  const deny = (): never => refusePeer(guard, 'speak as a peer')
+  return { admit: deny, receive: deny, ask: async () => deny() }
+}
+
+function readableOf(reply: Reply, kind: 'key' | 'geo', rights: Rights): Reply {
+  if (reply.kind !== 'list') return reply
+  return { ...reply, items: reply.items.filter(({ key }) => rights.may('read', objectOf(kind, key!))) }
+}
+
+type Authorize = (action: Action, object: string) => void
+/** Demands `admin` of the object, and notes what was done. */
+type Administer = <Result>(what: string, object: string, run: () => Promise<Result>) => Promise<Result>
+
+async function noted<Result>(guard: Guard, what: string, running: Promise<Result>): Promise<Result> {
+  try {
+    const result = await running
+    guard.onAdministered(what, null)
+    return result
+  } catch (error) {
+    guard.onAdministered(what, error as Error)
+    throw error
+  }
+}
+
+function guardedStreams(
+  streams: StreamService,
+  {
+    authorize,
+    authorizeAppend,
+    administer,
+  }: { authorize: Authorize; authorizeAppend: Authorize; administer: Administer },
+  guard: Guard,
+): StreamService {
+  const object = (name: string) => objectOf('stream', name === '' ? defaultStream : name)
+  const knows = (name: string) =>
+    (['consume', 'produce', 'admin'] as const).some(action => guard.rights().may(action, object(name)))
+  const authorizeKnown = (name: string) => {
+    if (!knows(name)) authorize('consume', object(name))
+  }
+  const consume = ({ stream }: { readonly stream: string }) => authorize('consume', object(stream))
+  return {
+    create: options =>
+      administer(`create stream ${options.name}`, object(options.name), () => streams.create(options)),
+    change: (name, retention) =>
+      administer(`change stream ${name}`, object(name), () => streams.change(name, retention)),
+    delete: name => administer(`delete stream ${name}`, object(name), () => streams.delete(name)),
+    list: () => streams.list().filter(({ name }) => knows(name)),
+    async describe(name) {
+      authorizeKnown(name)
+      return streams.describe(name)
+    },
+    truncate: (name, partition, before) =>
+      administer(`truncate stream ${name}/${partition} before ${before}`, object(name), () =>
+        streams.truncate(name, partition, before),
+      ),
+    async produce(batch) {
+      authorizeAppend('produce', object(batch.stream))
+      return streams.produce(batch)
+    },
+    async copy(stream, ...args) {
+      authorizeAppend('admin', object(stream))
+      return streams.copy(stream, ...args)
+    },
+    async operationOf(stream, ...args) {
+      authorizeAppend('produce', object(stream))
+      return streams.operationOf(stream, ...args)
+    },
+    async find(name, ...args) {
+      authorizeKnown(name)
+      return streams.find(name, ...args)
+    },
+    async read(place, ...args) {
+      consume(place)
+      const found = await streams.read(place, ...args)
+      consume(place)
+      return found
+    },
+    async seek(place, timestampMs) {
+      consume(place)
+      return streams.seek(place, timestampMs)
+    },
+    async rangeOf(place) {
+      consume(place)
+      return streams.rangeOf(place)
+    },
+    async wait(place, offset, timeoutMs, signal) {
+      consume(place)
+      const changed = guard.changed()
+      const isMore = await streams.wait(place, offset, timeoutMs, AbortSignal.any([signal, changed]))
+      // A follower reads again, and is refused then if it has lost the right.
+      return isMore || (changed.aborted && !signal.aborted)
+    },
+    servers(name, partition) {
+      authorizeKnown(name)
+      return streams.servers(name, partition)
+    },
+  }
+}
+
+/** A copy of a shard has all that is in it. */
+function guardedCopies(copies: CopyService, authorize: Authorize, guard: Guard): CopyService {
+  const authorizeAll = () => {
+    authorize('admin', 'cluster')
+    authorize('consume', 'stream:*')
+    for (const object of ['key:*', 'geo:*']) authorize('read', object)
+  }
+  return {
+    async make(shard, cut) {
+      authorizeAll()
+      return noted(guard, `copy shard ${shard}`, copies.make(shard, cut))
+    },
+    async cut() {
+      authorizeAll()
+      return noted(guard, 'hold writes for a backup', copies.cut())
+    },
+    async read(...args) {
+      authorizeAll()
+      return copies.read(...args)
+    },
+    async drop(...args) {
+      authorizeAll()
+      return copies.drop(...args)
+    },
+    async restore(request) {
+      authorize('admin', 'cluster')
+      return request === null ? copies.restore(null) : noted(guard, 'restore', copies.restore(request))
+    },
+  }
+}
+
+function guardedThings(things: ThingWatchService, authorize: Authorize): ThingWatchService {
+  return {
+    async open(options) {
+      const check = () => authorize('read', objectOf('geo', options.namespace))
+      check()
+      return checkedWatch(await things.open(options), check, news => news)
+    },
+  }
+}
+
+/** How long a watch goes on at most before its right is looked at again. */
+const watchLookMs = 1_000
+
+function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guard): WatchService {
+  return {
+    async open(options: WatchOptions): Promise<OpenWatch> {
+      const { key } = options
+      const check = () => {
+        if (key !== null) authorize('read', objectOf('key', key))
+        else guard.rights()
+      }
+      check()
+      return checkedWatch(await watches.open(options), check, news => {
+        const rights = guard.rights()
+        // A prefix shows what its watcher may read; the cursor goes on.
+        return { ...news, changes: news.changes.filter(each => rights.may('read', `key:${each.key}`)) }
+      })
+    },
+  }
+}
+
+type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
+
+/** `check` throws when the right is gone. */
+function checkedWatch(watch: OpenWatch, check: () => void, visible: (news: Changes) => Changes): OpenWatch {
+  return {
+    get cursor() {
+      return watch.cursor
+    },
+    async next(bytesMax, waitMs) {
+      const endMs = performance.now() + waitMs
+      for (;;) {
+        check()
+        const leftMs = endMs - performance.now()
+        const news = await watch.next(bytesMax, Math.max(0, Math.min(watchLookMs, leftMs)))
+        check()
+        if (news.kind === 'changes') return visible(news)
+        if (performance.now() >= endMs) return news
+      }
+    },
+    close: () => watch.close(),
+  }
+}
+
+function guardedChannels(channels: ChannelService, authorize: Authorize, guard: Guard): ChannelService {
+  /** By the subscriber: `unsubscribe` names it again. */
+  const listeners = new WeakMap<Subscriber, Subscriber>()
+  return {
+    subscribe(kind, name, subscriber) {
+      // What a pattern leaves open must be open in the rule, too.
+      authorize('read', `channel:${kind === 'pattern' ? name.replaceAll(/\\.|\[[^\]]*\]?|\?/g, '*') : name}`)
+      const listener: Subscriber = (channel, message, pattern) => {
+        let isAllowed = false
+        try {
+          const rights = guard.rights()
+          const key = notifiedKey(channel, message)
+          isAllowed =
+            rights.may('read', `channel:${channel}`) && (key === null || rights.may('read', `key:${key}`))
+        } catch {}
+        if (isAllowed) subscriber(channel, message, pattern)
+      }
+      const known = listeners.get(subscriber) ?? listener
+      listeners.set(subscriber, known)
+      channels.subscribe(kind, name, known)
+    },
+    unsubscribe: (kind, name, subscriber) =>
+      channels.unsubscribe(kind, name, listeners.get(subscriber) ?? subscriber),
+    list(kind) {
+      const rights = guard.rights()
+      return new Map([...channels.list(kind)].filter(([name]) => rights.may('read', `channel:${name}`)))
+    },
+    async publish(channel, message, isSharded) {
+      authorize('write', objectOf('channel', channel))
+      return channels.publish(channel, message, isSharded)
+    },
+  }
+}

@@ -1,0 +1,272 @@
+import { jsonOf } from '../../api/json/bytes.ts'
+import { recordJson } from '../../api/json/record.ts'
+import { shapeWords } from '../../keyspace/geo/fences.ts'
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { nameOf } from '../../keyspace/rows/element-names.ts'
+import type { RowStore } from '../../keyspace/rows/row-store.ts'
+import {
+  decodeField,
+  decodeHeader,
+  decodeScore,
+  endOf,
+  type Header,
+  numberKey,
+  prefixes,
+  readCount,
+  readNumber,
+  systemRows,
+} from '../../keyspace/rows/rows.ts'
+import type { Partition, PartitionId } from '../../keyspace/streams/partitions.ts'
+import { decodeKept, type KeptRecord } from '../../keyspace/streams/record.ts'
+import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+import type { Element, FenceLine, GroupLine, KeyLine, PartitionLine, PlaceLine } from '../format/lines.ts'
+import type { RangeEntry } from '../format/manifest.ts'
+
+/**
+ * A shard's rows as lines of a backup (lines.ts): what users stored, and nothing of how it is stored. Rows can't be restored
+ * elsewhere: elements belong to a generation, a Raft index of their shard, which means something else in another shard.
+ */
+export interface DumpCounts {
+  keys: number
+  places: number
+  records: number
+  groups: number
+}
+
+/** A line holds about so much of a collection, so that each can be written back by one command. */
+const lineBytesMax = 512 * 1024
+const lineElementsMax = 1_000
+const recordReadBytes = 1024 * 1024
+const recordReadCount = 10_000
+
+/** The time of the last entry in these rows, ms since 1970. */
+export function clockOf(rows: RowStore): number {
+  return readCount(rows, systemRows.clock)
+}
+
+/** The highest revision that any of these keys may have. */
+export function revisionOf(rows: RowStore): number {
+  const clock = rows.get(systemRows.clock)
+  return clock === undefined ? 0 : readNumber(clock, 8) + readCount(rows, systemRows.raised)
+}
+
+/** Which keys, and whether places and groups: an export may be of a part. */
+export interface DumpChoice {
+  readonly hasKey: (name: Bytes) => boolean
+  readonly hasOthers: boolean
+}
+
+export const everything: DumpChoice = { hasKey: () => true, hasOthers: true }
+
+/**
+ * `streams`: names by id. A partition of a stream that is not among them was deleted meanwhile. `ranges`: records that are in files
+ * of their own, for each of which one line stands.
+ */
+export function* dump(
+  rows: RowStore,
+  streams: ReadonlyMap<number, string>,
+  counts: DumpCounts,
+  choice = everything,
+  ranges: readonly RangeEntry[] = [],
+): Generator<string> {
+  const nowMs = clockOf(rows)
+  const keyspace = new Keyspace(rows)
+  keyspace.beginRead(0, nowMs, null)
+  const isLive = (expiresAtMs: number | null) => expiresAtMs === null || expiresAtMs > nowMs
+
+  for (const [row, bytes] of rows.range(prefixes.header, endOf(prefixes.header))) {
+    const header = decodeHeader(bytes)
+    const name = fromLatin1(row.slice(prefixes.header.length))
+    if (!isLive(header.expiresAtMs) || !choice.hasKey(name)) continue
+    counts.keys++
+    yield* keyLines(rows, name, header, nowMs)
+  }
+  for (const { namespace, id, position, expiresAtMs } of choice.hasOthers ? keyspace.places.all() : []) {
+    if (!isLive(expiresAtMs)) continue
+    counts.places++
+    yield JSON.stringify({
+      ...{ namespace: jsonOf(fromLatin1(namespace)), place: jsonOf(fromLatin1(id)), ...position },
+      ...(expiresAtMs === null ? {} : { expires_at_ms: expiresAtMs }),
+    } satisfies PlaceLine)
+  }
+  for (const partition of keyspace.partitions.all()) {
+    const stream = streams.get(partition.stream)
+    if (stream === undefined) continue
+    counts.records += yield* partitionLines(keyspace, stream, partition, ranges)
+  }
+  for (const { name, namespace, events, shape, detect } of choice.hasOthers ? keyspace.fences.all() : []) {
+    const stream = streams.get(events.stream)
+    if (stream === undefined) continue
+    const facts = { area: shapeWords(shape), detect, events: stream }
+    yield JSON.stringify({
+      ...{ fence: name, namespace: jsonOf(fromLatin1(namespace)) },
+      ...facts,
+    } satisfies FenceLine)
+  }
+  for (const { name } of choice.hasOthers ? keyspace.groups.list(null) : []) {
+    counts.groups++
+    const offsets = keyspace.groups.offsets(name, null).flatMap(({ stream, partition, offset }) => {
+      const named = streams.get(stream)
+      return named === undefined ? [] : [{ stream: named, partition, offset }]
+    })
+    yield JSON.stringify({ group: jsonOf(name), offsets } satisfies GroupLine)
+  }
+}
+
+function* keyLines(rows: RowStore, key: Bytes, header: Header, nowMs: number): Generator<string> {
+  const { type, expiresAtMs } = header
+  const line = (value: KeyLine['value'], hasMore: boolean) =>
+    // What is undefined is left out.
+    JSON.stringify({
+      key: jsonOf(key),
+      type,
+      value,
+      expires_at_ms: expiresAtMs ?? undefined,
+      more: hasMore || undefined,
+    })
+  if (header.type === 'string') {
+    yield line(jsonOf(header.value), false)
+    return
+  }
+  let some: Element[] = []
+  let bytes = 0
+  for (const [element, size] of elementsOf(rows, header, nowMs)) {
+    if (some.length >= lineElementsMax || (some.length > 0 && bytes + size > lineBytesMax)) {
+      yield line(some, true)
+      some = []
+      bytes = 0
+    }
+    some.push(element)
+    bytes += size
+  }
+  if (some.length > 0) yield line(some, false)
+}
+
+/** Each with about what it takes. */
+function* elementsOf(
+  rows: RowStore,
+  header: Exclude<Header, { type: 'string' }>,
+  nowMs: number,
+): Generator<readonly [Element, number]> {
+  if (header.type === 'list') {
+    const prefix = prefixes.element + header.generation
+    // Outside of head and tail lies what a trim left to the sweeper.
+    for (const [, value] of rows.range(prefix + numberKey(header.head), prefix + numberKey(header.tail)))
+      yield [jsonOf(value), value.length]
+    return
+  }
+  const prefix = prefixes.field + header.generation
+  for (const [row, kept] of rows.range(prefix, endOf(prefix))) {
+    const rowName = row.slice(prefix.length)
+    if (header.type === 'set') {
+      const member = nameOf(rowName, kept)
+      yield [jsonOf(member), member.length]
+    } else if (header.type === 'zset') {
+      const member = nameOf(rowName, kept.subarray(8))
+      yield [[jsonOf(member), scoreText(decodeScore(kept))], member.length + 8]
+    } else {
+      const { name, value, expiresAtMs } = decodeField(kept)
+      if (expiresAtMs !== null && expiresAtMs <= nowMs) continue
+      const field = name ?? fromLatin1(rowName)
+      const pair = [jsonOf(field), jsonOf(value)] as const
+      yield [expiresAtMs === null ? pair : [...pair, expiresAtMs], field.length + value.length]
+    }
+  }
+}
+
+/** As ZADD takes it, with all digits; JSON knows no infinities. */
+function scoreText(score: number): string {
+  return Number.isFinite(score) ? String(score) : score > 0 ? 'inf' : '-inf'
+}
+
+/** Answers how many records there are. */
+function* partitionLines(
+  keyspace: Keyspace,
+  stream: string,
+  found: PartitionId & Partition,
+  ranges: readonly RangeEntry[],
+): Generator<string, number> {
+  const { start, end, timestampMs, partition, compacted } = found
+  yield JSON.stringify({
+    ...{ stream, stream_id: found.stream, partition, start, end, last_ms: timestampMs },
+    ...(compacted === null ? {} : { compacted: true as const }),
+  } satisfies PartitionLine)
+  let count = 0
+  let next = start
+  for (const range of ranges) {
+    if (range.stream_id !== found.stream || range.partition !== partition) continue
+    count += (yield* recordLines(keyspace, stream, found, next, range.from)) + range.to - range.from
+    yield JSON.stringify({ records_in: range.file })
+    next = range.to
+  }
+  return count + (yield* recordLines(keyspace, stream, found, next, end))
+}
+
+export interface DumpedPartition {
+  readonly streamId: number
+  readonly partition: number
+  readonly start: number
+  readonly end: number
+  /** One for each offset. */
+  readonly lines: (from: number, to: number) => Iterable<string>
+}
+
+/** Those that were never compacted: the others change in their middle. */
+export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, string>): DumpedPartition[] {
+  const keyspace = new Keyspace(rows)
+  keyspace.beginRead(0, clockOf(rows), null)
+  return [...keyspace.partitions.all()].flatMap(found => {
+    const { stream: streamId, partition, start, end, compacted } = found
+    const stream = streams.get(streamId)
+    if (stream === undefined || compacted !== null) return []
+    return [
+      {
+        streamId,
+        partition,
+        start,
+        end,
+        lines: (from, to) => recordLines(keyspace, stream, found, from, to),
+      },
+    ]
+  })
+}
+
+/** Answers how many there are. */
+function* recordLines(
+  { partitions }: Keyspace,
+  stream: string,
+  found: PartitionId & Partition,
+  start: number,
+  end: number,
+): Generator<string, number> {
+  const { partition } = found
+  let count = 0
+  for (let next = start; next < end; ) {
+    const { records, offsets } = partitions.read(
+      found,
+      next,
+      Math.min(recordReadCount, end - next),
+      recordReadBytes,
+    )
+    const from = next
+    for (const [i, kept] of records.entries()) {
+      const offset = offsets === null ? from + i : offsets[i]!
+      yield recordLine(stream, partition, offset, decodeKept(kept))
+      next = offset + 1
+      count++
+    }
+  }
+  return count
+}
+
+function recordLine(stream: string, partition: number, offset: number, record: KeptRecord): string {
+  const headers = record.headers.map(({ name, value }) => [name, value] as const)
+  const line: Record<string, unknown> = { stream, ...recordJson({ ...record, partition, offset, headers }) }
+  if (headers.length < 2) return JSON.stringify(line)
+  // An object keeps headers of one name together, and numbers first: where that is another order, they are a list.
+  const names = Object.entries(line.headers as object).flatMap(([name, values]) =>
+    (Array.isArray(values) ? values : [values]).map(() => name),
+  )
+  if (names.every((name, i) => name === headers[i]![0])) return JSON.stringify(line)
+  return JSON.stringify({ ...line, headers: headers.map(([name, value]) => [name, jsonOf(value)]) })
+}

@@ -1,0 +1,230 @@
+import { connect, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import { RemoteError, RoundhouseError } from '../../errors.ts'
+import { systemReason } from '../../lib/system-reason.ts'
+import type { Certificates } from '../../net/tls/certificates.ts'
+import { tlsOptions } from '../../net/tls/channel.ts'
+import { NotRedis, type RedisReply, RefusedReply, ReplyParser } from './replies.ts'
+
+export interface RedisPlace {
+  readonly host: string
+  readonly port: number
+  readonly database: number
+  readonly user: string | null
+  readonly password: string | null
+  /** null: a plain connection. */
+  readonly tls: Pick<Certificates, 'chainPem' | 'keyPem' | 'caPem'> | null
+}
+
+/** A name, and arguments: bytes, or texts of ASCII. */
+export type RedisCommand = readonly (Buffer | string)[]
+
+/** Connecting included. */
+const firstAnswerMsMax = 10_000
+const answerMsMax = 60_000
+/** A server with TLS answers plain text with an alert. */
+const tlsAlert = '"\\u0015\\u0003'
+
+interface Pipeline {
+  readonly replies: RedisReply[]
+  readonly length: number
+  resolve(replies: readonly RedisReply[]): void
+  reject(error: unknown): void
+}
+
+/** To the Redis that keys are copied from. One pipeline is under way at a time, so that it serves others in between. */
+export class RedisConnection {
+  readonly place: RedisPlace
+  private readonly socket: Socket
+  private readonly parser = new ReplyParser(reply => this.take(reply))
+  private readonly signal: AbortSignal
+  private readonly onAbort = () => this.fail(this.signal.reason)
+  private pipeline: Pipeline | null = null
+  /** Until the next answer. */
+  private timer: NodeJS.Timeout | undefined
+  private hasAnswered = false
+  private failure: unknown = null
+
+  private constructor(place: RedisPlace, signal: AbortSignal) {
+    this.place = place
+    this.signal = signal
+    this.socket = dial(place)
+    this.socket.on('data', bytes => this.receive(bytes))
+    this.socket.on('error', error => this.fail(this.troubleOf(error)))
+    this.socket.on('close', () => this.fail(this.unreachable(`it closed the connection${this.hint}`)))
+    signal.addEventListener('abort', this.onAbort, { once: true })
+  }
+
+  /** Logged in, with the database chosen. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY and IMPORT. */
+  static async open(place: RedisPlace, signal: AbortSignal): Promise<RedisConnection> {
+    signal.throwIfAborted()
+    const connection = new RedisConnection(place, signal)
+    try {
+      await connection.logIn()
+      return connection
+    } catch (error) {
+      connection.close()
+      throw error
+    }
+  }
+
+  /** host:port */
+  get address(): string {
+    const { host, port } = this.place
+    return `${host.includes(':') ? `[${host}]` : host}:${port}`
+  }
+
+  /** Sends them at once; refusals are replies too. Throws UNREACHABLE and IMPORT where no more answers come. */
+  ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
+    if (commands.length === 0) return Promise.resolve([])
+    return new Promise((resolve, reject) => {
+      if (this.failure !== null) return reject(this.failure)
+      this.pipeline = { replies: [], length: commands.length, resolve, reject }
+      const ms = this.hasAnswered ? answerMsMax : firstAnswerMsMax
+      this.timer = setTimeout(
+        () => this.fail(this.unreachable(`no answer in ${ms / 1_000} s${this.hint}`)),
+        ms,
+      )
+      this.socket.write(commands.map(encode).join(''), 'latin1')
+    })
+  }
+
+  /** Throws what the command is refused with. */
+  async askOne(...command: RedisCommand): Promise<Exclude<RedisReply, RefusedReply>> {
+    const [reply] = await this.ask([command])
+    if (reply instanceof RefusedReply) throw this.refusal(reply)
+    return reply as Exclude<RedisReply, RefusedReply>
+  }
+
+  /** What the refusal means for an import. */
+  refusal({ code, text }: RefusedReply): Error {
+    const at = this.address
+    switch (code) {
+      case 'NOAUTH':
+        return new RemoteError(
+          'UNAUTHENTICATED',
+          `${at} wants a password: in ROUNDHOUSE_FROM_PASSWORD, or redis://USER:PASSWORD@HOST`,
+        )
+      case 'WRONGPASS':
+        return new RemoteError('UNAUTHENTICATED', `${at} refuses the user or the password: ${text}`)
+      case 'NOPERM':
+      case 'DENIED':
+        return new RemoteError('DENIED', `${at} refuses: ${text.split('. ', 1)[0]}`)
+      case 'MOVED':
+      case 'ASK':
+      case 'TRYAGAIN':
+        return new RemoteError(
+          'NOT_READY',
+          `${at}: keys move to other nodes of its cluster; try again when that is over (${text})`,
+        )
+      case 'LOADING':
+      case 'BUSY':
+      case 'MASTERDOWN':
+      case 'CLUSTERDOWN':
+        return new RemoteError('NOT_READY', `${at} is not ready: ${text}`)
+      default:
+        return new RoundhouseError('IMPORT', { source: at, why: text })
+    }
+  }
+
+  close(): void {
+    this.fail(new Error('closed'))
+  }
+
+  private async logIn(): Promise<void> {
+    const { user, password, database } = this.place
+    if (password !== null) {
+      const words = user === null || user === 'default' ? [password] : [user, password]
+      const [reply] = await this.ask([['AUTH', ...words.map(word => Buffer.from(word))]])
+      // One that was not needed does no harm.
+      const isNeedless =
+        reply instanceof RefusedReply && /no password is set|without any password configured/.test(reply.text)
+      if (reply instanceof RefusedReply && !isNeedless)
+        throw this.refusal(
+          /invalid password/.test(reply.text) ? new RefusedReply(`WRONGPASS ${reply.text}`) : reply,
+        )
+    }
+    if (database !== 0) await this.askOne('SELECT', String(database))
+  }
+
+  private receive(bytes: Buffer): void {
+    this.timer?.refresh()
+    try {
+      this.parser.push(bytes)
+    } catch (error) {
+      if (!(error instanceof NotRedis)) throw error
+      const why = error.message.includes(tlsAlert)
+        ? 'it wants TLS: rediss:// instead of redis://'
+        : error.message
+      this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
+    }
+  }
+
+  private take(reply: RedisReply): void {
+    this.hasAnswered = true
+    const { pipeline } = this
+    // Nobody has asked: it says why it will close the connection.
+    if (pipeline === null) {
+      if (reply instanceof RefusedReply) this.fail(this.refusal(reply))
+      return
+    }
+    pipeline.replies.push(reply)
+    if (pipeline.replies.length === pipeline.length) this.end()!.resolve(pipeline.replies)
+  }
+
+  /** What may be wrong with somebody who never answered. */
+  private get hint(): string {
+    if (this.hasAnswered) return ''
+    return this.place.tls === null
+      ? '; perhaps it is no Redis, or wants TLS (rediss://)'
+      : '; perhaps it speaks no TLS (redis://)'
+  }
+
+  private troubleOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
+    const why = this.place.tls === null ? null : tlsTrouble(error)
+    if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
+    // A name with several addresses has an error for each.
+    const reason = systemReason(error.errors?.[0] ?? error)
+    return this.unreachable(error.code === 'ECONNRESET' ? reason + this.hint : reason)
+  }
+
+  private unreachable(why: string): RoundhouseError {
+    return new RoundhouseError('UNREACHABLE', { address: this.address, why })
+  }
+
+  private fail(error: unknown): void {
+    this.failure ??= error
+    this.signal.removeEventListener('abort', this.onAbort)
+    this.socket.destroy()
+    this.end()?.reject(this.failure)
+  }
+
+  /** Nothing is under way any more; answers what was. */
+  private end(): Pipeline | null {
+    const { pipeline } = this
+    clearTimeout(this.timer)
+    this.timer = undefined
+    this.pipeline = null
+    return pipeline
+  }
+}
+
+function encode(command: RedisCommand): string {
+  const words = command.map(word => (typeof word === 'string' ? word : word.toString('latin1')))
+  return `*${words.length}\r\n${words.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
+}
+
+function dial({ host, port, tls }: RedisPlace): Socket {
+  if (tls === null) return connect({ host, port, noDelay: true, autoSelectFamily: true })
+  const { ALPNProtocols: _, ...options } = tlsOptions(host, tls)
+  return connectTls({ ...options, port })
+}
+
+/** null: it is not about TLS. */
+function tlsTrouble({ code = '', message }: NodeJS.ErrnoException): string | null {
+  if (/wrong version number/i.test(message)) return 'it speaks none: redis:// instead of rediss://'
+  if (/SELF_SIGNED|UNABLE_TO_(GET|VERIFY)/.test(code))
+    return `no authority that is known here has signed its certificate; --from-tls-ca-path names its CA (${code})`
+  if (/^(ERR_(SSL|TLS)|CERT)_|^EPROTO$/.test(code)) return `${message} (${code})`
+  return null
+}

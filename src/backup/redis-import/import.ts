@@ -1,0 +1,241 @@
+import { createHash } from 'node:crypto'
+import { slotCount, tagOfSlot } from '../../api/slot.ts'
+import { RemoteError, RoundhouseError } from '../../errors.ts'
+import { CallWindow } from '../restore/call-window.ts'
+import { type Existing, type KeyOutcome, type KeyTarget, KeyWriter } from '../restore/key-writer.ts'
+import { RedisConnection, type RedisPlace } from './connection.ts'
+import { RedisReader } from './reader.ts'
+import { RefusedReply } from './replies.ts'
+
+export interface ImportTarget extends KeyTarget {
+  /** How many of them there are. */
+  countOf(names: readonly Buffer[]): Promise<number>
+}
+
+export interface ImportOptions {
+  readonly existing: Existing
+  /** What `next` was when an earlier attempt broke off; null: from the beginning. */
+  readonly from: string | null
+  readonly signal: AbortSignal
+  readonly onProgress: (done: number, total: number) => void
+}
+
+export interface LeftOut {
+  keys: number
+  readonly example: Buffer
+}
+
+/** Keys of one SCAN, which is a wish: a few more or less come. */
+const pageKeys = 1_000
+const unaskedPages = 9
+
+/** What a server tells of itself; a user who may only read keys is told less. */
+interface Server {
+  readonly place: RedisPlace
+  /**
+   * Its cursors are good as long as the process lives, and no slots have moved between the nodes of its cluster: then the same
+   * server has another name. Null: not known.
+   */
+  readonly id: string | null
+  readonly keys: number
+  /** Keys in the other databases, by number. */
+  readonly others: ReadonlyMap<number, number>
+  readonly hasExpiryTimes: boolean
+  readonly hasFieldExpiries: boolean
+}
+
+/** Copies the keys of a Redis, or of all masters of a Redis Cluster, one server after another. */
+export class RedisImport {
+  readonly counts: Record<KeyOutcome, number> = { keys: 0, kept: 0, expired: 0 }
+  /** By what they have in common: "of type stream". */
+  readonly leftOut = new Map<string, LeftOut>()
+  /** Keys that are in other databases of the source. */
+  others: ReadonlyMap<number, number> = new Map()
+  private readonly target: ImportTarget
+  private readonly options: ImportOptions
+  private readonly calls = new CallWindow()
+  private readonly writer: KeyWriter
+  /** Numbers what is written. */
+  private number = 0
+  /** Where pages of the source began, each with the number of its first key. */
+  private marks: { readonly number: number; readonly from: string }[] = []
+  private seen = 0
+  /** Pages to be read without a question whether their keys are there: none of the last ones were. */
+  private unasked = 0
+
+  constructor(target: ImportTarget, options: ImportOptions) {
+    this.target = target
+    this.options = options
+    this.writer = new KeyWriter(target, options.existing, this.counts, this.calls)
+  }
+
+  /** All that the source gave before this is written; null: that is nothing, or the source has no name for it. */
+  get next(): string | null {
+    const number = this.calls.firstUnwritten(this.number + 1)
+    return this.marks.findLast(mark => mark.number <= number)?.from ?? null
+  }
+
+  async run(seed: RedisPlace): Promise<void> {
+    const { from, signal } = this.options
+    const owners = await ownersOf(seed, signal)
+    const masters = new Map(owners.map(({ place }) => [`${place.host} ${place.port}`, place]))
+    const servers: Server[] = []
+    for (const name of [...masters.keys()].sort())
+      servers.push(await serverAt(masters.get(name)!, textOf(owners), signal))
+    this.others = servers[0]!.others
+    const [, id, cursor = '0'] = /^(\w+):(\d+)$/.exec(from ?? '') ?? []
+    const first = from === null ? 0 : servers.findIndex(each => each.id === id)
+    if (first < 0)
+      throw new RoundhouseError('IMPORT', {
+        source: `${seed.host}:${seed.port}`,
+        why: `${from} is no cursor of it, or it was started again since; without --from-cursor the import begins anew`,
+      })
+    const total = servers.reduce((sum, { keys }) => sum + keys, 0)
+    try {
+      for (const [i, server] of servers.entries())
+        if (i < first) this.seen += server.keys
+        else await this.copy(server, i === first ? cursor : '0', total)
+      await this.writer.send()
+    } catch (error) {
+      // What was read is written, unless the cluster is what failed.
+      if (this.calls.failure === null)
+        await this.writer.abandon().then(
+          () => this.writer.send(),
+          () => {},
+        )
+      await this.calls.settled()
+      throw this.calls.failure ?? error
+    }
+    await this.calls.settled()
+    if (this.calls.failure !== null) throw this.calls.failure
+    if (masters.size === 1 || textOf(await ownersOf(seed, signal)) === textOf(owners)) return
+    this.marks = []
+    throw new RemoteError(
+      'NOT_READY',
+      `${seed.host}:${seed.port}: slots have moved between its nodes meanwhile; run it again for keys that were missed`,
+    )
+  }
+
+  private async copy(server: Server, from: string, total: number): Promise<void> {
+    const { existing, signal, onProgress } = this.options
+    const connection = await RedisConnection.open(server.place, signal)
+    const reader = new RedisReader(connection, server, {
+      hasAll: async names => {
+        if (existing === 'replace') return false
+        if (names.length > 1 && this.unasked > 0) {
+          this.unasked--
+          return false
+        }
+        const there = await this.target.countOf(names)
+        if (there === 0) this.unasked = unaskedPages
+        if (there < names.length) return false
+        this.counts.kept += there
+        return true
+      },
+      add: part => {
+        if (part.isFirst) this.number++
+        return this.writer.add(part, this.number)
+      },
+      abandon: async () => {
+        await this.writer.abandon()
+        this.calls.release(this.number)
+      },
+      leaveOut: (key, why) => {
+        const known = this.leftOut.get(why)
+        if (known === undefined) this.leftOut.set(why, { keys: 1, example: Buffer.from(key) })
+        else known.keys++
+      },
+    })
+    try {
+      let cursor = from
+      do {
+        const isBeginning = cursor === '0' && this.seen === 0
+        if (server.id !== null && !isBeginning) this.mark(`${server.id}:${cursor}`)
+        const reply = await connection.askOne('SCAN', cursor, 'COUNT', String(pageKeys))
+        const [next, names] = reply as [Buffer, Buffer[]]
+        await reader.read(names)
+        if (this.calls.failure !== null) throw this.calls.failure
+        this.seen += names.length
+        onProgress(this.seen, Math.max(total, this.seen))
+        cursor = String(next)
+      } while (cursor !== '0')
+    } finally {
+      connection.close()
+    }
+  }
+
+  /** Marks before the last one that is written are of no use any more. */
+  private mark(from: string): void {
+    const { next } = this
+    const last = this.marks.findLastIndex(each => each.from === next)
+    this.marks.splice(0, last)
+    this.marks.push({ number: this.number + 1, from })
+  }
+}
+
+/** Who has which slots of a Redis Cluster, as a text too; a single server has them all. */
+interface Owner {
+  readonly place: RedisPlace
+  readonly text: string
+}
+
+const textOf = (owners: readonly Owner[]) =>
+  owners
+    .map(({ text }) => text)
+    .sort()
+    .join()
+
+async function ownersOf(seed: RedisPlace, signal: AbortSignal): Promise<readonly Owner[]> {
+  const connection = await RedisConnection.open(seed, signal)
+  try {
+    const [slots] = await connection.ask([['CLUSTER', 'SLOTS']])
+    if (slots instanceof RefusedReply && slots.code === 'NOPERM') {
+      // A user who may only read keys: those of other nodes must not be missed.
+      const names = Array.from({ length: 64 }, (_, i) => `{${tagOfSlot((i * slotCount) / 64)}}`)
+      const replies = await connection.ask(names.map(name => ['TYPE', name]))
+      if (replies.some(reply => reply instanceof RefusedReply && reply.code === 'MOVED'))
+        throw connection.refusal(slots)
+    } else if (slots instanceof RefusedReply && slots.code !== 'ERR') throw connection.refusal(slots)
+    // Whoever is no cluster says so in words of its own.
+    if (!Array.isArray(slots) || slots.length === 0) return [{ place: seed, text: 'all' }]
+    return (slots as [number, number, [Buffer | null, number]][]).map(([from, to, [host, port]]) => {
+      // A node that does not know its own name is the one that was asked.
+      const name = host === null || host.length === 0 ? seed.host : String(host)
+      return { place: { ...seed, host: name, port }, text: `${from}-${to} ${name} ${port}` }
+    })
+  } finally {
+    connection.close()
+  }
+}
+
+async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): Promise<Server> {
+  const connection = await RedisConnection.open(place, signal)
+  try {
+    const [info, expiry] = await connection.ask([['INFO'], ['PEXPIRETIME', 'roundhouse']])
+    if (info instanceof RefusedReply && info.code !== 'NOPERM') throw connection.refusal(info)
+    const text = info instanceof RefusedReply ? '' : String(info)
+    if (/^redis_mode:sentinel/m.test(text))
+      throw new RoundhouseError('IMPORT', {
+        source: connection.address,
+        why: 'it is a Sentinel, which has no keys: name the Redis that it watches',
+      })
+    const databases = new Map(
+      Array.from(text.matchAll(/^db(\d+):keys=(\d+)/gm), ([, number, keys]) => [
+        Number(number),
+        Number(keys),
+      ]),
+    )
+    const keys = databases.get(place.database) ?? 0
+    databases.delete(place.database)
+    const runId = /^run_id:(\w+)/m.exec(text)?.[1]
+    const id = runId && createHash('sha256').update(`${runId} ${slots}`).digest('hex').slice(0, 12)
+    return {
+      ...{ place, keys, others: databases, id: id ?? null },
+      hasExpiryTimes: !(expiry instanceof RefusedReply && /unknown command/i.test(expiry.text)),
+      // Redis 7.4 and Valkey 9 count the hashes that have some.
+      hasFieldExpiries: /(subexpiry|keys_with_volatile_items)=[1-9]/.test(text),
+    }
+  } finally {
+    connection.close()
+  }
+}

@@ -1,0 +1,281 @@
+import { limits, wideLimits } from '../../keyspace/limits.ts'
+import type { LoadedType } from '../../keyspace/types/whole-value.ts'
+import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import type { KeyPart } from '../restore/key-writer.ts'
+import type { RedisCommand, RedisConnection } from './connection.ts'
+import { type RedisReply, RefusedReply } from './replies.ts'
+
+/** Where keys go that were read. */
+export interface KeySink {
+  /** They need not be read. */
+  hasAll(names: readonly Buffer[]): Promise<boolean>
+  add(part: KeyPart): Promise<void>
+  /** The key whose parts have come so far has no more of them. */
+  abandon(): Promise<void>
+  /** It can't be stored. `why` follows "keys": "of type stream". */
+  leaveOut(key: Buffer, why: string): void
+}
+
+/** What the server knows beside the commands that all know. */
+export interface RedisFeatures {
+  /** PEXPIRETIME, from 7.0 on; else times to live are taken from now on. */
+  readonly hasExpiryTimes: boolean
+  /** There are hashes whose fields have expiries of their own. */
+  readonly hasFieldExpiries: boolean
+}
+
+/** Read by one command, and so as of one moment. */
+const wholeElementsMax = 1_000
+/** Of one pipeline, as far as it can be known: an element is taken for a kibibyte. */
+const pipelineBytesMax = 4 * 1024 * 1024
+const elementBytes = 1024
+/** Of one part of a long key. */
+const partBytesMax = 512 * 1024
+const pageCounts = { first: 100, min: 10, max: 1_000 }
+/** A key that is deleted and created as another type again and again is given up. */
+const triesMax = 5
+const valueBytesMax = wideLimits.valueBytesMax
+const tooLong = `with more than ${valueBytesMax / 1024 / 1024} MiB in one value`
+
+interface TypeFacts {
+  readonly size: string
+  readonly whole: (name: Buffer) => RedisCommand
+  /** Null: it is read by ranges. */
+  readonly scan: string | null
+  /** Of a reply, to one element. */
+  readonly step: 1 | 2
+}
+
+const types: Readonly<Record<LoadedType, TypeFacts>> = {
+  string: { size: 'STRLEN', whole: name => ['GET', name], scan: null, step: 1 },
+  list: { size: 'LLEN', whole: name => ['LRANGE', name, '0', '-1'], scan: null, step: 1 },
+  set: { size: 'SCARD', whole: name => ['SMEMBERS', name], scan: 'SSCAN', step: 1 },
+  hash: { size: 'HLEN', whole: name => ['HGETALL', name], scan: 'HSCAN', step: 2 },
+  zset: { size: 'ZCARD', whole: name => ['ZRANGE', name, '0', '-1', 'WITHSCORES'], scan: 'ZSCAN', step: 2 },
+}
+const isKnown = (type: string): type is LoadedType => Object.hasOwn(types, type)
+
+type Source = Pick<RedisConnection, 'ask' | 'refusal'>
+
+interface Found {
+  readonly name: Buffer
+  readonly type: LoadedType
+}
+
+/**
+ * Reads keys of a Redis by plain commands, in pipelines: small ones whole, long ones in pages. Each is as it was when it was read,
+ * and what changes meanwhile may be read before or after that.
+ */
+export class RedisReader {
+  private readonly connection: Source
+  private readonly features: RedisFeatures
+  private readonly sink: KeySink
+
+  constructor(connection: Source, features: RedisFeatures, sink: KeySink) {
+    this.connection = connection
+    this.features = features
+    this.sink = sink
+  }
+
+  async read(names: readonly Buffer[]): Promise<void> {
+    let left = names.filter(name => {
+      if (name.length > 0 && name.length <= limits.keyBytesMax) return true
+      const why = name.length === 0 ? 'with an empty name' : `with a name over ${limits.keyBytesMax} bytes`
+      this.sink.leaveOut(name, why)
+      return false
+    })
+    for (let tries = 0; left.length > 0 && tries < triesMax; tries++) left = await this.readOnce(left)
+    for (const name of left) this.sink.leaveOut(name, 'that changed their type all the while')
+  }
+
+  /** Answers those that became another type meanwhile. */
+  private async readOnce(names: readonly Buffer[]): Promise<Buffer[]> {
+    const found: Found[] = []
+    for (const [i, reply] of (await this.ask(names.map(name => ['TYPE', name]))).entries()) {
+      const [name, type] = [names[i]!, String(reply)]
+      if (isKnown(type)) found.push({ name, type })
+      else if (type !== 'none') this.sink.leaveOut(name, `of type ${type}`)
+    }
+    if (found.length === 0 || (await this.sink.hasAll(found.map(({ name }) => name)))) return []
+
+    const changed: Buffer[] = []
+    const long: Found[] = []
+    let short: Found[] = []
+    let bytes = 0
+    const sizes = await this.ask(found.map(({ name, type }) => [types[type].size, name]))
+    for (const [i, each] of found.entries()) {
+      const size = sizes[i]
+      if (typeof size !== 'number') changed.push(each.name)
+      else if (each.type !== 'string' && size > wholeElementsMax) long.push(each)
+      else if (each.type === 'string' && size > valueBytesMax) this.sink.leaveOut(each.name, tooLong)
+      else {
+        const expected = each.type === 'string' ? size : size * elementBytes
+        if (short.length > 0 && bytes + expected > pipelineBytesMax) {
+          changed.push(...(await this.readShort(short)))
+          short = []
+          bytes = 0
+        }
+        short.push(each)
+        bytes += expected
+      }
+    }
+    changed.push(...(await this.readShort(short)))
+    for (const each of long)
+      if (!(await this.sink.hasAll([each.name])) && !(await this.readLong(each))) changed.push(each.name)
+    return changed
+  }
+
+  private async readShort(found: readonly Found[]): Promise<Buffer[]> {
+    const changed: Buffer[] = []
+    // The expiry comes last: a key that went between the two has none of either.
+    const replies = await this.ask(
+      found.flatMap(({ name, type }) => [types[type].whole(name), this.expiryCommand(name)]),
+    )
+    for (const [i, { name, type }] of found.entries()) {
+      const value = replies[2 * i]!
+      const expiresAtMs = this.expiryOf(replies[2 * i + 1]!)
+      if (value instanceof RefusedReply) changed.push(name)
+      if (value instanceof RefusedReply || value === null || expiresAtMs === undefined) continue
+      const reply = (type === 'string' ? [value] : value) as Buffer[]
+      const elements = elementsOf(type, reply, await this.fieldExpiries({ name, type }, reply))
+      if (elements === null) {
+        this.sink.leaveOut(name, tooLong)
+        continue
+      }
+      const parts = partsOf(type, elements)
+      for (let at = 0; at < parts.length; at++) {
+        const { elements, bytes } = parts[at]!
+        const isLast = at === parts.length - 1
+        await this.sink.add({ key: name, type, elements, expiresAtMs, bytes, isFirst: at === 0, isLast })
+      }
+    }
+    return changed
+  }
+
+  /** False: it has become another type. */
+  private async readLong(found: Found): Promise<boolean> {
+    const { name, type } = found
+    // The last part waits until the key's end is known, and its expiry.
+    let held: Part | null = null
+    let isFirst = true
+    const put = async ({ elements, bytes }: Part, expiresAtMs: number | null, isLast: boolean) => {
+      await this.sink.add({ key: name, type, elements, bytes, expiresAtMs, isFirst, isLast })
+      isFirst = false
+    }
+    for await (const page of this.pagesOf(found)) {
+      const elements = page && elementsOf(type, page, await this.fieldExpiries(found, page))
+      if (elements === null) {
+        await this.sink.abandon()
+        if (page !== null) this.sink.leaveOut(name, tooLong)
+        return page !== null
+      }
+      for (const part of partsOf(type, elements)) {
+        if (held !== null) await put(held, null, false)
+        held = part
+      }
+    }
+    const expiresAtMs = this.expiryOf((await this.ask([this.expiryCommand(name)]))[0]!)
+    if (held === null || expiresAtMs === undefined) await this.sink.abandon()
+    else await put(held, expiresAtMs, true)
+    return true
+  }
+
+  /** Null: it has become another type. */
+  private async *pagesOf({ name, type }: Found): AsyncGenerator<Buffer[] | null> {
+    const { scan, step } = types[type]
+    let count = pageCounts.first
+    let cursor = '0'
+    for (let start = 0; ; ) {
+      const command: RedisCommand =
+        scan === null
+          ? ['LRANGE', name, String(start), String(start + count - 1)]
+          : [scan, name, cursor, 'COUNT', String(count)]
+      const [reply] = await this.ask([command])
+      if (reply instanceof RefusedReply) {
+        yield null
+        return
+      }
+      const [next, page] = (scan === null ? [null, reply] : reply) as [Buffer | null, Buffer[]]
+      yield page
+      start += page.length
+      cursor = String(next)
+      if (next === null ? page.length < count : cursor === '0') return
+      if (page.length === 0) continue
+      // As many as fit into a part, by what this page took.
+      const bytes = page.reduce((sum, { length }) => sum + length, 1)
+      const fitting = Math.floor((partBytesMax * page.length) / step / bytes)
+      count = Math.max(pageCounts.min, Math.min(fitting, pageCounts.max))
+    }
+  }
+
+  /** Of a hash, in the order of its fields: ms since 1970, -1: none, -2: there is no such field any more. */
+  private async fieldExpiries({ name, type }: Found, pairs: readonly Buffer[]): Promise<readonly number[]> {
+    if (type !== 'hash' || !this.features.hasFieldExpiries || pairs.length === 0) return []
+    const fields = pairs.filter((_, i) => i % 2 === 0)
+    const [reply] = await this.ask([['HPEXPIRETIME', name, 'FIELDS', String(fields.length), ...fields]])
+    return Array.isArray(reply) ? reply : []
+  }
+
+  private expiryCommand(name: Buffer): RedisCommand {
+    return [this.features.hasExpiryTimes ? 'PEXPIRETIME' : 'PTTL', name]
+  }
+
+  /** Ms since 1970; null: it never expires; undefined: the key has gone. */
+  private expiryOf(reply: RedisReply): number | null | undefined {
+    const ms = reply as number
+    if (ms < 0) return ms === -1 ? null : undefined
+    return this.features.hasExpiryTimes ? ms : Date.now() + ms
+  }
+
+  /** Of refusals only WRONGTYPE is answered. */
+  private async ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
+    const replies = await this.connection.ask(commands)
+    for (const reply of replies)
+      if (reply instanceof RefusedReply && reply.code !== 'WRONGTYPE') throw this.connection.refusal(reply)
+    return replies
+  }
+}
+
+interface Part {
+  readonly elements: readonly Bytes[]
+  readonly bytes: number
+}
+
+/** As KEY.LOAD takes them (keyspace/whole-value.ts); null: one is too long. */
+function elementsOf(
+  type: LoadedType,
+  reply: readonly Buffer[],
+  fieldExpiries: readonly number[],
+): readonly Bytes[] | null {
+  const { step } = types[type]
+  for (let i = 0; i < reply.length; i += step)
+    if (reply[i]!.length + (step === 2 ? reply[i + 1]!.length : 0) > valueBytesMax) return null
+  if (type === 'zset') return reply.map((_, i) => reply[i ^ 1]!)
+  if (type !== 'hash') return reply
+  const elements: Bytes[] = []
+  for (let i = 0; i < reply.length; i += 2) {
+    const expiresAtMs = fieldExpiries[i / 2] ?? -1
+    const expiry = expiresAtMs < 0 ? emptyBytes : Buffer.from(String(expiresAtMs))
+    if (expiresAtMs >= -1) elements.push(reply[i]!, reply[i + 1]!, expiry)
+  }
+  return elements
+}
+
+function partsOf(type: LoadedType, elements: readonly Bytes[]): Part[] {
+  const step = type === 'hash' ? 3 : type === 'zset' ? 2 : 1
+  const parts: Part[] = []
+  let from = 0
+  let bytes = 0
+  for (let at = 0; at < elements.length; at += step) {
+    let size = 0
+    for (let i = at; i < at + step; i++) size += elements[i]!.length + 2
+    if (at > from && bytes + size > partBytesMax) {
+      parts.push({ elements: elements.slice(from, at), bytes })
+      from = at
+      bytes = 0
+    }
+    bytes += size
+  }
+  if (elements.length > from) parts.push({ elements: from === 0 ? elements : elements.slice(from), bytes })
+  return parts
+}

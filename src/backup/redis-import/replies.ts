@@ -1,0 +1,94 @@
+import { PieceReader } from '../../lib/piece-reader.ts'
+
+/** What a Redis answers in RESP2; a status is a text, a bulk string its bytes. */
+export type RedisReply = string | number | Buffer | null | RefusedReply | readonly RedisReply[]
+
+/** `-WRONGTYPE …`: an answer as any other, since those that follow it are not concerned. */
+export class RefusedReply {
+  readonly text: string
+
+  constructor(text: string) {
+    this.text = text
+  }
+
+  /** The first word, by which Redis tells them apart. */
+  get code(): string {
+    return this.text.split(' ', 1)[0]!
+  }
+}
+
+/** What came is no RESP2: whoever answers is no Redis. */
+export class NotRedis extends Error {
+  override readonly name = 'NotRedis'
+}
+
+const lineBytesMax = 64 * 1024
+/** Redis's own limit. */
+const bulkBytesMax = 512 * 1024 * 1024
+/** Lists within lists; CLUSTER SLOTS has four. */
+const depthMax = 16
+const integer = /^-?\d{1,19}$/
+
+/** Bulk strings are views of what was pushed. `push` throws NotRedis. */
+export class ReplyParser extends PieceReader {
+  private readonly onReply: (reply: RedisReply) => void
+  /** Lists that are not complete, each within the one before it. */
+  private readonly open: { readonly items: RedisReply[]; readonly length: number }[] = []
+
+  constructor(onReply: (reply: RedisReply) => void) {
+    super()
+    this.onReply = onReply
+  }
+
+  protected read(bytes: Buffer, at: number): number {
+    if (at === bytes.length) return at
+    const kind = String.fromCharCode(bytes[at]!)
+    if (!'+-:$*'.includes(kind)) throw notRedis(bytes, at)
+    const end = bytes.indexOf('\r\n', at, 'latin1')
+    if (end < 0) {
+      if (bytes.length - at > lineBytesMax) throw notRedis(bytes, at)
+      return at
+    }
+    const next = end + 2
+    if (kind === '+' || kind === '-') {
+      const text = bytes.toString('utf8', at + 1, end)
+      this.put(kind === '+' ? text : new RefusedReply(text))
+      return next
+    }
+    const text = bytes.toString('latin1', at + 1, end)
+    const number = Number(text)
+    if (!integer.test(text)) throw notRedis(bytes, at)
+    if (kind === ':') this.put(number)
+    else if (number < 0) this.put(null)
+    else if (kind === '*') {
+      if (this.open.length === depthMax) throw notRedis(bytes, at)
+      if (number > 0) this.open.push({ items: [], length: number })
+      else this.put([])
+    } else {
+      if (number > bulkBytesMax) throw notRedis(bytes, at)
+      if (bytes.length < next + number + 2) {
+        this.needs(next - at + number + 2)
+        return at
+      }
+      this.put(bytes.subarray(next, next + number))
+      return next + number + 2
+    }
+    return next
+  }
+
+  /** The last item of a list completes it, and so on outwards. */
+  private put(reply: RedisReply): void {
+    for (let list = this.open.at(-1); list !== undefined; list = this.open.at(-1)) {
+      list.items.push(reply)
+      if (list.items.length < list.length) return
+      this.open.pop()
+      reply = list.items
+    }
+    this.onReply(reply)
+  }
+}
+
+function notRedis(bytes: Buffer, at: number): NotRedis {
+  const seen = bytes.toString('latin1', at, at + 40).split(/[\r\n]/, 1)[0]!
+  return new NotRedis(`it is no Redis: its answer begins with ${JSON.stringify(seen)}`)
+}

@@ -1,0 +1,324 @@
+import { createHash } from 'node:crypto'
+import { bytesOfJson } from '../../api/json/bytes.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { FenceLine, GroupLine } from '../format/lines.ts'
+import type { Manifest, StreamEntry } from '../format/manifest.ts'
+import { readLines } from '../format/shard-file.ts'
+import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from './write-back.ts'
+
+export interface RestoreTarget extends WriteTarget {
+  /** Names and new ids of all streams. */
+  streams(): Promise<ReadonlyMap<string, number>>
+  /** Without retention: what is old in a backup must not go before anybody has seen it. Answers its id. */
+  createStream(stream: StreamToRestore): Promise<number>
+  deleteStream(name: string): Promise<void>
+  /** Of all shards. */
+  keyCount(): Promise<number>
+  hasPlaces(): Promise<boolean>
+  hasKeysWith(prefix: string): Promise<boolean>
+  /** The last text of `writeNote`; '': no restore is under way. */
+  readNote(): Promise<string>
+  /**
+   * '': it is over. `holdsClients`: until then they are refused. Throws STREAM_IN_USE where a fence writes to one of the streams
+   * that are to be replaced.
+   */
+  writeNote(text: string, holdsClients: boolean, replacedStreams?: readonly string[]): Promise<void>
+}
+
+export interface StreamToRestore {
+  readonly name: string
+  readonly partitions: number
+  readonly compactAfterMs: number | null
+  /** Its id is this or a later one: readers of the old stream with positions of their own must not take it for that. */
+  readonly leastId: number
+}
+
+/** What is chosen of a backup; both lists empty: all of it. */
+export interface RestoreOptions {
+  readonly prefixes: readonly string[]
+  readonly streams: readonly string[]
+  /** Stands in the place of the one prefix or stream that is chosen; null: names stay. */
+  readonly as: string | null
+  readonly overwrite: boolean
+  readonly signal: AbortSignal
+  readonly onProgress: (filesDone: number) => void
+}
+
+/**
+ * Kept by the cluster while a restore is under way: which backup, what of it, and which files are done. So an interrupted one
+ * can be continued from any machine, and what it wrote is not mistaken for data of users.
+ */
+interface Note {
+  readonly backup: string
+  readonly choice: string
+  /** A hexadecimal digit for each four shards of the backup. */
+  readonly shards: string
+  /** The streams are made: those that are there are no others of the same names. */
+  readonly hasStreams: boolean
+}
+
+const filesAtOnce = 8
+/** More than a shard keeps up. Of streams, one a second is assumed. */
+const entriesASecondMax = 100_000
+/** By how much this machine's clock may be behind that of the one that made the backup. */
+const clocksApartS = 86_400
+
+export async function restore(
+  directory: string,
+  manifest: Manifest,
+  target: RestoreTarget,
+  options: RestoreOptions,
+): Promise<WrittenCounts> {
+  const { signal, overwrite } = options
+  const wanted = new Wanted(options)
+  const streams = manifest.streams.filter(({ name }) => wanted.streamName(name) !== null)
+  for (const name of options.streams)
+    if (!streams.some(each => each.name === name)) throw refusal(directory, `it has no stream ${name}`)
+
+  const backup = `${manifest.cluster_id} ${manifest.started}`
+  const choice = digestOf(JSON.stringify([options.prefixes, options.streams, options.as]))
+  const earlier = parseNote(await target.readNote())
+  const isResumed = earlier?.backup === backup && earlier.choice === choice
+  if (earlier !== null && !isResumed && !overwrite)
+    throw refusal(
+      directory,
+      `a restore of another backup (${earlier.backup}) was not finished here; --overwrite begins this one`,
+    )
+  if (!isResumed && !overwrite) await requireNoConflicts(directory, streams, target, wanted, options)
+  const done = shardsIn(isResumed ? earlier.shards : '')
+  let hasStreams = isResumed && earlier.hasStreams
+  const note = (replaced: readonly string[] = []) => {
+    const text: Note = { backup, choice, shards: shardsText(done), hasStreams }
+    return target.writeNote(JSON.stringify(text), wanted.isAll, replaced)
+  }
+  // Names that the cluster does not have are no trouble.
+  await note(hasStreams ? [] : streams.map(({ name }) => wanted.streamName(name)!))
+  // Before the first key is written: ETags and cursors that clients still hold must match none of them.
+  const revision = Math.max(0, ...manifest.shards.map(each => each.revision))
+  // The lost cluster went on after its backup, and gave out more.
+  const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
+  await target.run('KEY.RAISE', [String(revision + seconds * entriesASecondMax)])
+  const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
+  const ids = await makeStreams(streams, target, wanted, !hasStreams, leastId)
+  hasStreams = true
+  await note()
+
+  const selection = { ...selectionOf(streams, wanted), keepsPlaces: !overwrite }
+  const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
+  const groups: GroupLine[] = []
+  const fences: FenceLine[] = []
+  const ends = new Map<string, number>()
+  // Files that are done are read again for their groups and ends alone.
+  const files = [...manifest.shards]
+  let noting = Promise.resolve()
+  let failure: unknown = null
+  const take = async () => {
+    for (let next = files.shift(); next !== undefined && failure === null; next = files.shift()) {
+      signal.throwIfAborted()
+      const { shard, file } = next
+      const isDone = done.has(shard)
+      const writer = new WriteBack(
+        target,
+        isDone ? { ...selection, key: () => null, hasPlaces: false } : selection,
+        // Beside chosen keys clients go on writing, and what they write is newer.
+        overwrite || wanted.isAll ? 'replace' : 'new',
+        counts,
+      )
+      await writer.write(interruptible(readLines(directory, file), signal))
+      groups.push(...writer.groups)
+      fences.push(...writer.fences)
+      for (const [partition, end] of writer.ends) ends.set(partition, end)
+      if (isDone) continue
+      done.add(shard)
+      options.onProgress(done.size)
+      noting = noting.then(() => note())
+      await noting
+    }
+  }
+  await Promise.all(
+    Array.from({ length: filesAtOnce }, () =>
+      take().catch((error: unknown) => {
+        failure ??= error
+      }),
+    ),
+  )
+  if (failure !== null) throw failure
+  for (const group of groups) await restoreGroup(group, target, ids, ends)
+  await restoreFences(fences, target, true)
+  await target.writeNote('', false)
+  return counts
+}
+
+async function* interruptible(lines: AsyncIterable<string>, signal: AbortSignal): AsyncGenerator<string> {
+  for await (const line of lines) {
+    if (signal.aborted) throw signal.reason
+    yield line
+  }
+}
+
+/** Which keys and streams are wanted, and their names here. */
+class Wanted {
+  readonly isAll: boolean
+  private readonly prefixes: readonly Buffer[]
+  private readonly streams: readonly string[]
+  private readonly as: string | null
+
+  constructor({ prefixes, streams, as }: RestoreOptions) {
+    this.isAll = prefixes.length === 0 && streams.length === 0
+    this.prefixes = prefixes.map(each => Buffer.from(each))
+    this.streams = streams
+    this.as = as
+  }
+
+  key(name: Buffer): Buffer | null {
+    if (this.isAll) return name
+    const prefix = this.prefixes.find(each => name.subarray(0, each.length).equals(each))
+    if (prefix === undefined) return null
+    return this.as === null ? name : Buffer.concat([Buffer.from(this.as), name.subarray(prefix.length)])
+  }
+
+  streamName(name: string): string | null {
+    if (this.isAll) return name
+    return this.streams.includes(name) ? (this.as ?? name) : null
+  }
+
+  /** What keys will begin with. */
+  get newPrefixes(): readonly string[] {
+    return this.as === null ? this.prefixes.map(String) : [this.as]
+  }
+}
+
+function selectionOf(streams: readonly StreamEntry[], wanted: Wanted): Selection {
+  const ids = new Map(streams.map(({ name, id }) => [name, id]))
+  return {
+    key: name => wanted.key(name),
+    stream: (name, id) => (ids.get(name) === id ? wanted.streamName(name) : null),
+    hasPlaces: wanted.isAll,
+    hasGroups: wanted.isAll,
+  }
+}
+
+/** Existing data is overwritten only on request. */
+async function requireNoConflicts(
+  directory: string,
+  streams: readonly StreamEntry[],
+  target: RestoreTarget,
+  wanted: Wanted,
+  { prefixes }: RestoreOptions,
+): Promise<void> {
+  const there = await target.streams()
+  const advice = '--overwrite replaces what the backup has as well'
+  if (wanted.isAll) {
+    const keys = await target.keyCount()
+    if (keys > 0 || there.size > 0)
+      throw refusal(
+        directory,
+        `not restored, for the cluster has ${keys} keys and ${there.size} streams: ${advice}, --prefix and --stream choose`,
+      )
+    if (await target.hasPlaces())
+      throw refusal(directory, `not restored, for the cluster has things with a position: ${advice}`)
+  }
+  for (const { name } of streams)
+    if (there.has(wanted.streamName(name)!))
+      throw refusal(
+        directory,
+        `not restored, for there is a stream ${wanted.streamName(name)}: ${advice}, --as gives another name`,
+      )
+  if (prefixes.length === 0) return
+  for (const prefix of wanted.newPrefixes)
+    if (await target.hasKeysWith(prefix))
+      throw refusal(
+        directory,
+        `not restored, for there are keys with ${JSON.stringify(prefix)}: ${advice}, --as gives another prefix`,
+      )
+}
+
+/** By their new names. `isNew`: what is there under their names goes first. */
+async function makeStreams(
+  streams: readonly StreamEntry[],
+  target: RestoreTarget,
+  wanted: Wanted,
+  isNew: boolean,
+  leastId: number,
+): Promise<ReadonlyMap<string, number>> {
+  const there = await target.streams()
+  const ids = new Map<string, number>()
+  for (const { name: old, partitions, compact_after_ms: compactAfterMs } of streams) {
+    const name = wanted.streamName(old)!
+    const id = there.get(name)
+    if (id !== undefined && isNew) await target.deleteStream(name)
+    const isThere = id !== undefined && !isNew
+    ids.set(name, isThere ? id : await target.createStream({ name, partitions, compactAfterMs, leastId }))
+  }
+  return ids
+}
+
+/**
+ * A group and a partition were copied at different moments: an offset beyond the partition's end becomes the end, else the
+ * records that come next would be skipped in silence.
+ */
+export async function restoreGroup(
+  { group, offsets }: GroupLine,
+  target: Pick<RestoreTarget, 'run'>,
+  ids: ReadonlyMap<string, number>,
+  ends: ReadonlyMap<string, number>,
+): Promise<void> {
+  const args = offsets.flatMap(({ stream, partition, offset }) => {
+    const id = ids.get(stream)
+    const end = ends.get(`${stream}/${partition}`) ?? 0
+    return id === undefined ? [] : [String(id), String(partition), String(Math.min(offset, end))]
+  })
+  const name = typeof group === 'string' ? group : Buffer.from(group.base64, 'base64')
+  const argsMax = 3 * 1_000
+  for (let from = 0; from < args.length; from += argsMax)
+    await target.run('GROUP.RESET', [name, 'FORCE', ...args.slice(from, from + argsMax)])
+}
+
+/**
+ * After the things that were there: a fence reports only what happens from then on. Each file has all of them. `isReplacing`: one of
+ * the same name with another area, stream or events goes; else it is refused.
+ */
+export async function restoreFences(
+  fences: readonly FenceLine[],
+  target: Pick<RestoreTarget, 'run'>,
+  isReplacing: boolean,
+): Promise<void> {
+  const written = new Set<string>()
+  for (const { fence, namespace, events, area, detect } of fences) {
+    const name = JSON.stringify([namespace, fence])
+    if (written.has(name)) continue
+    written.add(name)
+    const args = [bytesOfJson(namespace)!, fence, events, ...area, 'DETECT', detect.join(','), 'SPREAD']
+    await target.run('GEO.FENCE.CREATE', args).catch(async (error: { readonly code?: string }) => {
+      if (!isReplacing || error.code !== 'FENCE_EXISTS') throw error
+      await target.run('GEO.FENCE.DELETE', args.slice(0, 2))
+      await target.run('GEO.FENCE.CREATE', args)
+    })
+  }
+}
+
+function parseNote(text: string): Note | null {
+  if (text === '') return null
+  try {
+    return JSON.parse(text) as Note
+  } catch {
+    return { backup: 'unknown', choice: '', shards: '', hasStreams: false }
+  }
+}
+
+function shardsText(shards: ReadonlySet<number>): string {
+  const digits = new Array<number>(Math.ceil((1 + Math.max(-1, ...shards)) / 4)).fill(0)
+  for (const shard of shards) digits[Math.floor(shard / 4)]! |= 1 << (shard % 4)
+  return digits.map(digit => digit.toString(16)).join('')
+}
+
+function shardsIn(text: string): Set<number> {
+  const fours = Array.from(text, digit => Number.parseInt(digit, 16))
+  return new Set(
+    fours.flatMap((four, i) => [0, 1, 2, 3].filter(bit => four & (1 << bit)).map(bit => 4 * i + bit)),
+  )
+}
+
+const digestOf = (text: string) => createHash('sha256').update(text).digest('hex').slice(0, 16)
+
+const refusal = (directory: string, why: string) => new RoundhouseError('BACKUP', { directory, why })

@@ -1,0 +1,332 @@
+import { bytesOfJson, type JsonBytes, jsonOf } from '../../api/json/bytes.ts'
+import { type GivenRecord, NoRecord, recordOf } from '../../api/json/record.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import {
+  type Element,
+  type FenceLine,
+  type GroupLine,
+  type KeyLine,
+  lineOf,
+  type PartitionLine,
+  type PlaceLine,
+  type RecordLine,
+  type StreamLine,
+} from '../format/lines.ts'
+import { CallWindow } from './call-window.ts'
+import { type Existing, type KeyTarget, KeyWriter } from './key-writer.ts'
+
+/** The cluster that lines are written into. Calls are repeated by it, and applied once. */
+export interface WriteTarget extends KeyTarget {
+  run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
+  /** Where the partition begins and ends. */
+  rangeOf(stream: string, partition: number): Promise<{ readonly start: number; readonly end: number }>
+  /** Appends at this offset. `offsets`: of a compacted partition, where there are gaps; null: there is none. */
+  copy(
+    stream: string,
+    partition: number,
+    offset: number,
+    records: readonly TimedRecord[],
+    offsets: readonly number[] | null,
+  ): Promise<void>
+  /** Removes the records before the offset. */
+  truncate(stream: string, partition: number, before: number): Promise<void>
+  /** Appends at the end, in the order of the calls; `partition` null: by the record's key. */
+  produce(stream: string, partition: number | null, record: GivenRecord): Promise<unknown>
+}
+
+export interface TimedRecord extends GivenRecord {
+  readonly timestampMs: number
+}
+
+/** What is to be written, and under which name; null: it is left out. */
+export interface Selection {
+  key(name: Buffer): Buffer | null
+  /** `id`: of the stream in the backup; one that was deleted and recreated has another. */
+  stream(name: string, id: number): string | null
+  /** Before anything of a stream in an export. */
+  readonly makeStream?: (line: StreamLine) => Promise<void>
+  readonly hasPlaces: boolean
+  /** Places that are there stay as they are. */
+  readonly keepsPlaces?: boolean
+  readonly hasGroups: boolean
+}
+
+export interface WrittenCounts {
+  keys: number
+  places: number
+  records: number
+  /** Keys and places whose time was over before they were written. */
+  expired: number
+  /** Keys and places that were there and stayed as they were. */
+  kept: number
+}
+
+/** Of one append. */
+const recordsMax = 5_000
+const appendBytesMax = 4 * 1024 * 1024
+const recordBytes = 64
+
+/**
+ * Writes the lines of one shard's file by commands, so that they fit into any number of shards, and whatever was an
+ * identity before (generations, stream ids, revisions) is given out anew by the cluster that has them now.
+ *
+ * Written twice it comes to the same: a key is replaced as a whole, and records go to their offsets or are there already.
+ */
+export class WriteBack {
+  private readonly target: WriteTarget
+  private readonly selection: Selection
+  private readonly counts: WrittenCounts
+  /** Those before it were written by an earlier attempt. */
+  private readonly fromLine: number
+  private line = 0
+  /** By the numbers of the lines where things begin. */
+  private readonly calls = new CallWindow()
+  private readonly keys: KeyWriter
+  /** The next line has more elements of this key. */
+  private openKey: Buffer | null = null
+  private appending: Promise<void> = Promise.resolve()
+  private partition: OpenPartition | null = null
+  /** The records that follow are of a partition that nobody asked for. */
+  private isPassedOver = false
+  /** Written when all records are there. */
+  readonly groups: GroupLine[] = []
+  /** Written when all else is. */
+  readonly fences: FenceLine[] = []
+  /** Ends by stream (its new name) and partition. */
+  readonly ends = new Map<string, number>()
+
+  constructor(
+    target: WriteTarget,
+    selection: Selection,
+    existing: Existing,
+    counts: WrittenCounts,
+    fromLine = 1,
+  ) {
+    this.fromLine = fromLine
+    this.target = target
+    this.selection = selection
+    this.counts = counts
+    this.keys = new KeyWriter(target, existing, counts, this.calls)
+  }
+
+  /** All before this line is written: another attempt may begin there. */
+  get nextLine(): number {
+    return this.calls.firstUnwritten(this.line + 1)
+  }
+
+  async write(lines: AsyncIterable<string>): Promise<void> {
+    let unreadable: unknown = null
+    try {
+      for await (const text of lines) {
+        if (this.calls.failure !== null) break
+        if (text !== '') await this.one(text, this.line + 1)
+        this.line++
+      }
+      if (this.openKey !== null && this.calls.failure === null) throw this.missingRest(this.line + 1)
+    } catch (error) {
+      unreadable = error
+      await this.keys.abandon().catch(() => {})
+    }
+    if (this.calls.failure === null) {
+      await this.keys.send()
+      await this.close()
+    }
+    await Promise.all([this.calls.settled(), this.appending])
+    if (this.calls.failure !== null) throw this.calls.failure
+    if (unreadable !== null) throw unreadable
+  }
+
+  private async one(text: string, number: number): Promise<void> {
+    const line = lineOf(text, number)
+    const size = text.length
+    const isDone = number < this.fromLine
+    if (!('stream' in line) && 'key' in line) return isDone ? undefined : await this.key(line, number, size)
+    if ('place' in line) return isDone ? undefined : await this.place(line, number, size)
+    if ('partitions' in line) await this.selection.makeStream?.(line)
+    else if ('start' in line) await this.open(line)
+    else if ('group' in line) this.selection.hasGroups && this.groups.push(line)
+    else if ('fence' in line) this.selection.hasGroups && this.fences.push(line)
+    else if ('offset' in line) await this.record(line as RecordLine, number, size)
+    else if (!isDone) await this.record(line as RecordLine, number, size)
+  }
+
+  // --- Keys -----------------------------------------------------------------------------------------------------------
+
+  private async key(line: KeyLine, number: number, bytes: number): Promise<void> {
+    const name = bytesOf(line.key)
+    const isFirst = this.openKey === null
+    if (this.openKey?.equals(name) === false) throw this.missingRest(number)
+    this.openKey = line.more === true ? name : null
+    const key = this.selection.key(name)
+    if (key === null) return
+    const elements = line.type === 'string' ? [line.value as JsonBytes] : (line.value as readonly Element[])
+    const part = {
+      ...{ key, type: line.type, elements: elements.flatMap(argumentsOf[line.type]) },
+      ...{ expiresAtMs: line.expires_at_ms ?? null, bytes, isFirst, isLast: line.more !== true },
+    }
+    await this.keys.add(part, number)
+  }
+
+  private missingRest(number: number): RoundhouseError {
+    return new RoundhouseError('INVALID_ARGUMENT', {
+      what: `line ${number}`,
+      accepted: `the rest of the key ${JSON.stringify(jsonOf(this.openKey!))}`,
+    })
+  }
+
+  private async place(line: PlaceLine, number: number, bytes: number): Promise<void> {
+    if (!this.selection.hasPlaces) return
+    const { namespace, place, latitude, longitude, expires_at_ms: expiresAtMs } = line
+    if (expiresAtMs !== undefined && expiresAtMs <= Date.now()) {
+      this.counts.expired++
+      return
+    }
+    const expiry = expiresAtMs === undefined ? [] : ['PXAT', String(expiresAtMs)]
+    const position = [String(latitude), String(longitude)]
+    const args = [
+      bytesOf(namespace),
+      bytesOf(place),
+      ...position,
+      ...expiry,
+      ...(this.selection.keepsPlaces ? ['NX'] : []),
+    ]
+    const save = async () => {
+      const isKept = (await this.target.run('GEO.SAVE', args)) === false
+      this.counts[isKept ? 'kept' : 'places']++
+    }
+    await this.calls.begin(save, bytes, number)
+  }
+
+  // --- Records --------------------------------------------------------------------------------------------------------
+
+  private async open(line: PartitionLine): Promise<void> {
+    const { stream, stream_id, partition, start, end, last_ms, compacted: hasGaps = false } = line
+    await this.close()
+    const name = this.selection.stream(stream, stream_id)
+    this.isPassedOver = name === null
+    if (name === null) return
+    this.ends.set(`${name}/${partition}`, end)
+    const there = await this.target.rangeOf(name, partition)
+    const next = Math.max(start, there.end)
+    this.partition = { name, partition, next, hasGaps, line: 0, waiting: [], offsets: [], bytes: 0 }
+    if (start < end || there.end >= end) return
+    // All its records are gone, and the next one is to have the offset that it would have had.
+    const last = { value: Buffer.alloc(0), key: undefined, headers: [], type: 0, timestampMs: last_ms }
+    await this.target.copy(name, partition, end - 1, [last], null)
+    await this.target.truncate(name, partition, end)
+  }
+
+  private async record(line: RecordLine, number: number, size: number): Promise<void> {
+    const { partition } = this
+    const { offset, timestamp } = line
+    if (offset !== undefined) {
+      if (partition === null && !this.isPassedOver)
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: `line ${number}`,
+          accepted: 'a record with an offset after the line of its partition; one without is appended',
+        })
+      if (partition === null || offset < partition.next) return
+    }
+    const given = this.given(line, number)
+    if (offset === undefined) {
+      this.counts.records++
+      const work = () => this.target.produce(line.stream, line.partition ?? null, given)
+      await this.calls.begin(async () => void (await work()), size, number)
+      return
+    }
+    if (partition === null) return
+    const due = (partition.offsets.at(-1) ?? partition.next - 1) + 1
+    if (offset < due || (offset > due && !partition.hasGaps))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `line ${number}`,
+        accepted: `record ${due} of ${partition.name}/${partition.partition}, which is due`,
+      })
+    const record = { ...given, timestampMs: Date.parse(timestamp!) }
+    const bytes = record.value.length + (record.key?.length ?? 0) + recordBytes
+    if (partition.waiting.length >= recordsMax || partition.bytes + bytes > appendBytesMax)
+      await this.append()
+    if (partition.waiting.length === 0) partition.line = number
+    this.calls.hold(partition.line)
+    partition.waiting.push(record)
+    partition.offsets.push(offset)
+    partition.bytes += bytes
+    for (const { name, value } of record.headers) partition.bytes += name.length + value.length
+  }
+
+  private given(line: RecordLine, number: number): GivenRecord {
+    try {
+      return recordOf(line)
+    } catch (error) {
+      if (!(error instanceof NoRecord)) throw error
+      throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}`, accepted: error.message })
+    }
+  }
+
+  private async append(): Promise<void> {
+    const { partition } = this
+    if (partition === null || partition.waiting.length === 0) return
+    const { name, waiting, offsets, next, line } = partition
+    const end = offsets.at(-1)! + 1
+    const hasGaps = end - next > waiting.length
+    // The next lines are read meanwhile.
+    await this.appending
+    if (this.calls.failure !== null) return
+    this.appending = this.target
+      .copy(name, partition.partition, next, waiting, hasGaps ? offsets : null)
+      .then(() => {
+        this.counts.records += waiting.length
+        this.calls.release(line)
+      })
+      .catch((error: unknown) => {
+        this.calls.failure ??= error
+      })
+    partition.next = end
+    partition.waiting = []
+    partition.offsets = []
+    partition.bytes = 0
+  }
+
+  private async close(): Promise<void> {
+    await this.append()
+    await this.appending
+    this.partition = null
+  }
+}
+
+interface OpenPartition {
+  readonly name: string
+  readonly partition: number
+  /** Offset of the first that is waiting. */
+  next: number
+  readonly hasGaps: boolean
+  /** Of the first that is waiting. */
+  line: number
+  waiting: TimedRecord[]
+  /** Theirs. */
+  offsets: number[]
+  bytes: number
+}
+
+const one = (element: Element) => [bytesOf(element as JsonBytes)]
+const pair = (element: Element) => (element as readonly [JsonBytes, JsonBytes]).map(bytesOf)
+const field = (element: Element) => {
+  const [name, value, expiresAtMs = ''] = element as readonly [JsonBytes, JsonBytes, number?]
+  return [bytesOf(name), bytesOf(value), Buffer.from(String(expiresAtMs))]
+}
+const argumentsOf = {
+  string: one,
+  hash: field,
+  list: one,
+  set: one,
+  zset: (element: Element) => pair(element).reverse(),
+} as const
+
+function bytesOf(given: JsonBytes): Buffer {
+  const bytes = bytesOfJson(given)
+  if (bytes !== null) return bytes
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `value ${JSON.stringify(given)?.slice(0, 100)}`,
+    accepted: 'a text or {"base64": "…"}',
+  })
+}

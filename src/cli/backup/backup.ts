@@ -1,0 +1,272 @@
+/** `backup`: all keys, streams and groups of a cluster into a directory, while it serves; and `backup verify`. */
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
+import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
+import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
+import { bytesOf, finishedManifest, type Manifest, type StreamEntry } from '../../backup/format/manifest.ts'
+import { endOfArchive, packFile, unpack } from '../../backup/format/tar.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
+import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { pause } from '../../lib/clock.ts'
+import type { StateStore } from '../../shard/ports.ts'
+import { fetchStatus } from '../core/calls.ts'
+import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
+import { bytesText, countText, printJson } from '../core/print.ts'
+import { Progress } from '../core/progress.ts'
+import { isTransient, shellError } from '../core/remote-error.ts'
+import {
+  exitCodes,
+  type Input,
+  interrupted,
+  type Output,
+  type Shell,
+  UsageError,
+  type Verb,
+} from '../core/shell.ts'
+
+/** Rows on disk in a directory of its own. */
+export type OpenCopies = (directory: string) => Promise<StateStore>
+
+const stepMs = 300_000
+const retryMs = 200
+
+export const backupVerb = (openState: OpenCopies): Verb => ({
+  path: ['backup'],
+  summary: 'Back up all keys, streams and consumer groups into a directory, while the cluster serves',
+  positionals: [
+    {
+      name: 'directory',
+      kind: 'required',
+      describe:
+        'A new one, or one that an interrupted backup left; - for standard output; verify and a directory (or -): check that one',
+    },
+    { name: 'verified', kind: 'optional', describe: 'After verify: the directory to check' },
+  ],
+  options: {
+    since: {
+      kind: 'text',
+      isFile: true,
+      describe: 'An earlier backup: what has not changed since is taken from there and needs no room',
+      elsewhere: ['incremental', 'base', 'parent'],
+    },
+    barrier: {
+      kind: 'boolean',
+      describe: 'All shards as of one moment, for which writes are held, at most two seconds',
+      elsewhere: ['consistent', 'snapshot'],
+    },
+    'full-speed': {
+      kind: 'boolean',
+      describe:
+        'Do not rest while this machine is busy: it ends sooner, and nodes beside it answer more slowly',
+    },
+    ...outputOption,
+    ...connectionOptions,
+    ...timeoutOption('step', stepMs),
+  },
+  examples: [
+    ['backup /mnt/backups/monday', 'the same line goes on where it was interrupted'],
+    ['backup /mnt/backups/tuesday --since /mnt/backups/monday', 'each is complete by itself'],
+    ['backup - | ssh vault "cat > monday.tar"', 'to wherever a pipe goes'],
+    ['backup verify /mnt/backups/monday', 'checks every byte; needs no cluster'],
+  ],
+  notes:
+    'Each shard is as of one committed entry, with all that was acknowledged before the backup began. Shards are not of the\n' +
+    'same moment. With TLS the certificate must be an admin’s. See docs/backup.md.',
+  async run(input, shell) {
+    const [directory, verified] = input.positionals as [string, string?]
+    if (verified !== undefined && directory !== 'verify')
+      throw new UsageError([`one directory is accepted, not ${JSON.stringify(verified)} beside it`])
+    if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
+    const nodes = Nodes.from(input, shell, stepMs)
+    const isJson = input.options.output === 'json'
+    const progress = new Progress(shell.stderr, 'backup', 'shards')
+    const isPiped = directory === '-'
+    if (isPiped && shell.stdout.isTerminal)
+      throw new UsageError(['-: standard output is a terminal: send it into a file or another program'])
+    const place = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
+    try {
+      const source = await sourceOf(nodes)
+      const isCut = input.options.barrier === true
+      const manifest = await backUp(source, {
+        ...{ directory: place, openState, signal: shell.signal },
+        isCut,
+        // Until a cut is copied, nodes keep in memory what is written.
+        pace: isCut || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
+        since: input.options.since === undefined ? null : String(input.options.since),
+        ...(isPiped ? { onFile: name => passOn(place, name, shell.stdout) } : {}),
+        onProgress: shards => {
+          if (!shell.stderr.isTerminal) return
+          const detail = bytesText(bytesOf(shards))
+          progress.show({ done: shards.length, total: source.shardCount, detail })
+        },
+      })
+      progress.stop()
+      if (isPiped) shell.stdout.write(endOfArchive)
+      report(isPiped ? shell.stderr : shell.stdout, isJson, manifest, 'backed up')
+      return exitCodes.done
+    } catch (error) {
+      throw shell.signal.aborted ? interrupted(shell.signal) : shellError(error, shell.signal)
+    } finally {
+      progress.stop()
+      nodes.close()
+      if (isPiped) await rm(place, { recursive: true, force: true })
+    }
+  },
+})
+
+/** Into the pipe, and off the disk. */
+async function passOn(directory: string, name: string, output: Output): Promise<void> {
+  for await (const bytes of packFile(directory, name)) {
+    output.write(bytes)
+    await output.drained?.()
+  }
+  await rm(join(directory, name))
+}
+
+/** `-`: what comes on standard input is put into a directory of its own for as long as `use` runs. */
+export async function withBackup<Result>(
+  directory: string,
+  { stdin }: Shell,
+  use: (directory: string) => Promise<Result>,
+): Promise<Result> {
+  if (directory !== '-') return await use(directory)
+  if (stdin.isTerminal || stdin.stream === null)
+    throw new UsageError(['-: a backup is expected on standard input'])
+  const place = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+  try {
+    await unpack(stdin.stream as unknown as AsyncIterable<Uint8Array>, place, isOurs)
+    return await use(place)
+  } catch (error) {
+    throw named(error, place, '-')
+  } finally {
+    await rm(place, { recursive: true, force: true })
+  }
+}
+
+/** What is wrong in a place that nobody chose is told of what the user calls it. */
+function named(error: unknown, place: string, name: string): unknown {
+  if (!isError(error)) return error
+  const facts = Object.entries(error.facts).map(([key, fact]) => [
+    key,
+    typeof fact === 'string' ? fact.replaceAll(place, name) : fact,
+  ])
+  return new RoundhouseError(error.code, Object.fromEntries(facts))
+}
+
+/** Ends with 1, and names the files, where some are damaged. */
+async function verify(directory: string, input: Input, shell: Shell): Promise<number> {
+  const manifest = await finishedManifest(directory)
+  const progress = new Progress(shell.stderr, 'verify', 'files')
+  const total = manifest.shards.length
+  try {
+    const damaged = await verifyBackup(directory, manifest, shell.signal, done => {
+      if (shell.stderr.isTerminal) progress.show({ done, total, detail: '' })
+    })
+    progress.stop()
+    if (damaged.size === 0) {
+      report(shell.stdout, input.options.output === 'json', manifest, 'whole')
+      return exitCodes.done
+    }
+    const what = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
+    if (input.options.output === 'json') printJson(shell.stdout, { damaged: what })
+    else shell.stdout.write(`${what.join('\n')}\n${damaged.size} of ${total} files are damaged\n`)
+    return exitCodes.failed
+  } finally {
+    progress.stop()
+  }
+}
+
+function report(output: Output, isJson: boolean, manifest: Manifest, what: string): void {
+  const { shards, streams, started, finished, cluster_id, held_ms } = manifest
+  const sum = (name: 'keys' | 'places' | 'records' | 'groups') =>
+    shards.reduce((all, each) => all + each[name], 0)
+  const counts = { keys: sum('keys'), places: sum('places'), records: sum('records'), groups: sum('groups') }
+  if (isJson) {
+    const facts = { cluster_id, started, finished, shards: shards.length, streams: streams.length }
+    printJson(output, { ...facts, ...counts, bytes: bytesOf(shards), held_ms })
+    return
+  }
+  const contents = [
+    countText(counts.keys, 'key'),
+    ...(counts.places === 0 ? [] : [countText(counts.places, 'place')]),
+    `${countText(counts.records, 'record')} of ${countText(streams.length, 'stream')}`,
+    countText(counts.groups, 'group'),
+  ]
+  const size = `${countText(shards.length, 'shard')}, ${bytesText(bytesOf(shards))}`
+  const held = held_ms === null ? '' : `; writes were held for ${held_ms} ms`
+  output.write(`${what}: ${contents.join(', ')}; ${size}, begun ${started}${held}\n`)
+}
+
+export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
+  const { clusterId, shards } = await fetchStatus(nodes)
+  return {
+    clusterId,
+    shardCount: shards.length,
+    streams: () => streamsOf(nodes),
+    cut: async () => {
+      const { shards: cuts, heldMs } = await nodes.ask(
+        'read',
+        AdminClient,
+        admin => admin.cut,
+        {},
+        nodes.timeoutMs,
+      )
+      return { heldMs, shards: cuts.map(({ nodeId: node, index }) => ({ node, index: Number(index) })) }
+    },
+    copy: (shard, cut) =>
+      withRetries(nodes, async () => {
+        const at = cut === null ? {} : { cut: { nodeId: cut.node, index: BigInt(cut.index) } }
+        const found = await nodes.ask(
+          'read',
+          AdminClient,
+          admin => admin.copyShard,
+          { shardId: shard, ...at },
+          // A second attempt beside the first would only make the node slower.
+          nodes.timeoutMs,
+        )
+        return {
+          ...{ node: found.nodeId, id: found.copyId, index: Number(found.index), term: Number(found.term) },
+          parts: found.parts.map(({ name, bytes, crc32 }) => ({ name, bytes: Number(bytes), crc: crc32 })),
+        }
+      }),
+    read: ({ node: nodeId, id: copyId }, part, position, length) =>
+      withRetries(nodes, async () => {
+        const request = { nodeId, copyId, part, position: BigInt(position), length }
+        return (await nodes.ask('read', AdminClient, admin => admin.readCopy, request)).bytes
+      }),
+    revisionOf: async shard => {
+      // Any key of the shard will do: the answer says what its shard has applied.
+      const key = `{${tagOfSlot(slotsOfShard(shard, shards.length).from)}}`
+      return Number((await nodes.run('GET', [key])).revision)
+    },
+    drop: async ({ node: nodeId, id: copyId }) => {
+      await nodes.ask('read', AdminClient, admin => admin.dropCopy, { nodeId, copyId })
+    },
+  }
+}
+
+export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
+  const { streams } = await nodes.ask('read', StreamsClient, each => each.list, {})
+  return streams.map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs }) => ({
+    ...{ name, id: Number(id), partitions },
+    retention_ms: retentionMs === undefined ? null : Number(retentionMs),
+    retention_bytes: retentionBytes === undefined ? null : Number(retentionBytes),
+    compact_after_ms: compactAfterMs === undefined ? null : Number(compactAfterMs),
+  }))
+}
+
+/** An election, or a leader that moves, is waited out. */
+async function withRetries<Answer>(nodes: Nodes, work: () => Promise<Answer>): Promise<Answer> {
+  const untilMs = Date.now() + nodes.timeoutMs
+  for (;;) {
+    try {
+      return await work()
+    } catch (error) {
+      if (!isTransient(error) || Date.now() > untilMs || nodes.signal.aborted) throw error
+      await pause(retryMs, nodes.signal)
+    }
+  }
+}

@@ -1,0 +1,101 @@
+/** `export`: keys and records as JSON lines, for other tools and for `import`. */
+import { mkdtemp } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { type DumpChoice, dump } from '../../backup/dump/dump.ts'
+import { Puller } from '../../backup/dump/pull.ts'
+import { ExportFile } from '../../backup/format/export-file.ts'
+import type { StreamLine } from '../../backup/format/lines.ts'
+import { connectionOptions, withNodes } from '../core/connection.ts'
+import type { Output, Verb } from '../core/shell.ts'
+import { type OpenCopies, sourceOf } from './backup.ts'
+
+const blockChars = 256 * 1024
+
+export const exportVerb = (openState: OpenCopies): Verb => ({
+  path: ['export'],
+  summary: 'Print keys and records as JSON lines, all or chosen ones',
+  group: 'data',
+  options: {
+    prefix: { kind: 'list', describe: 'Only keys that begin so' },
+    stream: { kind: 'list', describe: 'Only this stream', elsewhere: ['streams', 'topic'] },
+    file: {
+      kind: 'text',
+      isFile: true,
+      describe: 'Write into this new file; the same line goes on where it was interrupted',
+    },
+    ...connectionOptions,
+  },
+  examples: [
+    ['export --prefix user: > users.jsonl', '`import` reads it'],
+    ['export --stream orders | jq -r .value', 'what is in a stream'],
+  ],
+  notes:
+    'Each shard is as of one committed entry, as in a backup; with TLS the certificate must be an admin’s. docs/backup.md has the\n' +
+    'forms of the lines. While it runs it needs room for a shard in the directory for temporary files (TMPDIR).',
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const list = (name: string) => [input.options[name] ?? []].flat().map(String)
+      const [prefixes, names] = [list('prefix').map(each => Buffer.from(each)), list('stream')]
+      const isAll = prefixes.length + names.length === 0
+      const choice: DumpChoice = {
+        hasKey: key => isAll || prefixes.some(each => each.equals(key.subarray(0, each.length))),
+        hasOthers: isAll,
+      }
+      const source = await sourceOf(nodes)
+      const subject = JSON.stringify([source.clusterId, list('prefix'), names])
+      const file =
+        input.options.file === undefined ? null : await ExportFile.open(String(input.options.file), subject)
+      const output = file ?? shell.stdout
+      const told = new Set(file?.begun.streams)
+      const work = await mkdtemp(join(tmpdir(), 'roundhouse-export-'))
+      const puller = new Puller(await openState(work), work)
+      try {
+        for (let shard = file?.begun.shard ?? 0; shard < source.shardCount; shard++) {
+          shell.signal.throwIfAborted()
+          const copy = await source.copy(shard, null)
+          const streams = (await source.streams()).filter(({ name }) => isAll || names.includes(name))
+          const fresh = streams.filter(({ name }) => told.size < told.add(name).size)
+          const heads = fresh.map(({ name, partitions, compact_after_ms }) =>
+            JSON.stringify({
+              ...{ stream: name, partitions },
+              ...(compact_after_ms === null ? {} : { compact_after_ms }),
+            } satisfies StreamLine),
+          )
+          await write(output, heads, shell.signal)
+          const ids = new Map(streams.map(({ id, name }) => [id, name]))
+          const counts = { keys: 0, places: 0, records: 0, groups: 0 }
+          await puller.with(shard, copy, source.read, async rows => {
+            await source.drop(copy).catch(() => undefined)
+            await write(output, dump(rows, ids, counts, choice), shell.signal)
+          })
+          await file?.reached({ shard: shard + 1, streams: [...told] })
+        }
+        await file?.finish()
+      } finally {
+        await file?.close()
+        await puller.close()
+      }
+    }),
+})
+
+interface Sink extends Pick<Output, 'drained'> {
+  write(text: string): Promise<void> | void
+}
+
+async function write(output: Sink, lines: Iterable<string>, signal: AbortSignal): Promise<void> {
+  let block = ''
+  const flush = async () => {
+    await output.write(block)
+    block = ''
+    await output.drained?.()
+    await nextTurn()
+    signal.throwIfAborted()
+  }
+  for (const line of lines) {
+    block += `${line}\n`
+    if (block.length >= blockChars) await flush()
+  }
+  if (block !== '') await flush()
+}

@@ -1,0 +1,33 @@
+/** `getservers --addr`, as the seeds print it. */
+import { LogClient } from '../../gen/log/v1/log.ts'
+import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { printAnswer } from '../core/print.ts'
+import type { Verb } from '../core/shell.ts'
+import { integerOf } from '../streams/streams.ts'
+
+export const getServersVerb: Verb = {
+  path: ['getservers'],
+  summary: 'The nodes with their addresses, and which one leads a partition',
+  group: 'streams',
+  options: {
+    addr: { kind: 'list', describe: 'Another name of --node' },
+    stream: { kind: 'text', describe: 'Whose leader', fallback: 'default' },
+    partition: { kind: 'text', describe: 'Which of its partitions', fallback: '0' },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [['getservers --addr 127.0.0.1:8081', 'of partition 0 of the stream default']],
+  run: (input, shell) => {
+    const { addr, stream = '', partition = '0' } = input.options
+    const asked = addr === undefined ? input : { ...input, options: { ...input.options, node: addr } }
+    return withNodes(asked, shell, async nodes => {
+      const request = { stream: String(stream), partition: integerOf(partition, '--partition', 0, 1023) }
+      const { servers } = await nodes.ask('read', LogClient, log => log.getServers, request)
+      const json = servers.map(each => ({ id: each.id, rpc_addr: each.rpcAddr, is_leader: each.isLeader }))
+      const lines = json.map(
+        each => `\t- id:"${each.id}" rpc_addr:"${each.rpc_addr}"${each.is_leader ? ' is_leader:true' : ''}`,
+      )
+      printAnswer(input, shell, json, ['servers:', ...lines].join('\n'))
+    })
+  },
+}

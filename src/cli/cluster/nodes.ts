@@ -1,0 +1,69 @@
+import { nodeJson } from '../../api/json/status.ts'
+import type { NodeStatus, StatsResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { fetchStats, fetchStatus } from '../core/calls.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { bytesText, printAnswer, secondsText } from '../core/print.ts'
+import type { Input, Shell, Verb } from '../core/shell.ts'
+import { table } from '../core/table.ts'
+import { nodeCells, nodeHeads } from './status-view.ts'
+
+/** A node that does not report its figures in this time is shown without them. */
+const statsMsMax = 2_000
+
+export const nodesVerb: Verb = {
+  path: ['nodes'],
+  summary: 'List the nodes: state, zone, replicas, leaders, memory, processor time',
+  options: { ...outputOption, ...connectionOptions },
+  examples: [
+    ['nodes', 'UP, CPU and MEMORY are - for a node that does not answer from here'],
+    ['nodes -o json | jq -r \'.[] | select(.state == "alive") | .client_address\'', 'where to connect'],
+  ],
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const status = await fetchStatus(nodes)
+      const all = await Promise.all(
+        status.nodes.map(async node => ({ node, stats: await statsOf(node, input, shell) })),
+      )
+      const colors = colorsFor(shell.stdout, shell.env)
+      const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY']
+      const lines = all.map(({ node, stats }) => [
+        ...nodeCells(colors, node),
+        // A node of an older release reports none.
+        node.featureLevel === 0 ? '-' : node.featureLevel,
+        ...(stats === null
+          ? ['-', '-', '-']
+          : [
+              secondsText(Math.floor(stats.uptimeS)),
+              secondsText(stats.cpuS),
+              bytesText(Number(stats.rssBytes)),
+            ]),
+      ])
+      const json = all.map(({ node, stats }) => ({ ...nodeJson(node), ...statsJson(stats) }))
+      printAnswer(input, shell, json, table(colors, head, lines))
+    }),
+}
+
+/** null: it does not answer. */
+async function statsOf(node: NodeStatus, input: Input, shell: Shell): Promise<StatsResponse | null> {
+  if (node.clientAddress === '' || node.state === 'left') return null
+  const timeout = `${statsMsMax}ms`
+  const only = Nodes.from(
+    { ...input, options: { ...input.options, node: node.clientAddress, timeout } },
+    shell,
+  )
+  try {
+    const stats = await fetchStats(only)
+    // Behind one address for several nodes another one may answer.
+    return stats.nodeId === node.nodeId ? stats : null
+  } catch {
+    return null
+  } finally {
+    only.close()
+  }
+}
+
+function statsJson(stats: StatsResponse | null): Record<string, unknown> {
+  if (stats === null) return { uptime_s: null, cpu_s: null, rss_bytes: null }
+  return { uptime_s: stats.uptimeS, cpu_s: stats.cpuS, rss_bytes: Number(stats.rssBytes) }
+}

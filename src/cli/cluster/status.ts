@@ -1,0 +1,50 @@
+import { statusJson } from '../../api/json/status.ts'
+import { pause } from '../../lib/clock.ts'
+import { fetchStatus } from '../core/calls.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { isJson } from '../core/print.ts'
+import type { Verb } from '../core/shell.ts'
+import { statusText } from './status-view.ts'
+
+const watchMs = 1_000
+const clearScreen = '\x1b[H\x1b[2J'
+
+export const statusVerb: Verb = {
+  path: ['status'],
+  summary: 'Show nodes, shards, leaders, replication and rebalancing',
+  options: {
+    shards: { kind: 'boolean', describe: 'Every shard on a line of its own' },
+    watch: {
+      kind: 'boolean',
+      alias: 'w',
+      describe: 'Again every second until Ctrl-C (in a pipe: on every change)',
+    },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['status --shards', 'who leads and who votes, shard by shard'],
+    ["status -o json | jq '.shards[] | select(.leader == null)'", 'shards without a leader'],
+  ],
+  notes: 'Works without a leader of the meta shard: nodes are then shown as gossip knows them.',
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const watch = input.options.watch === true
+      const colors = colorsFor(shell.stdout, shell.env)
+      let last = ''
+      do {
+        const status = await fetchStatus(nodes).catch(error => {
+          if (!watch || !shell.signal.aborted) throw error
+        })
+        if (status === undefined) return
+        const shown = isJson(input)
+          ? JSON.stringify(statusJson(status))
+          : `${statusText(colors, status, input.options.shards === true)}${watch ? `\n\n${nodes.address} answered` : ''}`
+        if (watch && !isJson(input) && shell.stdout.isTerminal) shell.stdout.write(`${clearScreen}${shown}\n`)
+        else if (shown !== last) shell.stdout.write(`${shown}\n`)
+        last = shown
+        if (watch) await pause(watchMs, shell.signal)
+      } while (watch && !shell.signal.aborted)
+    }),
+}

@@ -1,0 +1,35 @@
+/** The calls that more than one verb makes. */
+import { commands } from '../../commands/table.ts'
+import { RemoteError } from '../../errors.ts'
+import {
+  AdminClient,
+  RebalanceStatus,
+  type StatsResponse,
+  type StatusResponse,
+} from '../../gen/roundhouse/v1/admin.ts'
+import type { Nodes } from './connection.ts'
+import { suggest } from './usage.ts'
+
+export function fetchStatus(nodes: Nodes): Promise<StatusResponse> {
+  return nodes.ask('read', AdminClient, admin => admin.status, {})
+}
+
+/** Of one node, by its address for clients. */
+export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
+  return nodes.ask('read', AdminClient, admin => admin.stats, {})
+}
+
+export async function rebalance(nodes: Nodes, action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus> {
+  const { rebalance } = await nodes.ask('read', AdminClient, admin => admin.rebalance, { action })
+  return rebalance ?? RebalanceStatus.create()
+}
+
+/** A refusal that lists every command becomes one that names what was probably meant. */
+export function withSuggestion(error: unknown, command: string): unknown {
+  if (!(error instanceof RemoteError) || error.code !== 'UNKNOWN_COMMAND') return error
+  const meant = suggest(command, [...commands.keys()])
+  return new RemoteError(
+    error.code,
+    `ERR unknown command '${command}'${meant}${meant === '' ? ':' : ''} "roundhouse help commands" has them all`,
+  )
+}

@@ -1,0 +1,259 @@
+/**
+ * How the shell reaches a cluster: the client's engine, with the nodes, the time and the certificates that the command line
+ * names. The first node that answers passes on what is not its own; verbs with much to do ask for the map (`connected`).
+ */
+
+import type { Client } from '../../client/client.ts'
+import { decodeBytes } from '../../client/commands/reply.ts'
+import { factsOf, keysAmong } from '../../client/commands/table.ts'
+import { defaultNodes, parseAddresses } from '../../client/core/addresses.ts'
+import { agentOf } from '../../client/core/agent.ts'
+import { Engine } from '../../client/core/engine.ts'
+import { engineDefaults } from '../../client/core/engine-options.ts'
+import { NodeLink } from '../../client/core/node-link.ts'
+import { type AskFacts, ask, unary } from '../../client/core/pending-call.ts'
+import { ProcessSessions } from '../../client/core/shared-session.ts'
+import { authorizationOf, type Security, securityWith } from '../../client/core/tls.ts'
+import type { Stub, UnaryMethod } from '../../client/core/wire.ts'
+import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import { formatDuration, parseDuration } from '../../lib/units.ts'
+import type { Certificates } from '../../net/tls/certificates.ts'
+import { shellError } from './remote-error.ts'
+import { exitCodes, type Input, type OptionSpec, type Shell, UsageError } from './shell.ts'
+import { tlsOf, tlsOptionSpecs } from './tls.ts'
+
+const defaultTimeoutMs = 15_000
+/** More than a node's `message_timeout`, so that its own answer comes before it is given up. */
+const attemptMsMax = 7_000
+
+export const connectionOptions: Readonly<Record<string, OptionSpec>> = {
+  node: {
+    kind: 'list',
+    alias: 'n',
+    describe: `Nodes to ask, the first that answers: host:port,host:port or host:port,port [ROUNDHOUSE_NODE]`,
+    fallback: defaultNodes,
+    elsewhere: [
+      'server',
+      'servers',
+      'addr',
+      'address',
+      'host',
+      'port',
+      'endpoint',
+      'endpoints',
+      'url',
+      'nodes',
+    ],
+  },
+  timeout: { kind: 'text', describe: 'How long to try', fallback: formatDuration(defaultTimeoutMs) },
+  ...tlsOptionSpecs,
+}
+
+/** In place of the usual time, for a verb whose steps take longer. */
+export const timeoutOption = (step: string, ms: number): Readonly<Record<string, OptionSpec>> => ({
+  timeout: { kind: 'text', describe: `How long to try each ${step}`, fallback: formatDuration(ms) },
+})
+
+export const outputOption: Readonly<Record<string, OptionSpec>> = {
+  output: {
+    kind: 'text',
+    alias: 'o',
+    describe: 'For people or for tools',
+    choices: ['text', 'json'],
+    fallback: 'text',
+    elsewhere: ['format', 'json'],
+  },
+}
+
+/** Addresses of `host:port,port,…`. Throws UsageError. */
+export function parseNodes(text: string, where: string): string[] {
+  try {
+    return parseAddresses(text)
+  } catch (error) {
+    throw new UsageError([`${where}: ${(error as Error).message}`])
+  }
+}
+
+/** once: a write that is not sent again where it is not certain that it was not applied. */
+export type Access = 'read' | 'write' | 'once'
+
+/** Text stands for its UTF-8. */
+export type Argument = string | Uint8Array
+
+export class Nodes {
+  readonly timeoutMs: number
+  /** The node that answered last. */
+  address: string | null = null
+  readonly engine: Engine
+  /** For connections beside its own. */
+  readonly security: Security
+  readonly signal: AbortSignal
+
+  /** `tls`: what to show the nodes and to ask of them; null: plain connections. */
+  constructor(
+    addresses: readonly string[],
+    timeoutMs: number,
+    signal: AbortSignal,
+    tls: Certificates | null = null,
+    authorization: string | null = null,
+  ) {
+    this.timeoutMs = timeoutMs
+    this.signal = signal
+    this.security = securityWith(() => tls, authorization)
+    this.engine = new Engine({
+      ...{ ...engineDefaults, addresses, security: this.security, userAgent: agentOf('cli') },
+      sessions: new ProcessSessions(timeoutMs),
+    })
+  }
+
+  /** From `--node`, else ROUNDHOUSE_NODE, else the default list. */
+  static from(input: Input, shell: Shell, fallbackMs = defaultTimeoutMs): Nodes {
+    const { node: flag, timeout } = input.options
+    const variable = shell.env.ROUNDHOUSE_NODE ?? ''
+    const [text, where] =
+      flag !== undefined
+        ? [[flag].flat().join(','), '--node']
+        : [variable === '' ? defaultNodes : variable, 'ROUNDHOUSE_NODE']
+    const timeoutMs = timeout === undefined ? fallbackMs : parseDuration(String(timeout))
+    if (timeoutMs === undefined || timeoutMs <= 0 || timeoutMs > 3_600_000) {
+      throw new UsageError([
+        `--timeout: ${JSON.stringify(timeout)} is not a duration up to 1h, such as 500ms or 10s`,
+      ])
+    }
+    return new Nodes(
+      parseNodes(text, where),
+      timeoutMs,
+      shell.signal,
+      tlsOf(input, shell),
+      authorizationOf(shell.env),
+    )
+  }
+
+  /** More places to ask, after those that were named: a node that leaves can't report that it has left. */
+  also(addresses: readonly string[]): void {
+    this.engine.nodes.also(addresses)
+  }
+
+  /**
+   * One call, until a node gives a definite answer. Throws what it refused with, UNREACHABLE when no node could be reached, TLS
+   * when one could but for its or our certificates, and of a write that nobody settled OUTCOME_UNKNOWN.
+   */
+  ask<Service, Request, Answer>(
+    access: Access,
+    service: Stub<Service>,
+    method: (service: Service) => UnaryMethod<Request, Answer>,
+    request: Request,
+    attemptMs: number = attemptMsMax,
+  ): Promise<Answer> {
+    const { engine, timeoutMs, signal } = this
+    const facts: AskFacts = {
+      ...{ name: '', access: access === 'read' ? 'read' : 'write', isRepeatable: access !== 'once' },
+      ...{ attemptMs, timeoutMs, signal },
+    }
+    const send = unary(service, method, request)
+    return this.withShellErrors(() =>
+      ask(engine, facts, async (link, timeoutMs, signal) => {
+        const attempt = await send(link, timeoutMs, signal)
+        if (attempt.ok || attempt.failure.isHeard) this.address = link.address
+        return attempt
+      }),
+    )
+  }
+
+  /** One command. A write is applied once, however often it is sent. */
+  run(command: string, args: readonly Argument[]): Promise<CommandResponse> {
+    const { engine, timeoutMs, signal } = this
+    const name = command.toUpperCase()
+    const { access, keys } = factsOf(name)
+    const bytes = args.map(each => Buffer.from(each as string))
+    const call = { command: name, args: bytes, access, keys: keysAmong(bytes, keys), timeoutMs, signal }
+    return this.withShellErrors(async () => {
+      const { response, address } = await engine.execute({ ...call, isStale: false, isOrdered: false })
+      this.address = address
+      return response
+    })
+  }
+
+  /** For a call or two. */
+  async client(): Promise<Client<Buffer>> {
+    await this.withShellErrors(async () => {})
+    return await this.clientWith(this.signal)
+  }
+
+  /** For many calls, and for long ones: it asks leaders, and goes on when they change. Its calls don't end at Ctrl-C. */
+  async connected(): Promise<Client<Buffer>> {
+    await this.withShellErrors(() => this.engine.nodes.connect(0, this.signal))
+    return await this.clientWith(null)
+  }
+
+  /** Loaded when it is needed: most verbs make one call. */
+  private async clientWith(signal: AbortSignal | null): Promise<Client<Buffer>> {
+    const { clientOf } = await import('../../client/client.ts')
+    return clientOf(this.engine, { timeoutMs: this.timeoutMs, signal, isStale: false, decode: decodeBytes })
+  }
+
+  /** A node that answers. */
+  link(): Promise<NodeLink> {
+    return this.withShellErrors(
+      async () => (await this.engine.nodes.nodeFor(null, null)) ?? (await this.link()),
+    )
+  }
+
+  /** A connection to any one node; the caller closes it. */
+  linkTo(address: string): NodeLink {
+    const { security } = this
+    return new NodeLink(address, { security, userAgent: agentOf('cli'), retry: engineDefaults.retry })
+  }
+
+  /** What is under way fails, and so does whatever is asked later. */
+  close(): void {
+    void this.engine.destroy()
+  }
+
+  /** With errors as the shell shows them. Where no node answers it fails at once, whatever --timeout says. */
+  private async withShellErrors<Answer>(work: () => Promise<Answer>): Promise<Answer> {
+    try {
+      await this.engine.nodes.reach(0, this.signal)
+      return await work()
+    } catch (error) {
+      throw shellError(error, this.signal)
+    }
+  }
+}
+
+/** Runs a verb's work; the exit code is what it answers, else 0. `fallbackMs`: see `timeoutOption`. */
+export async function withNodes(
+  input: Input,
+  shell: Shell,
+  work: (nodes: Nodes) => Promise<unknown>,
+  fallbackMs = defaultTimeoutMs,
+): Promise<number> {
+  const nodes = Nodes.from(input, shell, fallbackMs)
+  try {
+    const code = await work(nodes)
+    return typeof code === 'number' ? code : exitCodes.done
+  } catch (error) {
+    throw shellError(error, shell.signal)
+  } finally {
+    nodes.close()
+  }
+}
+
+export function withClient(
+  input: Input,
+  shell: Shell,
+  work: (client: Client<Buffer>) => Promise<void>,
+): Promise<number> {
+  return withNodes(input, shell, async nodes =>
+    work((await nodes.connected()).with({ signal: shell.signal })),
+  )
+}
+
+/** Aborts so long after `signal`: what is under way when a verb is interrupted may still be answered. */
+export function delayedSignal(signal: AbortSignal, ms: number): AbortSignal {
+  const late = new AbortController()
+  const onAbort = () => void setTimeout(() => late.abort(signal.reason), ms).unref()
+  if (signal.aborted) onAbort()
+  else signal.addEventListener('abort', onAbort, { once: true })
+  return late.signal
+}

@@ -1,0 +1,128 @@
+/** How replies and tables look to people: as redis-cli prints them. For tools there is JSON (../json). */
+
+import { utf8Of } from '../../api/json/bytes.ts'
+import { keyOf } from '../../api/json/reply.ts'
+import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
+import type { Input, Output, Shell } from './shell.ts'
+
+/** In double quotes, as redis-cli: what is not printable ASCII or UTF-8 is escaped, so that it can't steer a terminal. */
+export function quoted(bytes: Uint8Array): string {
+  const text = utf8Of(bytes)
+  if (text !== undefined && !hasControls(text)) return `"${text.replace(/["\\]/g, '\\$&')}"`
+  let out = ''
+  for (const byte of bytes) {
+    const char = String.fromCharCode(byte)
+    if (char === '"' || char === '\\') out += `\\${char}`
+    else if (char === '\n') out += '\\n'
+    else if (char === '\r') out += '\\r'
+    else if (char === '\t') out += '\\t'
+    else out += byte >= 0x20 && byte < 0x7f ? char : `\\x${byte.toString(16).padStart(2, '0')}`
+  }
+  return `"${out}"`
+}
+
+function hasControls(text: string): boolean {
+  return /\p{Cc}/u.test(text)
+}
+
+/**
+ * A value alone on its line: byte for byte for a pipe or a file. A terminal gets it quoted when it holds control
+ * characters other than line breaks and tabs.
+ */
+export function printValue(output: Output, value: Uint8Array): void {
+  const text = utf8Of(value)
+  const isSafe = text !== undefined && !hasControls(text.replace(/[\n\t]/g, ''))
+  output.write(output.isTerminal && !isSafe ? quoted(value) : value)
+  output.write('\n')
+}
+
+export function printReply(output: Output, response: CommandResponse): void {
+  const reply = response.response
+  switch (reply?.$case) {
+    case undefined:
+      output.write('(nil)\n')
+      return
+    case 'value':
+      printValue(output, reply.value)
+      return
+    case 'success':
+      output.write(`${successText(reply.value, response.affected)}\n`)
+      return
+    case 'count':
+      output.write(`(integer) ${reply.value}\n`)
+      return
+    case 'list':
+      output.write(`${listText(reply.value.list)}\n${cursorText(response.cursor)}`)
+      return
+    case 'map':
+      for (const [name, values] of Object.entries(reply.value.map)) {
+        output.write(`${name}\n${listText(values.list)}\n`)
+      }
+      return
+  }
+}
+
+/** Where a scan goes on, as it is typed into the next call; the end says so. Bytes that are no such text are in quotes. */
+function cursorText(cursor: Uint8Array | undefined): string {
+  if (cursor === undefined || cursor.length === 0) return ''
+  const text = utf8Of(cursor)
+  if (text === '0') return 'cursor 0: the end\n'
+  return `cursor ${text !== undefined && /^[\w.-]+$/.test(text) ? text : quoted(cursor)}\n`
+}
+
+/** HSET answers whether it was done, and how many fields are new beside it: people know it by the number. */
+function successText(success: boolean, affected: bigint | undefined): string {
+  if (!success) return '(nil)'
+  return affected === undefined ? 'OK' : `(integer) ${affected}`
+}
+
+function listText(items: readonly KeyValue[]): string {
+  if (items.length === 0) return '(empty list)'
+  const width = String(items.length).length
+  const lines = items.map((item, place) => {
+    const key = keyOf(item)
+    const number = String(place + 1).padStart(width)
+    if (item.value === undefined) return `${number}) ${key === undefined ? '(nil)' : quoted(key)}`
+    if (key === undefined) return `${number}) ${quoted(item.value)}`
+    return `${number}# ${quoted(key)} => ${quoted(item.value)}`
+  })
+  return lines.join('\n')
+}
+
+export function printJson(output: Output, value: unknown): void {
+  output.write(`${JSON.stringify(value)}\n`)
+}
+
+export const isJson = ({ options }: Pick<Input, 'options'>) => options.output === 'json'
+
+/** What a verb answers, as JSON for tools or as lines for people. */
+export function printAnswer(input: Input, { stdout }: Shell, json: unknown, text: string): void {
+  if (isJson(input)) printJson(stdout, json)
+  else stdout.write(`${text}\n`)
+}
+
+// --- Figures ---------------------------------------------------------------------------------------------
+
+/** `1 key`, `2 keys`. */
+export function countText(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+/** `1.5 MiB`: three digits at most, for people. */
+export function bytesText(bytes: number): string {
+  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
+  let value = bytes
+  let unit = 0
+  while (value >= 1024 && unit < units.length - 1) {
+    value /= 1024
+    unit += 1
+  }
+  return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`
+}
+
+export function secondsText(seconds: number): string {
+  if (seconds < 60) return `${Math.ceil(seconds)}s`
+  if (seconds < 3_600)
+    return `${Math.floor(seconds / 60)}m${String(Math.floor(seconds % 60)).padStart(2, '0')}s`
+  return `${Math.floor(seconds / 3_600)}h${String(Math.floor((seconds % 3_600) / 60)).padStart(2, '0')}m`
+}

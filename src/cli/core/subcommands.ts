@@ -1,0 +1,79 @@
+/**
+ * All verbs, in the order of the help. A verb's code is loaded when its word is typed: most are clients, and should be there
+ * at once. Help, completion and the prompt take all of them.
+ */
+import type { RunBench, RunVerify } from '../../bench/ports.ts'
+import type { OpenCopies } from '../backup/backup.ts'
+import type { OpenSurvivors } from '../cluster/recover.ts'
+import type { StartNode } from '../server/serve.ts'
+import type { Verb } from './shell.ts'
+
+/** What lies above the shell, loaded when it is called for. */
+export interface Parts {
+  readonly startNode: StartNode
+  readonly openSurvivors: OpenSurvivors
+  readonly openCopies: OpenCopies
+  readonly loadBench: () => Promise<RunBench>
+  readonly loadVerify: () => Promise<RunVerify>
+}
+
+/** By the first word. */
+type Loader = (parts: Parts, all: () => readonly Verb[]) => Promise<readonly Verb[]>
+
+const loaders: Readonly<Record<string, Loader>> = {
+  dev: async () => [
+    (await import('../dev/start.ts')).devStartVerb,
+    (await import('../dev/add-node.ts')).devAddNodeVerb,
+  ],
+  serve: async ({ startNode }) => [(await import('../server/serve.ts')).serveVerb(startNode)],
+  set: async () => [(await import('../keys/set.ts')).setVerb],
+  get: async () => [(await import('../keys/get.ts')).getVerb],
+  run: async () => [(await import('../keys/run.ts')).runVerb],
+  geo: async () => (await import('../geo/geo.ts')).geoVerbs,
+  watch: async () => [(await import('../watch/watch.ts')).watchVerb],
+  stream: async () => [
+    ...(await import('../streams/streams.ts')).streamVerbs,
+    (await import('../groups/groups.ts')).groupsVerb,
+  ],
+  produce: async () => [(await import('../streams/produce.ts')).produceVerb],
+  consume: async () => [(await import('../streams/consume.ts')).consumeVerb],
+  mirror: async () => [(await import('../streams/mirror.ts')).mirrorVerb],
+  'get-servers': async () => [(await import('../cluster/get-servers.ts')).getServersVerb],
+  status: async () => [(await import('../cluster/status.ts')).statusVerb],
+  nodes: async () => [(await import('../cluster/nodes.ts')).nodesVerb],
+  shards: async () => [(await import('../cluster/shards.ts')).shardsVerb],
+  rebalance: async () => [(await import('../cluster/rebalance.ts')).rebalanceVerb],
+  leave: async () => [(await import('../cluster/leave.ts')).leaveVerb],
+  replace: async () => [(await import('../cluster/replace.ts')).replaceVerb],
+  recover: async ({ openSurvivors }) => [(await import('../cluster/recover.ts')).recoverVerb(openSurvivors)],
+  verify: async () => [(await import('../cluster/verify.ts')).verifyVerb],
+  backup: async ({ openCopies }) => [(await import('../backup/backup.ts')).backupVerb(openCopies)],
+  export: async ({ openCopies }) => [(await import('../backup/export.ts')).exportVerb(openCopies)],
+  import: async () => [(await import('../backup/import.ts')).importVerb],
+  restore: async () => [(await import('../backup/restore.ts')).restoreVerb],
+  health: async () => [(await import('../cluster/health.ts')).healthVerb],
+  config: async () => [
+    (await import('../server/config-check.ts')).configCheckVerb,
+    (await import('../server/config-show.ts')).configShowVerb,
+  ],
+  user: async () => [(await import('../server/user-add.ts')).userAddVerb],
+  bench: async ({ loadBench, loadVerify }) => [
+    (await import('../bench/bench.ts')).benchVerb(loadBench, loadVerify),
+  ],
+  prompt: async (_, all) => [(await import('./prompt.ts')).promptVerb(all)],
+  completion: async (_, all) => [(await import('./completion.ts')).completionVerb(all)],
+  help: async (_, all) => [(await import('./help-subcommand.ts')).helpVerb(all)],
+  version: async () => [(await import('./version.ts')).versionVerb],
+}
+
+/** These describe the other verbs, or run them. */
+const wantsAll = ['prompt', 'completion', 'help']
+
+/** What a line that begins with `word` may need. */
+export async function verbsFor(word: string | undefined, parts: Parts): Promise<readonly Verb[]> {
+  const isOne = word !== undefined && Object.hasOwn(loaders, word) && !wantsAll.includes(word)
+  if (isOne) return await loaders[word]!(parts, () => [])
+  const all: Verb[] = []
+  for (const load of Object.values(loaders)) all.push(...(await load(parts, () => all)))
+  return all
+}

@@ -1,0 +1,36 @@
+/** What every command line needs of the help: kept apart from its pages, which know all commands. */
+import { nearest } from '../../lib/nearest.ts'
+import type { Positional, Verb } from './shell.ts'
+
+export const programName = 'roundhouse'
+/** Lines longer than this are hard to read, however wide the terminal is. */
+const columnsMax = 110
+const columnsMin = 40
+
+export function usageOf(verb: Verb): string {
+  const hasOptions = Object.keys(verb.options ?? {}).length > 0
+  return [
+    programName,
+    ...verb.path,
+    ...(verb.positionals ?? []).map(label),
+    ...(hasOptions ? ['[options]'] : []),
+  ].join(' ')
+}
+
+/** `: did you mean …?`, or nothing. Letter case is no mistake of its own. */
+export function suggest(word: string, known: readonly string[], prefix = ''): string {
+  const byLower = new Map(known.map(each => [each.toLowerCase(), each]))
+  const meant = known.includes(word) ? word : nearest(word.toLowerCase(), [...byLower.keys()])
+  return meant === null ? '' : `: did you mean ${prefix}${byLower.get(meant) ?? meant}?`
+}
+
+/** Of a terminal that does not know its width (0) it is what terminals have had for ever. */
+export function pageColumns(columns: number): number {
+  return Math.max(columnsMin, Math.min(columns === 0 ? 80 : columns, columnsMax))
+}
+
+export function label({ name, kind, choices }: Positional): string {
+  if (kind === 'many') return `[${name}...]`
+  const words = choices?.join('|') ?? name
+  return kind === 'required' ? words : `[${words}]`
+}

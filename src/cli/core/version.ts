@@ -1,0 +1,21 @@
+import { programVersion } from '../../lib/version.ts'
+import { outputOption } from './connection.ts'
+import { printAnswer } from './print.ts'
+import { exitCodes, type Verb } from './shell.ts'
+
+export const versionVerb: Verb = {
+  path: ['version'],
+  summary: 'Print the version',
+  group: 'tools',
+  options: outputOption,
+  async run(input, shell) {
+    const about = {
+      version: programVersion(),
+      node: process.version,
+      platform: `${process.platform}-${process.arch}`,
+    }
+    const text = `roundhouse ${about.version} (Node.js ${about.node}, ${about.platform})`
+    printAnswer(input, shell, about, text)
+    return exitCodes.done
+  },
+}

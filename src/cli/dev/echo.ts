@@ -1,0 +1,55 @@
+import { type Colors, colorsFor } from '../core/colors.ts'
+import type { DevOptions } from './cluster.ts'
+
+/** Of a node's warnings, so many a second come to the terminal; the rest is in its log. */
+const echoLinesMax = 5
+
+/** Warnings and errors, shortened; other lines, such as those of a crash, unchanged. */
+export function echoOf(
+  id: string,
+  log: string,
+  { output, env }: Pick<DevOptions, 'output' | 'env'>,
+  say: (text: string) => void,
+): (line: string) => void {
+  const colors = colorsFor(output, env)
+  let second = 0
+  let shown = 0
+  return line => {
+    if (line.trim() === '') return
+    const text = shortOf(colors, line)
+    if (text === null) return
+    const now = Math.floor(Date.now() / 1_000)
+    if (now !== second) shown = 0
+    second = now
+    shown += 1
+    if (shown <= echoLinesMax) say(`${id} ${text}`)
+    else if (shown === echoLinesMax + 1) say(`${id} … more in ${log}`)
+  }
+}
+
+/** Fields that every line has or that are shown in another way. */
+const ownFields = new Set(['level', 'time', 'msg', 'node'])
+
+/** `warn member state member=node2 from=alive to=suspect`; null for lines below a warning; any other line as it is. */
+export function shortOf(colors: Colors, line: string): string | null {
+  let record: Record<string, unknown>
+  try {
+    record = JSON.parse(line)
+  } catch {
+    return line
+  }
+  if (typeof record !== 'object' || record === null) return line
+  if (record.level !== 'warn' && record.level !== 'error') return null
+  const level = record.level === 'warn' ? colors.yellow('warn') : colors.red('error')
+  const fields = Object.entries(record)
+    .filter(([name]) => !ownFields.has(name))
+    .map(([name, value]) => ` ${colors.dim(`${name}=`)}${fieldText(value)}`)
+  return `${level} ${record.msg}${fields.join('')}`
+}
+
+/** Of an error its message: the stack is in the node's log. */
+function fieldText(value: unknown): string {
+  const shown =
+    typeof value === 'object' && value !== null && 'message' in value ? String(value.message) : value
+  return typeof shown === 'string' && /^[^\s"]+$/.test(shown) ? shown : JSON.stringify(shown)
+}

@@ -1,0 +1,191 @@
+/** `geo …`: things with a position, one by one and by the file. */
+import { createReadStream } from 'node:fs'
+import { jsonOf } from '../../api/json/bytes.ts'
+import { type GeoFormat, geoFormats } from '../../client/geo/export.ts'
+import { readThings, UnknownFormat } from '../../client/geo/file.ts'
+import type { GeoThing } from '../../client/geo/geo.ts'
+import { textOf } from '../../lib/saved-text.ts'
+import { systemReason } from '../../lib/system-reason.ts'
+import { parseAge } from '../../lib/units.ts'
+import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
+import { isJson, printAnswer, printJson } from '../core/print.ts'
+import { exitCodes, type Input, type OptionSpec, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { integerOf } from '../streams/streams.ts'
+import { fence } from './fence.ts'
+import { areaOf, areaOptions, idText, metersOf, positionOf } from './text.ts'
+import { watch } from './watch.ts'
+
+const group = 'data'
+const namespace = { name: 'namespace', kind: 'required', describe: 'What the things belong to' } as const
+const id = { name: 'id', kind: 'required', describe: 'Of the thing' } as const
+const position = [
+  { name: 'latitude', kind: 'required', describe: 'Degrees, -90 to 90' },
+  { name: 'longitude', kind: 'required', describe: 'Degrees, -180 to 180' },
+] as const
+const common = { ...outputOption, ...connectionOptions }
+const mistakesShownMax = 20
+
+const save: Verb = {
+  path: ['geo', 'save'],
+  summary: 'Save the position of a thing',
+  group,
+  isWrite: true,
+  positionals: [namespace, id, ...position],
+  options: { ex: { kind: 'text', describe: 'Forget it after this time, such as 30s or 7d' }, ...common },
+  examples: [['geo save fleet truck7 33.5 -112.2', 'new or moved']],
+  run: (input, shell) =>
+    withClient(input, shell, async client => {
+      const [space, thing, latitude, longitude] = input.positionals as [string, string, string, string]
+      const { ex } = input.options
+      const ms = ex === undefined ? undefined : parseAge(String(ex))
+      if (ex !== undefined && (ms === undefined || ms < 1_000))
+        throw new UsageError([`--ex: ${JSON.stringify(ex)} is not a time from 1s up`])
+      const place = positionOf(latitude, longitude, 'position')
+      await client.geo.save(space, thing, place, ms === undefined ? {} : { ex: Math.floor(ms / 1_000) })
+      printAnswer(input, shell, { outcome: 'applied' }, 'OK')
+    }),
+}
+
+const get: Verb = {
+  path: ['geo', 'get'],
+  summary: 'Print the position of a thing',
+  group,
+  positionals: [namespace, id],
+  options: common,
+  run: (input, shell) =>
+    withClient(input, shell, async client => {
+      const found = await client.geo.get(input.positionals[0]!, input.positionals[1]!)
+      printAnswer(input, shell, found, found === null ? '(nil)' : `${found.latitude} ${found.longitude}`)
+    }),
+}
+
+const within: Verb = {
+  path: ['geo', 'within'],
+  summary: 'List the things in an area',
+  group,
+  positionals: [namespace],
+  options: { ...areaOptions, ...common },
+  examples: [['geo within fleet --circle 33.46,-112.26,20km', 'id, latitude and longitude, a line a thing']],
+  run: (input, shell) => {
+    const area = areaOf(input.options)
+    return withClient(input, shell, async client => {
+      for await (const thing of client.geo.within(input.positionals[0]!, area)) show(input, shell, thing)
+    })
+  },
+}
+
+const nearest: Verb = {
+  path: ['geo', 'nearest'],
+  summary: 'List the things nearest to a position, with their distances in metres',
+  group,
+  positionals: [namespace, ...position],
+  options: {
+    count: { kind: 'text', describe: 'How many at most', fallback: '10' },
+    within: { kind: 'text', describe: 'No farther than this, such as 5km' },
+    ...common,
+  },
+  run: (input, shell) =>
+    withClient(input, shell, async client => {
+      const [space, latitude, longitude] = input.positionals as [string, string, string]
+      const { count = '10', within } = input.options
+      const things = await client.geo.nearest(space, positionOf(latitude, longitude, 'position'), {
+        count: integerOf(count, '--count', 1, 1_000_000),
+        within: within === undefined ? undefined : metersOf(String(within), '--within'),
+      })
+      for (const thing of things) show(input, shell, thing, thing.meters)
+    }),
+}
+
+const exportAll: Verb = {
+  path: ['geo', 'export'],
+  summary: 'Write all things of a namespace to standard output',
+  group,
+  positionals: [namespace],
+  options: {
+    format: { kind: 'text', describe: 'Of the file', choices: geoFormats, fallback: 'csv' },
+    ...connectionOptions,
+  },
+  examples: [['geo export fleet --format geojson > fleet.geojson', 'for maps and GIS programs']],
+  run: (input, shell) =>
+    withClient(input, shell, async client => {
+      const format = input.options.format as GeoFormat | undefined
+      for await (const text of client.geo.export(input.positionals[0]!, { format })) {
+        shell.stdout.write(text)
+        await shell.stdout.drained?.()
+      }
+    }),
+}
+
+const importOptions: Readonly<Record<string, OptionSpec>> = {
+  file: { kind: 'text', alias: 'f', describe: 'Read from a file', isFile: true },
+  id: { kind: 'text', describe: 'Column or property with the ids; else id, name or key' },
+  'skip-bad': { kind: 'boolean', describe: 'Leave out what can not be read, and save the rest' },
+  ...common,
+}
+
+const importAll: Verb = {
+  path: ['geo', 'import'],
+  summary: 'Save the things of a file: CSV, GeoJSON or JSON lines',
+  group,
+  isWrite: true,
+  positionals: [namespace],
+  options: importOptions,
+  examples: [['geo import fleet --file trucks.csv --id plate', 'columns are found by their names']],
+  notes:
+    'Columns are lat, latitude or y, and lon, lng, longitude or x. What can not be read is named with its line, and nothing is\n' +
+    'saved then, unless with --skip-bad.',
+  run: async (input, shell) => {
+    const { id: column, 'skip-bad': skipsBad = false } = input.options
+    const { things, mistakes } = readFile(await textIn(input, shell), column)
+    for (const mistake of mistakes.slice(0, mistakesShownMax)) shell.stderr.write(`${mistake}\n`)
+    if (mistakes.length > mistakesShownMax)
+      shell.stderr.write(`… and ${mistakes.length - mistakesShownMax} more\n`)
+    const isRefused = mistakes.length > 0 && skipsBad !== true
+    if (isRefused) {
+      if (isJson(input)) printJson(shell.stdout, { outcome: 'not_applied', mistakes })
+      else shell.stderr.write('nothing was saved; --skip-bad leaves these out\n')
+      return exitCodes.failed
+    }
+    return await withClient(input, shell, async client => {
+      await client.geo.saveAll(input.positionals[0]!, things.values())
+      const json = { outcome: 'applied', things: things.size }
+      printAnswer(
+        input,
+        shell,
+        json,
+        things.size === 1 ? '1 thing was saved' : `${things.size} things were saved`,
+      )
+    })
+  },
+}
+
+export const geoVerbs: readonly Verb[] = [save, get, within, nearest, watch, fence, importAll, exportAll]
+
+function show(input: Input, shell: Shell, thing: GeoThing<Buffer>, meters?: number): void {
+  const { id, latitude, longitude } = thing
+  const distance = meters === undefined ? {} : { meters }
+  const far = meters === undefined ? '' : ` ${meters.toFixed(1)}`
+  const json = { id: jsonOf(id), latitude, longitude, ...distance }
+  printAnswer(input, shell, json, `${idText(id)} ${latitude} ${longitude}${far}`)
+}
+
+/** Throws UsageError. */
+function readFile(text: string, column: unknown) {
+  try {
+    return readThings(text, column === undefined ? null : String(column))
+  } catch (error) {
+    throw error instanceof UnknownFormat ? new UsageError([error.message]) : error
+  }
+}
+
+async function textIn({ options: { file } }: Input, { stdin }: Shell): Promise<string> {
+  const stream = file === undefined ? stdin.stream : createReadStream(String(file))
+  if (stream === null) throw new UsageError(['standard input is the prompt here: use --file'])
+  const pieces: Buffer[] = []
+  try {
+    for await (const piece of stream) pieces.push(Buffer.from(piece as Buffer))
+  } catch (error) {
+    throw new UsageError([`--file ${file}: ${systemReason(error)}`])
+  }
+  return textOf(Buffer.concat(pieces))
+}

@@ -1,0 +1,67 @@
+/** `geo watch`: what things do in an area, as they do it. */
+import { jsonOf } from '../../api/json/bytes.ts'
+import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
+import { isJson, printJson } from '../core/print.ts'
+import { UsageError, type Verb } from '../core/shell.ts'
+import { integerOf, timeText } from '../streams/streams.ts'
+import { areaOf, areaOptions, idText } from './text.ts'
+
+export const watch: Verb = {
+  path: ['geo', 'watch'],
+  summary: 'Print what enters, leaves and moves within an area, as it comes',
+  group: 'data',
+  positionals: [{ name: 'namespace', kind: 'required', describe: 'What the things belong to' }],
+  options: {
+    ...areaOptions,
+    from: { kind: 'text', describe: 'Go on after this cursor, as an earlier watch told it' },
+    max: { kind: 'text', describe: 'End after so many events', elsewhere: ['limit', 'count'] },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['geo watch fleet', 'all of them, until Ctrl-C'],
+    ['geo watch fleet --circle 33.46,-112.26,20km -o json', 'one JSON object a line'],
+  ],
+  notes:
+    'Nodes keep the last events of each shard, in memory: a cursor that is too old ends the watch as COMPACTED. `geo fence` writes\n' +
+    'events to a stream, where all of them stay.',
+  run: (input, shell) => {
+    const { from, max, box, circle, polygon } = input.options
+    const { stdout, stderr, signal, env } = shell
+    const cursor = from === undefined ? undefined : parseCursor(String(from))
+    if (cursor === null)
+      throw new UsageError([`--from: ${JSON.stringify(from)} is no cursor, such as 0:12,1:9`])
+    const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
+    const isWhole = [box, circle, polygon].every(each => each === undefined)
+    const area = isWhole ? undefined : areaOf(input.options)
+    return withClient(input, shell, async client => {
+      const watcher = client.geo.watch(input.positionals[0]!, { area, from: cursor })
+      const close = () => watcher.close()
+      signal.addEventListener('abort', close, { once: true })
+      if (signal.aborted) close()
+      let printed = 0
+      try {
+        await watcher.ready()
+        const colors = colorsFor(stdout, env)
+        for await (const { event, id, latitude, longitude, timestampMs } of watcher) {
+          if (isJson(input))
+            printJson(stdout, { event, id: jsonOf(id), latitude, longitude, at: timestampMs })
+          else {
+            const time = colors.dim(timeText(timestampMs))
+            stdout.write(`${time}  ${event.padEnd(6)}  ${idText(id)} ${latitude} ${longitude}\n`)
+          }
+          if (++printed >= end) break
+          await stdout.drained?.()
+        }
+      } finally {
+        signal.removeEventListener('abort', close)
+        const places = Object.entries(watcher.cursor)
+        const text = cursorText(places.map(([shard, place]) => [Number(shard), place]))
+        if (text !== '' && isJson(input)) printJson(stdout, { cursor: text })
+        else if (text !== '') stderr.write(`go on from here: --from ${text}\n`)
+      }
+    })
+  },
+}

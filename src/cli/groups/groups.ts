@@ -1,0 +1,143 @@
+/** `stream groups`: who reads a stream in which group, how far, and how far behind; and setting that back or forth. */
+import { pairsOf } from '../../client/groups/member.ts'
+import type { StreamDescription } from '../../client/streams/streams.ts'
+import type { DescribedGroup } from '../../commands/groups/group-describe.ts'
+import { RemoteError } from '../../errors.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { printAnswer } from '../core/print.ts'
+import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { table } from '../core/table.ts'
+import { integerOf, streamOf } from '../streams/streams.ts'
+
+export const groupsVerb: Verb = {
+  path: ['stream', 'groups'],
+  summary: 'Consumer groups of a stream: members, committed offsets and lag; or reset them',
+  group: 'streams',
+  isWrite: true,
+  positionals: [{ name: 'stream', kind: 'required', describe: 'Its name' }],
+  options: {
+    group: { kind: 'text', alias: 'g', describe: 'Only this one', elsewhere: ['group-id', 'name'] },
+    reset: {
+      kind: 'text',
+      describe: 'Set its offsets of this stream: earliest, latest, an offset, or none to forget them',
+      elsewhere: ['reset-offsets', 'to-offset', 'seek'],
+    },
+    partition: { kind: 'text', alias: 'p', describe: 'Reset only this partition' },
+    force: { kind: 'boolean', describe: 'Reset though members read: they are taken out and join again' },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['stream groups orders', 'all that read it, or did'],
+    ['stream groups orders --group billing --reset earliest', 'from the beginning again'],
+  ],
+  notes:
+    'LAG is how many records were not committed yet. A group without members keeps its offsets for 30 days.',
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const described = await (await nodes.client()).streams.describe(streamOf(input))
+      if (input.options.reset !== undefined) await reset(input, nodes, described)
+      await show(input, shell, nodes, described)
+    }),
+}
+
+async function reset(input: Input, nodes: Nodes, { id, parts }: StreamDescription) {
+  const { group, partition, force } = input.options
+  if (group === undefined) throw new UsageError(['--reset is for one group: name it with --group'])
+  const to = String(input.options.reset)
+  const only = partition === undefined ? null : integerOf(partition, '--partition', 0, parts.length - 1)
+  const offsets = parts
+    .filter(each => only === null || each.partition === only)
+    .flatMap(({ partition, start, end, error }) => {
+      if (start === null || end === null)
+        throw new RemoteError('NOT_READY', `partition ${partition} can't be asked where it ends: ${error}`)
+      return [String(id), String(partition), offsetOf(to, start, end)]
+    })
+  const args = [String(group), ...(force === true ? ['FORCE'] : []), ...offsets]
+  await nodes.run('GROUP.RESET', args)
+}
+
+/** Throws UsageError. */
+function offsetOf(to: string, start: number, end: number): string {
+  if (to === 'earliest') return String(start)
+  if (to === 'latest') return String(end)
+  if (to === 'none') return 'NONE'
+  const offset = integerOf(to, '--reset (earliest, latest, none or)', 0, Number.MAX_SAFE_INTEGER)
+  return String(Math.min(Math.max(offset, start), end))
+}
+
+async function show(
+  input: Input,
+  shell: Shell,
+  nodes: Nodes,
+  { id, name: stream, parts }: StreamDescription,
+) {
+  const listed =
+    input.options.group === undefined
+      ? pairsOf(await nodes.run('GROUP.LIST', [String(id)])).map(([name]) => name)
+      : [String(input.options.group)]
+  const found: { name: string; group: DescribedGroup; rows: ReturnType<typeof rowsOf> }[] = []
+  for (const name of listed) {
+    const group = await describe(nodes, name, input.options.group === undefined)
+    if (group !== null) found.push({ name, group, rows: rowsOf(group, id, parts) })
+  }
+  const groups = found.map(({ name, group: { generation, strategy, state, members }, rows }) => ({
+    ...{ group: name, generation, strategy, state, lag: lagOf(rows), partitions: rows },
+    members: members.map(({ member, lastHeartbeatMs }) => ({
+      member,
+      last_heartbeat: new Date(lastHeartbeatMs).toISOString(),
+    })),
+  }))
+  const texts = groups.map(({ group, state, strategy, generation, members, lag, partitions }) => {
+    const head = ['PARTITION', 'COMMITTED', 'END', 'LAG', 'MEMBER']
+    const rows = partitions.map(each => [
+      each.partition,
+      each.committed ?? '-',
+      each.end ?? '?',
+      each.lag ?? '?',
+      each.member === null ? '-' : `${each.member}${each.awaited_by === null ? '' : ` → ${each.awaited_by}`}`,
+    ])
+    return (
+      `${group}: ${state}, ${members.length} ${members.length === 1 ? 'member' : 'members'}, ` +
+      `generation ${generation}, ${strategy}, lag ${lag}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
+    )
+  })
+  const nobody = `nobody reads ${stream} in a group: "roundhouse consume --group NAME" does`
+  printAnswer(input, shell, groups, texts.join('\n') || nobody)
+}
+
+/** null: it went meanwhile. */
+async function describe(nodes: Nodes, name: string, mayBeGone: boolean): Promise<DescribedGroup | null> {
+  try {
+    const { response } = await nodes.run('GROUP.DESCRIBE', [name])
+    if (response?.$case !== 'value') throw new Error(`${nodes.address} answered without a group`)
+    return JSON.parse(response.value.toString())
+  } catch (error) {
+    if (mayBeGone && error instanceof RemoteError && error.code === 'NO_SUCH_GROUP') return null
+    throw error
+  }
+}
+
+/** Of each partition how far the group is. Nothing committed: all that there is lies before it. */
+function rowsOf(group: DescribedGroup, id: number, parts: StreamDescription['parts']) {
+  return parts.map(({ partition, start, end }) => {
+    const has = (parts: DescribedGroup['members'][number]['assigned']) =>
+      parts.some(each => each.stream === id && each.partitions.includes(partition))
+    const row = group.offsets.find(each => each.stream === id && each.partition === partition)
+    const committed = row?.offset ?? null
+    const from = Math.max(committed ?? 0, start ?? 0)
+    return {
+      partition,
+      committed,
+      end,
+      lag: end === null ? null : Math.max(0, end - from),
+      member: group.members.find(each => has(each.assigned) || has(each.revoked))?.member ?? null,
+      awaited_by: group.members.find(each => has(each.awaited))?.member ?? null,
+    }
+  })
+}
+
+function lagOf(rows: readonly { readonly lag: number | null }[]): number {
+  return rows.reduce((sum, { lag }) => sum + (lag ?? 0), 0)
+}

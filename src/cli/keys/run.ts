@@ -1,0 +1,60 @@
+import { replyJson } from '../../api/json/reply.ts'
+import { withSuggestion } from '../core/calls.ts'
+import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { printJson, printReply } from '../core/print.ts'
+import { UsageError, type Verb } from '../core/shell.ts'
+import { readLines, runAtomic } from './run-atomic.ts'
+
+export const runVerb: Verb = {
+  path: ['run'],
+  summary: 'Run any command: SET, HGETALL, INCR, …',
+  group: 'data',
+  isWrite: true,
+  positionals: [
+    {
+      name: 'command',
+      kind: 'optional',
+      describe: 'One of those below; case does not matter',
+      offers: 'commands',
+    },
+    { name: 'args', kind: 'many', describe: 'The key first, where the command has one' },
+  ],
+  options: {
+    atomic: {
+      kind: 'text',
+      isFile: true,
+      describe: 'Run the commands in a file, a line each, as one entry: all are applied or none',
+    },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['run HSET user name Ada', 'prints (integer) 1'],
+    ['run HGETALL user', 'one line a field'],
+    ['run INCRBY counter -- -5', 'arguments that begin with a dash go after --'],
+    ['run --atomic order.txt', 'keys of one hash tag: SET {u1}order 7 NX, PRODUCE orders{u1} "7 is new"'],
+  ],
+  async run(input, shell) {
+    const [command = '', ...args] = input.positionals
+    const { atomic } = input.options
+    if ((command === '') === (atomic === undefined))
+      throw new UsageError(['give a command, or a file of commands with --atomic FILE'])
+    const lines = atomic === undefined ? null : readLines(String(atomic))
+    const isJson = input.options.output === 'json'
+    return await withNodes(input, shell, async nodes => {
+      if (lines !== null) {
+        await nodes.client()
+        const { responses, revision } = await runAtomic(nodes, lines)
+        const applied = { outcome: 'applied', revision: Number(revision) }
+        if (isJson) printJson(shell.stdout, { ...applied, replies: responses.map(replyJson) })
+        else for (const response of responses) printReply(shell.stdout, response)
+        return
+      }
+      const response = await nodes.run(command, args).catch(error => {
+        throw withSuggestion(error, command)
+      })
+      if (isJson) printJson(shell.stdout, { outcome: 'applied', ...replyJson(response) })
+      else printReply(shell.stdout, response)
+    })
+  },
+}

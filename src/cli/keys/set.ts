@@ -1,0 +1,102 @@
+import { readFileSync, statSync } from 'node:fs'
+import { replyJson } from '../../api/json/reply.ts'
+import { isUtf16, textOf } from '../../lib/saved-text.ts'
+import { systemReason } from '../../lib/system-reason.ts'
+import { type Argument, connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { printJson, printReply } from '../core/print.ts'
+import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+
+export const setVerb: Verb = {
+  path: ['set'],
+  summary: 'Store a value under a key; durable on a majority of replicas when done',
+  group: 'data',
+  isWrite: true,
+  positionals: [
+    { name: 'key', kind: 'required', describe: 'Up to 1024 bytes' },
+    { name: 'value', kind: 'optional', describe: 'Up to 8 MiB; - takes it from standard input' },
+  ],
+  options: {
+    file: { kind: 'text', alias: 'f', describe: 'Take the value from a file', isFile: true },
+    text: {
+      kind: 'boolean',
+      describe: 'Take the file, or standard input, as text: it is stored in UTF-8, its lines ending in LF',
+    },
+    ex: { kind: 'text', describe: 'Expire after so many seconds', elsewhere: ['ttl', 'expire'] },
+    px: { kind: 'text', describe: 'Expire after so many milliseconds' },
+    nx: { kind: 'boolean', describe: 'Only if the key does not exist' },
+    xx: { kind: 'boolean', describe: 'Only if the key exists' },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['set greeting hello', 'prints OK'],
+    ['set token x1y2 --ex 60', 'gone after a minute'],
+    ['set photo --file photo.jpg', 'byte for byte; also: set photo - < photo.jpg'],
+    ['set -- -key -value', 'arguments that begin with a dash'],
+  ],
+  notes:
+    'Prints OK, or (nil) when --nx or --xx left the key as it was. The value that is one dash is set by "run SET key -".',
+  run: ({ positionals, options }, shell) =>
+    withNodes({ positionals, options, mistakes: [] }, shell, async nodes => {
+      const args: Argument[] = [positionals[0]!, await valueGiven(positionals[1], options, shell)]
+      if (options.ex !== undefined) args.push('EX', String(options.ex))
+      if (options.px !== undefined) args.push('PX', String(options.px))
+      if (options.nx === true) args.push('NX')
+      if (options.xx === true) args.push('XX')
+      const response = await nodes.run('SET', args)
+      if (options.output !== 'json') printReply(shell.stdout, response)
+      else printJson(shell.stdout, { outcome: 'applied', ...replyJson(response) })
+    }),
+}
+
+/** No setting lets a value be larger: what is, is not read to the end. */
+const valueBytesMax = 8 * 2 ** 20
+
+async function valueGiven(
+  value: string | undefined,
+  { file, text }: Input['options'],
+  shell: Shell,
+): Promise<Argument> {
+  if (file === undefined && value === undefined)
+    throw new UsageError(['value is missing (or --file FILE, or - for standard input)'])
+  if (file !== undefined && value !== undefined)
+    throw new UsageError(['a value and --file are given: one of them is accepted'])
+  if (file === undefined && value !== '-') {
+    if (text === true) throw new UsageError(['--text is for --file FILE and for - (standard input)'])
+    return value!
+  }
+  const bytes = file === undefined ? await readAll(shell) : readFile(String(file))
+  if (text === true) return Buffer.from(textOf(bytes))
+  if (isUtf16(bytes))
+    shell.stderr.write(
+      'warning: the value looks like text in UTF-16, as some Windows programs save it, and is stored byte for byte; --text stores it in UTF-8\n',
+    )
+  return bytes
+}
+
+function readFile(path: string): Uint8Array {
+  try {
+    const { size } = statSync(path)
+    if (size > valueBytesMax) throw tooLarge(path)
+    return readFileSync(path)
+  } catch (error) {
+    if (error instanceof UsageError) throw error
+    throw new UsageError([`--file ${path}: ${systemReason(error)}`])
+  }
+}
+
+async function readAll({ stdin }: Shell): Promise<Uint8Array> {
+  if (stdin.stream === null) throw new UsageError(['standard input is the prompt here: use --file'])
+  const chunks: Uint8Array[] = []
+  let bytes = 0
+  for await (const chunk of stdin.stream) {
+    chunks.push(Buffer.from(chunk))
+    bytes += chunk.length
+    if (bytes > valueBytesMax) throw tooLarge('standard input')
+  }
+  return Buffer.concat(chunks)
+}
+
+function tooLarge(what: string): UsageError {
+  return new UsageError([`${what} is larger than ${valueBytesMax} bytes: no value may be`])
+}

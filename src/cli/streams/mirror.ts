@@ -1,0 +1,270 @@
+/**
+ * `mirror`: copies streams of another cluster into this one, at the same offsets and times, and goes on as they grow. What
+ * is copied exactly once and why: mirror-partition.ts.
+ */
+
+import { authorizationOf } from '../../client/core/tls.ts'
+import { Glob } from '../../commands/shared/glob.ts'
+import { RemoteError, RoundhouseError } from '../../errors.ts'
+import { type Stream, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
+import { fromUtf8, toLatin1 } from '../../lib/bytes.ts'
+import { pause } from '../../lib/clock.ts'
+import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
+import { bytesText, countText, printJson } from '../core/print.ts'
+import { Progress } from '../core/progress.ts'
+import { isTransient } from '../core/remote-error.ts'
+import { exitCodes, type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { sourceTlsOf, sourceTlsOptionSpecs } from '../core/tls.ts'
+import { PartitionMirror, type RangesOfBoth, recreatedText } from './mirror-partition.ts'
+import { StreamRanges } from './stream-ranges.ts'
+
+/**
+ * Copied at the same time; more are refused, with the flag that chooses among them. All are followed over one connection, on
+ * which a node takes 1,000 calls at once.
+ */
+const partitionsMax = 500
+/** Streams that are made at the source while the mirror runs are found so soon. */
+const lookMs = 5_000
+const progressMs = 500
+const endingMsMax = 3_000
+
+export const mirrorVerb: Verb = {
+  path: ['mirror'],
+  summary: 'Copy streams from another cluster, and follow them',
+  group: 'streams',
+  isWrite: true,
+  options: {
+    from: {
+      kind: 'list',
+      describe: 'Nodes of the other cluster: host:port,host:port',
+      elsewhere: ['source', 'src'],
+    },
+    streams: {
+      kind: 'list',
+      describe: "Which streams, by name or pattern such as 'orders*'",
+      fallback: '*',
+      elsewhere: ['stream', 'topics', 'pattern'],
+    },
+    once: {
+      kind: 'boolean',
+      describe: 'End when all that is there is copied; else at Ctrl-C',
+      elsewhere: ['no-follow'],
+    },
+    'skip-gaps': {
+      kind: 'boolean',
+      describe: 'Where the source let records go before they were copied: begin anew behind them',
+    },
+    ...sourceTlsOptionSpecs,
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    [
+      "mirror --from 10.0.0.5:8080 --streams 'orders*'",
+      'goes on until Ctrl-C, and where it was when started again',
+    ],
+    ['mirror --from old-log:8400 --streams default --once', 'a log of the systems that Roundhouse replaces'],
+  ],
+  notes:
+    'Streams are made here as they are there (partitions, retention). Only mirrors may write to them. Sessions, consumer\n' +
+    'groups and their offsets are not copied. Where the other cluster has users: ROUNDHOUSE_FROM_USER and\n' +
+    'ROUNDHOUSE_FROM_PASSWORD.',
+  run: async (input, shell) => {
+    const { from } = input.options
+    if (from === undefined) throw new UsageError(['--from is missing: nodes of the cluster to copy from'])
+    // Time for pending calls after an interrupt.
+    const target = Nodes.from(input, { ...shell, signal: delayedSignal(shell.signal, endingMsMax) })
+    const source = new Nodes(
+      parseNodes([from].flat().join(','), '--from'),
+      target.timeoutMs,
+      shell.signal,
+      sourceTlsOf(input),
+      // Not this cluster's password: the other one has users of its own.
+      authorizationOf({}, shell.env.ROUNDHOUSE_FROM_USER, shell.env.ROUNDHOUSE_FROM_PASSWORD),
+    )
+    try {
+      return await new Mirror(input, shell, source, target).run()
+    } finally {
+      source.close()
+      target.close()
+    }
+  },
+}
+
+class Mirror {
+  private readonly input: Input
+  private readonly shell: Shell
+  private readonly source: Nodes
+  private readonly target: Nodes
+  private readonly wanted: readonly Glob[]
+  private readonly once: boolean
+  private readonly stop = new AbortController()
+  /** By `stream/partition`. */
+  private readonly parts = new Map<string, PartitionMirror>()
+  /** What the source called them when they were found: one that is recreated under its name is another one. */
+  private readonly ids = new Map<string, bigint>()
+  private readonly running = new Set<Promise<void>>()
+  private failure: unknown = null
+
+  constructor(input: Input, shell: Shell, source: Nodes, target: Nodes) {
+    this.input = input
+    this.shell = shell
+    this.source = source
+    this.target = target
+    const patterns = [input.options.streams ?? '*'].flat().flatMap(each => String(each).split(','))
+    this.wanted = patterns.map(each => new Glob(toLatin1(fromUtf8(each))))
+    this.once = input.options.once === true
+  }
+
+  async run(): Promise<number> {
+    const startedMs = Date.now()
+    const progress = new Progress(this.shell.stderr, 'mirror', 'records')
+    const timer = setInterval(() => this.show(progress, startedMs), progressMs)
+    const onAbort = () => this.stop.abort()
+    this.shell.signal.addEventListener('abort', onAbort, { once: true })
+    try {
+      await this.look()
+      if (this.parts.size === 0 && this.once)
+        throw new RoundhouseError('NO_SUCH_STREAM', {
+          stream: `${[this.input.options.streams ?? '*'].flat().join(', ')} (at the source)`,
+        })
+      if (this.once) await Promise.all(this.running)
+      else await this.goOn()
+      await Promise.all(this.running)
+      if (this.failure !== null) throw this.failure
+      this.show(progress, startedMs)
+    } finally {
+      clearInterval(timer)
+      this.stop.abort()
+      this.shell.signal.removeEventListener('abort', onAbort)
+      progress.stop()
+      await Promise.allSettled(this.running)
+    }
+    this.report()
+    return exitCodes.done
+  }
+
+  /** Looks for new streams at the source until it is stopped or something fails. */
+  private async goOn(): Promise<void> {
+    while (!this.stop.signal.aborted) {
+      await pause(lookMs, this.stop.signal)
+      if (this.stop.signal.aborted) return
+      try {
+        await this.look()
+      } catch (error) {
+        if (!isTransient(error)) throw error
+      }
+    }
+  }
+
+  private async look(): Promise<void> {
+    const found = await this.streamsAtSource()
+    const isPlainLog = found === null
+    for (const stream of found ?? [plainLog]) {
+      if (!this.wanted.some(glob => glob.matches(toLatin1(fromUtf8(stream.name))))) continue
+      const known = this.ids.get(stream.name)
+      if (known !== undefined && known !== stream.id)
+        throw new RoundhouseError('MIRROR', {
+          partition: stream.name,
+          why: recreatedText,
+        })
+      if (known !== undefined) continue
+      await this.make(stream)
+      this.ids.set(stream.name, stream.id)
+      const ranges = {
+        source: new StreamRanges(this.source, stream.name),
+        target: new StreamRanges(this.target, stream.name),
+      }
+      for (let partition = 0; partition < stream.partitions; partition++)
+        this.begin(stream, partition, isPlainLog, ranges)
+    }
+  }
+
+  /** null: the source knows no streams, it is one log. */
+  private async streamsAtSource(): Promise<readonly Stream[] | null> {
+    try {
+      return (await this.source.ask('read', StreamsClient, streams => streams.list, {})).streams
+    } catch (error) {
+      // It was asked without an argument: what it does not know is the call.
+      if (error instanceof RemoteError && error.code === 'INVALID_ARGUMENT') return null
+      throw error
+    }
+  }
+
+  private async make(source: Stream): Promise<void> {
+    const request = {
+      name: source.name,
+      partitions: source.partitions,
+      ifMissing: true,
+      ...(source.retentionMs === undefined ? {} : { retentionMs: source.retentionMs }),
+      ...(source.retentionBytes === undefined ? {} : { retentionBytes: source.retentionBytes }),
+      ...(source.compactAfterMs === undefined ? {} : { compactAfterMs: source.compactAfterMs }),
+    }
+    const { stream } = await this.target.ask('write', StreamsClient, streams => streams.create, request)
+    if (stream !== undefined && stream.partitions !== source.partitions)
+      throw new RoundhouseError('MIRROR', {
+        partition: source.name,
+        why: `it has ${stream.partitions} partitions here, ${source.partitions} at the source`,
+      })
+  }
+
+  private begin(
+    { name: stream, id, compactAfterMs }: Stream,
+    partition: number,
+    isPlainLog: boolean,
+    ranges: RangesOfBoth,
+  ): void {
+    if (this.parts.size >= partitionsMax)
+      throw new UsageError([
+        `more than ${partitionsMax} partitions: choose some of the streams with --streams`,
+      ])
+    const skipGaps = this.input.options['skip-gaps'] === true
+    const isCompacted = compactAfterMs !== undefined
+    const options = { stream, streamId: id, partition, once: this.once, skipGaps, isPlainLog, isCompacted }
+    const mirror = new PartitionMirror(options, this.source, this.target, ranges, this.stop.signal)
+    this.parts.set(`${stream}/${partition}`, mirror)
+    const run = mirror.run().catch((error: unknown) => {
+      this.failure ??= error
+      this.stop.abort()
+    })
+    this.running.add(run)
+    void run.then(() => this.running.delete(run))
+  }
+
+  private show(progress: Progress, startedMs: number): void {
+    const all = [...this.parts.values()].map(each => each.progress)
+    const copied = sum(all.map(each => each.copied))
+    const left = sum(all.map(each => Math.max(0, each.end - each.next)))
+    const seconds = Math.max(0.001, (Date.now() - startedMs) / 1_000)
+    const rate = `${Math.round(copied / seconds)}/s, ${bytesText(sum(all.map(each => each.bytes)))}`
+    if (all.length > 0)
+      progress.show({ done: copied, total: copied + left, detail: `${rate}, ${all.length} partitions` })
+  }
+
+  private report(): void {
+    const parts = [...this.parts].map(([name, { progress }]) => ({ name, ...progress }))
+    if (this.input.options.output === 'json') {
+      printJson(
+        this.shell.stdout,
+        parts.map(({ name, copied, bytes, next, skipped }) => ({
+          partition: name,
+          copied,
+          bytes,
+          end: next,
+          skipped,
+        })),
+      )
+      return
+    }
+    const copied = sum(parts.map(each => each.copied))
+    const skipped = sum(parts.map(each => each.skipped))
+    this.shell.stdout.write(
+      `${countText(copied, 'record')} copied, ${countText(this.ids.size, 'stream')}, ${countText(parts.length, 'partition')}${skipped === 0 ? '' : `, ${countText(skipped, 'offset')} skipped`}\n`,
+    )
+  }
+}
+
+/** What a log without streams is called here. */
+const plainLog: Stream = { name: 'default', id: 0n, partitions: 1, createdMs: 0n, slots: [] }
+
+const sum = (values: readonly number[]) => values.reduce((all, each) => all + each, 0)

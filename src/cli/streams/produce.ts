@@ -1,0 +1,317 @@
+/**
+ * `produce STREAM < file`: a line a record, in batches over the client, which repeats what breaks off and appends it once. A
+ * partition has one batch under way, so that nothing is appended behind one that failed.
+ */
+import { createReadStream, fstatSync, statSync } from 'node:fs'
+import type { GivenRecord } from '../../api/json/record.ts'
+import type { Client } from '../../client/client.ts'
+import { Partitions } from '../../client/streams/partitions.ts'
+import { isError, RoundhouseError } from '../../errors.ts'
+import { LineTooLarge, linesOf } from '../../lib/saved-text.ts'
+import { systemReason } from '../../lib/system-reason.ts'
+import { encodeBatch, produceLimits } from '../../node/streams/batch.ts'
+import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
+import { bytesText, isJson, printAnswer, printJson } from '../core/print.ts'
+import { Progress } from '../core/progress.ts'
+import { shellError } from '../core/remote-error.ts'
+import { exitCodeOf, type Input, reportOf, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { headersOf, recordOfLine } from './record-text.ts'
+import { integerOf, streamOf } from './streams.ts'
+
+const limits = {
+  recordsMax: 1_000,
+  bytesMax: 256 * 1024,
+  progressMs: 100,
+  /** After an interrupt, so long is waited for the answers to the last batches. */
+  endingMs: 5_000,
+  /** In JSON a character may take six bytes; whether the record fits is seen when it is read. */
+  jsonLineBytes: 6 * produceLimits.recordBytesMax,
+} as const
+
+export const produceVerb: Verb = {
+  path: ['produce'],
+  summary: 'Append records to a stream: a line a record, from standard input',
+  group: 'streams',
+  positionals: [{ name: 'stream', kind: 'required', describe: 'Its name' }],
+  options: {
+    key: { kind: 'text', alias: 'k', describe: 'Of all records; one key is one partition' },
+    partition: { kind: 'text', alias: 'p', describe: 'Where to; else by key, else batch by batch in turn' },
+    headers: { kind: 'text', describe: 'Of all records: name=value,name=value' },
+    json: {
+      kind: 'boolean',
+      describe: 'Lines are JSON, as consume -o json prints them: value, key, headers, type',
+    },
+    raw: {
+      kind: 'boolean',
+      describe: 'Keep lines as they are: only LF ends one, and no byte is changed',
+    },
+    file: { kind: 'text', alias: 'f', describe: 'Read from a file', isFile: true },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['produce orders --key u42 < file', 'each line a record; done when all are durable'],
+    ['produce orders --json < records.jsonl', 'each with a key and headers of its own'],
+  ],
+  notes:
+    'Text may be UTF-8 or UTF-16, its lines may end in LF or CRLF. An interrupted call is repeated through another node by\n' +
+    'itself, and no record is appended twice. Whatever ends it, it says how many records were acknowledged, and of how many\n' +
+    'that is not known (-o json: records, unknown).',
+  run: (input, shell) =>
+    withNodes(input, shell, async nodes => {
+      const run = new Producing(input, shell, nodes)
+      try {
+        await run.all()
+      } catch (error) {
+        return run.fail(shellError(error, shell.signal))
+      }
+      run.report()
+    }),
+}
+
+interface Batch {
+  readonly records: GivenRecord[]
+  bytes: number
+  inputBytes: number
+}
+
+class Producing {
+  private readonly input: Input
+  private readonly shell: Shell
+  private readonly nodes: Nodes
+  private readonly stream: string
+  private acknowledged = 0
+  /** Records that may have been appended. */
+  private unknown = 0
+  private failure: unknown = null
+  /** By partition; of none in particular under -1. */
+  private readonly filling = new Map<number, Batch>()
+  /** By partition; they never reject. */
+  private readonly sending = new Map<number, Promise<void>>()
+  private readonly done = new Map<number, { first: number; last: number; count: number }>()
+  private doneBytes = 0
+  private totalBytes: number | null = null
+  private readonly progress: Progress
+  private shownMs = 0
+  /** Where records without a key go. */
+  private turn = Math.floor(Math.random() * 1024)
+
+  constructor(input: Input, shell: Shell, nodes: Nodes) {
+    this.input = input
+    this.shell = shell
+    this.nodes = nodes
+    this.stream = streamOf(input)
+    this.progress = new Progress(shell.stderr, `produce ${this.stream}`, 'KiB')
+  }
+
+  async all(): Promise<void> {
+    const { partition, json, raw } = this.input.options
+    if (json === true && raw === true) throw new UsageError(['--json and --raw are given: one is accepted'])
+    const only = partition === undefined ? null : integerOf(partition, '--partition', 0, 1023)
+    const { read, lineBytesMax } = this.reader()
+    const source = this.source()
+    const { signal } = this.shell
+    const late = delayedSignal(signal, limits.endingMs)
+    const client = (await this.nodes.connected()).with({ signal: late })
+    const partitions = new Partitions(this.nodes.engine)
+    const count =
+      only === null ? await partitions.ask(this.stream, { timeoutMs: this.nodes.timeoutMs, signal }) : 1
+    const placeOf = ({ key }: GivenRecord) =>
+      only ?? (count === 1 ? 0 : key === undefined ? -1 : partitions.ofKey(key, count))
+    // Ctrl-C ends the input; what was read is settled, but for a line that was cut.
+    const stop = () => (source as { destroy?: () => void }).destroy?.()
+    signal.addEventListener('abort', stop, { once: true })
+    const options = { lineBytesMax, isCut: () => signal.aborted, isRaw: raw === true }
+    let line = 0
+    let mistake: unknown = null
+    try {
+      for await (const lines of linesOf(untilEnd(source, signal), options)) {
+        for (const bytes of lines) {
+          const record = read(bytes, ++line)
+          if (record === null) continue
+          const place = placeOf(record)
+          if (this.add(record, place, bytes.length + 1)) await this.flush(client, place, count)
+        }
+        // What is typed, or comes from a file that grows, is sent at once.
+        for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
+      }
+    } catch (error) {
+      mistake = error
+    } finally {
+      signal.removeEventListener('abort', stop)
+    }
+    try {
+      // Also before a line that is no record: so it is certain where to go on.
+      for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
+    } catch (error) {
+      mistake ??= error
+    }
+    await Promise.all(this.sending.values())
+    this.progress.stop()
+    const failure = this.failure ?? mistake
+    if (failure !== null) throw failure
+  }
+
+  /**
+   * Says how far it came. As long as one record may have been appended its outcome is unknown, whatever ended it. Answers the
+   * exit code; throws in text.
+   */
+  fail(error: unknown): number {
+    const { acknowledged, unknown } = this
+    const isUnknown = unknown > 0 && reportOf(error, true).outcome !== 'unknown'
+    const why = error instanceof Error ? error.message : String(error)
+    const told = isUnknown ? new RoundhouseError('OUTCOME_UNKNOWN', { why }) : error
+    if (isJson(this.input)) {
+      const outcome = unknown > 0 ? 'unknown' : acknowledged > 0 ? 'partly_applied' : 'not_applied'
+      const line = error instanceof LineTooLarge ? { line: error.line } : {}
+      printJson(this.shell.stdout, { ...reportOf(told, true), outcome, ...this.facts(), unknown, ...line })
+      return exitCodeOf(told)
+    }
+    const ofUnknown = unknown === 0 ? '' : `, of ${unknown} it is not known`
+    if (acknowledged + unknown > 0)
+      this.shell.stderr.write(`${acknowledged} records were acknowledged before that${ofUnknown}\n`)
+    throw told
+  }
+
+  report(): void {
+    const lines = this.parts().map(([partition, { first, last, count }]) => {
+      const records = count === 1 ? '1 record' : `${count} records`
+      const offsets = first === last ? `offset ${first}` : `offsets ${first} to ${last}`
+      return `${records} in ${this.stream}/${partition}, ${offsets}`
+    })
+    const text = lines.length === 0 ? `nothing to produce to ${this.stream}` : lines.join('\n')
+    printAnswer(this.input, this.shell, { outcome: 'applied', ...this.facts() }, text)
+  }
+
+  private parts() {
+    return [...this.done].sort(([a], [b]) => a - b)
+  }
+
+  /** What was acknowledged, for tools. */
+  private facts() {
+    return {
+      stream: this.stream,
+      records: this.acknowledged,
+      partitions: this.parts().map(([partition, { first, last, count }]) => ({
+        ...{ partition, first, last, records: count },
+      })),
+    }
+  }
+
+  /** How a line becomes a record; null: it is none, and no mistake. */
+  private reader(): {
+    readonly read: (line: Buffer, number: number) => GivenRecord | null
+    readonly lineBytesMax: number
+  } {
+    const { key, headers, json } = this.input.options
+    const common = {
+      key: key === undefined ? undefined : Buffer.from(String(key)),
+      headers: headersOf(headers === undefined ? '' : String(headers)),
+      type: 0,
+    }
+    const { recordBytesMax } = produceLimits
+    // Two more bytes say how long a value is that is not empty.
+    const room = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
+    if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: room }
+    const read = (line: Buffer, number: number) => {
+      // Editors leave some at the end.
+      if (line.length === 0) return null
+      const own = recordOfLine(line, number)
+      const record = { ...own, key: own.key ?? common.key, headers: [...common.headers, ...own.headers] }
+      try {
+        if (line.length > recordBytesMax / 2) storedBytes(record)
+        return record
+      } catch (error) {
+        throw isError(error, 'TOO_LARGE')
+          ? new LineTooLarge(number, error.facts.bytes, error.facts.max)
+          : error
+      }
+    }
+    return { read, lineBytesMax: limits.jsonLineBytes }
+  }
+
+  private source(): AsyncIterable<Buffer> {
+    const { file } = this.input.options
+    if (file !== undefined) {
+      const path = String(file)
+      try {
+        this.totalBytes = statSync(path).size
+        return createReadStream(path, { highWaterMark: limits.bytesMax })
+      } catch (error) {
+        throw new UsageError([`--file ${path}: ${systemReason(error)}`])
+      }
+    }
+    const { stream } = this.shell.stdin
+    if (stream === null) throw new UsageError(['standard input is the prompt here: use --file'])
+    const { fd } = stream as { fd?: number }
+    try {
+      const found = fd === undefined ? null : fstatSync(fd)
+      if (found?.isFile()) this.totalBytes = found.size
+    } catch {
+      // Then its length is unknown.
+    }
+    return stream as AsyncIterable<Buffer>
+  }
+
+  /** True: the batch is full. */
+  private add(record: GivenRecord, place: number, inputBytes: number): boolean {
+    const batch = this.filling.get(place) ?? { records: [], bytes: 0, inputBytes: 0 }
+    this.filling.set(place, batch)
+    batch.records.push(record)
+    batch.bytes += record.value.length + (record.key?.length ?? 0)
+    batch.inputBytes += inputBytes
+    return batch.records.length >= limits.recordsMax || batch.bytes >= limits.bytesMax
+  }
+
+  /** Sends what is there, once the batch before it is acknowledged. Throws what failed. */
+  private async flush(client: Client<Buffer>, place: number, count: number): Promise<void> {
+    const batch = this.filling.get(place)!
+    this.filling.delete(place)
+    const partition = place === -1 ? this.turn++ % count : place
+    await this.sending.get(partition)
+    if (this.failure !== null) throw this.failure
+    this.sending.set(partition, this.send(client, partition, batch))
+  }
+
+  private async send(client: Client<Buffer>, partition: number, batch: Batch): Promise<void> {
+    const records = batch.records.map(({ value, key, headers, type }) => ({
+      ...{ value, key, type, headers: headers.map(each => [each.name, each.value] as const) },
+    }))
+    const count = records.length
+    try {
+      const [{ offset: first } = { offset: 0 }] = await client.produce(this.stream, records, { partition })
+      this.acknowledged += count
+      const known = this.done.get(partition)
+      const last = first + count - 1
+      this.done.set(partition, { first: known?.first ?? first, last, count: count + (known?.count ?? 0) })
+      this.doneBytes += batch.inputBytes
+      this.show()
+    } catch (error) {
+      this.failure ??= error
+      if ((error as { outcome?: string }).outcome === 'unknown') this.unknown += count
+    }
+  }
+
+  private show(): void {
+    if (this.totalBytes === null || this.shell.stderr.stream === null) return
+    if (Date.now() - this.shownMs < limits.progressMs) return
+    this.shownMs = Date.now()
+    const kib = (bytes: number) => Math.round(bytes / 1024)
+    const detail = `${this.acknowledged} records, ${bytesText(this.doneBytes)}`
+    this.progress.show({ done: kib(this.doneBytes), total: kib(this.totalBytes), detail })
+  }
+}
+
+/** Throws TOO_LARGE. */
+function storedBytes({ key, ...record }: GivenRecord): number {
+  return encodeBatch([{ ...record, key: key ?? null }])[0]!.length
+}
+
+/** What comes before the signal. */
+async function* untilEnd(source: AsyncIterable<Buffer>, signal: AbortSignal): AsyncGenerator<Buffer> {
+  try {
+    yield* source
+  } catch (error) {
+    if (!signal.aborted) throw error
+  }
+}

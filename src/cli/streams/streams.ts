@@ -1,0 +1,253 @@
+/** `stream create | list | describe | change | delete | truncate`: the catalogue of streams. */
+
+import { partitionJson, streamJson } from '../../api/json/stream.ts'
+import type { StreamInfo, Streams } from '../../client/streams/streams.ts'
+import { formatDuration, formatSize, parseAge, parseSize } from '../../lib/units.ts'
+import { colorsFor } from '../core/colors.ts'
+import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { bytesText, printAnswer } from '../core/print.ts'
+import { type Input, type OptionSpec, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { table } from '../core/table.ts'
+
+const name = { name: 'stream', kind: 'required', describe: 'Its name' } as const
+const retentionOptions: Readonly<Record<string, OptionSpec>> = {
+  retention: {
+    kind: 'text',
+    describe: 'How long records stay, such as 36h or 7d; none: for ever',
+    elsewhere: ['retention-ms', 'max-age', 'ttl'],
+  },
+  'retention-bytes': {
+    kind: 'text',
+    describe: 'How much of a partition stays, such as 1GiB; none: all',
+    elsewhere: ['max-bytes', 'retention-size'],
+  },
+}
+const group = 'streams'
+
+const create: Verb = {
+  path: ['stream', 'create'],
+  summary: 'Make a stream',
+  group,
+  isWrite: true,
+  positionals: [{ ...name, describe: '1 to 255 bytes, no control characters' }],
+  options: {
+    partitions: {
+      kind: 'text',
+      alias: 'p',
+      describe: 'How many; it can not be changed later',
+      fallback: '1',
+    },
+    ...retentionOptions,
+    compact: {
+      kind: 'boolean',
+      describe: 'Keep the last record of each key; others go after a minute',
+      elsewhere: ['compacted', 'log-compaction'],
+    },
+    'compact-after': { kind: 'text', describe: 'As --compact; others go after so long, such as 10m' },
+    'if-missing': {
+      kind: 'boolean',
+      describe: 'A stream that is there is as good',
+      elsewhere: ['if-not-exists'],
+    },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [
+    ['stream create orders --partitions 8', 'kept for ever'],
+    ['stream create audit --retention 7d --retention-bytes 1GiB', 'whichever comes first'],
+    ['stream create prices --compact', 'the last record of each key stays'],
+  ],
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { partitions = '1', 'if-missing': ifMissing = false } = input.options
+      const options = {
+        partitions: integerOf(partitions, '--partitions', 1, 1024),
+        ...{ ifMissing: ifMissing === true, ...retentionOf(input), ...compactionOf(input) },
+      }
+      showChanged(input, shell, await streams.create(streamOf(input), options))
+    }),
+}
+
+const list: Verb = {
+  path: ['stream', 'list'],
+  summary: 'All streams',
+  group,
+  options: { ...outputOption, ...connectionOptions },
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const all = await streams.list()
+      const head = ['NAME', 'ID', 'PARTITIONS', 'KEPT FOR', 'KEPT BYTES', 'MADE']
+      const rows = all.map(each => [printable(each.name), each.id, each.partitions, ...columnsOf(each)])
+      const text =
+        all.length === 0
+          ? 'no streams: "roundhouse stream create NAME" makes one'
+          : table(colorsFor(shell.stdout, shell.env), head, rows)
+      printAnswer(input, shell, all.map(streamJson), text)
+    }),
+}
+
+const describe: Verb = {
+  path: ['stream', 'describe'],
+  summary: 'A stream with its partitions: where they are, what they hold',
+  group,
+  positionals: [name],
+  options: { ...outputOption, ...connectionOptions },
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { parts, ...stream } = await streams.describe(streamOf(input))
+      const rows = parts.map(each => [
+        each.partition,
+        each.start ?? '?',
+        each.end ?? '?',
+        each.records ?? '?',
+        each.bytes === null ? (each.error ?? '?') : bytesText(each.bytes),
+        each.lastMs === null ? '-' : timeText(each.lastMs),
+        each.shard,
+        each.leader ?? '-',
+        each.replicas.join(' '),
+      ])
+      const head = ['PARTITION', 'START', 'END', 'RECORDS', 'BYTES', 'LAST', 'SHARD', 'LEADER', 'REPLICAS']
+      const text = `${printable(stream.name)}: ${describeText(stream)}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
+      printAnswer(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
+    }),
+}
+
+const change: Verb = {
+  path: ['stream', 'change'],
+  summary: 'Change how long a stream keeps its records',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: { ...retentionOptions, ...outputOption, ...connectionOptions },
+  examples: [['stream change audit --retention 30d --retention-bytes none', 'what is not named stays']],
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const retention = retentionOf(input)
+      if (Object.keys(retention).length === 0)
+        throw new UsageError(['--retention or --retention-bytes must be given'])
+      showChanged(input, shell, await streams.change(streamOf(input), retention))
+    }),
+}
+
+const remove: Verb = {
+  path: ['stream', 'delete'],
+  summary: 'Remove a stream with all its records',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: { ...outputOption, ...connectionOptions },
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      await streams.delete(streamOf(input))
+      const name = streamOf(input)
+      printAnswer(input, shell, { outcome: 'applied', name }, `${name} is gone`)
+    }),
+}
+
+const truncate: Verb = {
+  path: ['stream', 'truncate'],
+  summary: 'Remove the records of a partition before an offset',
+  group,
+  isWrite: true,
+  positionals: [name],
+  options: {
+    before: { kind: 'text', describe: 'The first offset that stays', elsewhere: ['offset', 'to'] },
+    partition: { kind: 'text', describe: 'Which one', fallback: '0' },
+    ...outputOption,
+    ...connectionOptions,
+  },
+  examples: [['stream truncate orders --partition 3 --before 1000', 'offsets 0 to 999 are gone']],
+  run: (input, shell) =>
+    withStreams(input, shell, async streams => {
+      const { before, ...options } = input.options
+      if (before === undefined) throw new UsageError(['--before is missing: the first offset that stays'])
+      const partition = integerOf(options.partition ?? '0', '--partition', 0, 1023)
+      const start = await streams.truncate(streamOf(input), {
+        ...{ partition, before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER) },
+      })
+      const json = { outcome: 'applied', partition, start }
+      printAnswer(input, shell, json, `${streamOf(input)}/${partition} begins at ${start}`)
+    }),
+}
+
+export const streamVerbs: readonly Verb[] = [create, list, describe, change, remove, truncate]
+
+function withStreams(input: Input, shell: Shell, work: (streams: Streams) => Promise<void>): Promise<number> {
+  return withNodes(input, shell, async nodes => work((await nodes.client()).streams))
+}
+
+function showChanged(input: Input, shell: Shell, stream: StreamInfo): void {
+  const json = { outcome: 'applied', ...streamJson(stream) }
+  printAnswer(input, shell, json, `${printable(stream.name)}: ${describeText(stream)}`)
+}
+
+// --- Shared with produce and consume --------------------------------------------------------------------------------
+
+/** The name that was given; an empty one is most likely a variable that is not set. Throws UsageError. */
+export function streamOf({ positionals: [name = ''] }: Input): string {
+  if (name === '') throw new UsageError(['stream is empty: 1 to 255 bytes are accepted'])
+  return name
+}
+
+/** Throws UsageError. */
+export function integerOf(value: unknown, option: string, min: number, max: number): number {
+  const text = String(value)
+  const number = Number(text)
+  if (/^[0-9]+$/.test(text) && number >= min && number <= max) return number
+  const accepted =
+    max === Number.MAX_SAFE_INTEGER ? `an integer from ${min} up` : `an integer from ${min} to ${max}`
+  throw new UsageError([`${option}: ${JSON.stringify(text)} is not ${accepted}`])
+}
+
+export function timeText(ms: bigint | number): string {
+  return new Date(Number(ms)).toISOString()
+}
+
+/** A name may hold whatever is no control character. */
+function printable(text: string): string {
+  return text.replaceAll(/\p{Cc}/gu, '?')
+}
+
+/** What was given; null: no limit. Throws UsageError. */
+function retentionOf({ options }: Input): { retentionMs?: number | null; retentionBytes?: number | null } {
+  const read = (option: string, parse: (text: string) => number | undefined, accepted: string) => {
+    const value = String(options[option])
+    const parsed = value === 'none' ? null : parse(value)
+    if (parsed === undefined || parsed === 0)
+      throw new UsageError([`--${option}: ${JSON.stringify(value)} is not ${accepted}, nor none`])
+    return parsed
+  }
+  return {
+    ...(options.retention === undefined
+      ? {}
+      : { retentionMs: read('retention', parseAge, 'a duration such as 36h or 7d') }),
+    ...(options['retention-bytes'] === undefined
+      ? {}
+      : { retentionBytes: read('retention-bytes', parseSize, 'a size such as 512MiB or 1GiB') }),
+  }
+}
+
+/** Throws UsageError. */
+function compactionOf({ options }: Input): { compactAfterMs?: number } {
+  const after = options['compact-after']
+  if (after === undefined) return options.compact === true ? { compactAfterMs: 60_000 } : {}
+  const compactAfterMs = parseAge(String(after))
+  if (compactAfterMs !== undefined && compactAfterMs > 0) return { compactAfterMs }
+  throw new UsageError([`--compact-after: ${JSON.stringify(after)} is not a duration such as 10m`])
+}
+
+function describeText(stream: StreamInfo): string {
+  const { id, partitions, compactAfterMs } = stream
+  const [age, bytes] = columnsOf(stream)
+  const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} a partition`]
+  const kept = limits.filter(each => each !== '').join(', ')
+  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}, kept ${kept === '' ? 'for ever' : kept}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
+}
+
+function columnsOf({ retentionMs, retentionBytes, createdMs }: StreamInfo): [string, string, string] {
+  return [
+    retentionMs === null ? 'ever' : formatDuration(retentionMs),
+    retentionBytes === null ? 'any' : formatSize(retentionBytes),
+    timeText(createdMs),
+  ]
+}

@@ -1,6 +1,0 @@
-import { programVersion } from '../lib/version.ts'
-
-/** Identifies this program to the nodes. */
-export function agentOf(program: 'client' | 'cli'): string {
-  return `roundhouse-${program}/${programVersion()}`
-}

@@ -1,0 +1,126 @@
+/** One connection to a node, with the clients of its services. It is closed when it was left and its last call has ended. */
+import {
+  type CallOptions,
+  Channel,
+  type ChannelCredentials,
+  type ClientOptions,
+  type ClientReadableStream,
+  type ClientUnaryCall,
+  connectivityState,
+  type Interceptor,
+  type Metadata,
+  type ServiceError,
+} from '@grpc/grpc-js'
+import { headerInterceptor } from '../../net/grpc/call-header.ts'
+import type { Security } from './tls.ts'
+
+/** A service's generated client. */
+export type Stub<Service> = new (
+  address: string,
+  credentials: ChannelCredentials,
+  options?: Partial<ClientOptions>,
+) => Service
+
+/** Its methods, as ts-proto makes them. */
+export type UnaryMethod<Request, Answer> = (
+  request: Request,
+  metadata: Metadata,
+  options: Partial<CallOptions>,
+  callback: (error: ServiceError | null, answer: Answer) => void,
+) => ClientUnaryCall
+export type StreamMethod<Request, Answer> = (request: Request) => ClientReadableStream<Answer>
+
+/** A node that is stopped or cut off accepts no connection in this time; another one is asked. */
+const connectMsMax = 1_500
+/** A reply, or a command, is 8 MiB at most; its frame needs some more. */
+const messageBytesMax = 32 * 2 ** 20
+/** HTTP/2's 64 KiB would be a round trip for every one of them, and a stream of records has many. */
+const receiveWindowBytes = 2 * 2 ** 20
+
+export class Wire {
+  /** Calls that have not ended. */
+  openCalls = 0
+  private readonly address: string
+  private readonly credentials: ChannelCredentials
+  private readonly interceptors: Interceptor[]
+  private readonly channel: Channel
+  private readonly stubs = new Map<Stub<unknown>, unknown>()
+  private connecting: Promise<boolean> | null = null
+  private isLeft = false
+
+  constructor(address: string, { credentials, authorization }: Security, userAgent: string) {
+    this.interceptors = authorization === null ? [] : [headerInterceptor('authorization', authorization)]
+    this.address = address
+    this.credentials = credentials
+    this.channel = new Channel(address, credentials, {
+      'grpc.primary_user_agent': userAgent,
+      'grpc.max_receive_message_length': messageBytesMax,
+      'grpc.max_send_message_length': messageBytesMax,
+      'grpc-node.flow_control_window': receiveWindowBytes,
+      // The pool of the process remembers a failed dial and would hold back the next for a second.
+      'grpc.use_local_subchannel_pool': 1,
+      'grpc.initial_reconnect_backoff_ms': 50,
+      'grpc.min_reconnect_backoff_ms': 50,
+      'grpc.max_reconnect_backoff_ms': 1_000,
+      // A stream that is followed may be quiet for long: only a ping shows that the node, or the network, is gone.
+      'grpc.keepalive_time_ms': 10_000,
+      'grpc.keepalive_timeout_ms': 5_000,
+      'grpc.enable_channelz': 0,
+    })
+  }
+
+  get isReady(): boolean {
+    return this.channel.getConnectivityState(false) === connectivityState.READY
+  }
+
+  /** False: nobody listens there, or does not answer. Callers that wait together resume in the order they came. */
+  ready(): Promise<boolean> {
+    if (this.isReady) return Promise.resolve(true)
+    this.connecting ??= this.connect().finally(() => {
+      this.connecting = null
+    })
+    return this.connecting
+  }
+
+  stub<Service>(service: Stub<Service>): Service {
+    let stub = this.stubs.get(service) as Service | undefined
+    if (stub === undefined) {
+      stub = new service(this.address, this.credentials, {
+        channelOverride: this.channel,
+        interceptors: this.interceptors,
+      })
+      this.stubs.set(service, stub)
+    }
+    return stub
+  }
+
+  ended(): void {
+    this.openCalls--
+    if (this.isLeft && this.openCalls === 0) this.close()
+  }
+
+  /** It gets no more calls. */
+  leave(): void {
+    if (this.isLeft) return
+    this.isLeft = true
+    if (this.openCalls === 0) this.close()
+  }
+
+  /** Also with calls under way. Never from within a callback of the connection, see Lane. */
+  close(): void {
+    setImmediate(() => this.channel.close())
+  }
+
+  private async connect(): Promise<boolean> {
+    const deadline = Date.now() + connectMsMax
+    for (;;) {
+      const state = this.channel.getConnectivityState(true)
+      if (state === connectivityState.READY) return true
+      if (state === connectivityState.TRANSIENT_FAILURE || state === connectivityState.SHUTDOWN) return false
+      const changed = await new Promise<boolean>(resolve => {
+        this.channel.watchConnectivityState(state, deadline, error => resolve(error === undefined))
+      })
+      if (!changed) return false
+    }
+  }
+}

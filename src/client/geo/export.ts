@@ -1,0 +1,35 @@
+/** Things with a position as the text of a file, which geo-file.ts reads again. */
+import { jsonOf } from '../../api/json/bytes.ts'
+import type { GeoThing } from './geo.ts'
+
+export const geoFormats = ['csv', 'geojson', 'jsonl'] as const
+export type GeoFormat = (typeof geoFormats)[number]
+
+export async function* exportThings(
+  things: AsyncIterable<GeoThing<unknown>>,
+  format: GeoFormat,
+): AsyncGenerator<string, void, void> {
+  if (format === 'csv') yield 'id,latitude,longitude\n'
+  if (format === 'geojson') yield '{"type":"FeatureCollection","features":['
+  let comma = ''
+  for await (const { id, latitude, longitude } of things) {
+    const json = id instanceof Uint8Array ? jsonOf(id) : String(id)
+    if (format === 'csv') yield `${csvCell(String(id))},${latitude},${longitude}\n`
+    else if (format === 'jsonl') yield `${JSON.stringify({ id: json, latitude, longitude })}\n`
+    else {
+      const geometry = { type: 'Point', coordinates: [longitude, latitude] }
+      const name = typeof json === 'string' ? json : `base64:${json.base64}`
+      yield `${comma}\n${JSON.stringify({ type: 'Feature', id: name, geometry, properties: {} })}`
+    }
+    comma = ','
+  }
+  if (format === 'geojson') yield '\n]}\n'
+}
+
+/** A spreadsheet would run it: it gets one more apostrophe in front, which the import takes off again. */
+export const isFormula = (text: string) => /^'*[=+\-@\t\r]/.test(text) && !/^'*[+-][\d.]*$/.test(text)
+
+function csvCell(id: string): string {
+  const text = isFormula(id) ? `'${id}` : id
+  return /[",;\t\r\n|]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text
+}

@@ -1,0 +1,454 @@
+/**
+ * Records on their way. Those of one partition go in the order in which they were given: one batch is under way, what is
+ * given meanwhile is the next one. So nothing has to be waited for to make batches, and what is sent again after a
+ * failure can't come behind what was given later.
+ *
+ *   produce → units by partition → [ batch: whole units ] → one entry of the partition's shard → places
+ *
+ * A unit is what one call has for one partition: it is appended as a whole or not at all. A batch that is refused is sent
+ * once more unit by unit, so that one call's bad records do not fail another's.
+ */
+import {
+  LogClient,
+  type ProduceRequest,
+  type ProduceResponse,
+  type Record as WireRecord,
+} from '../../gen/log/v1/log.ts'
+import { Aborts } from '../core/aborts.ts'
+import { type AttemptResult, aborted, carriedBy, cutOff, givenUp, lateFailure } from '../core/call.ts'
+import { CallError } from '../core/call-error.ts'
+import type { Engine } from '../core/engine.ts'
+import type { ActiveCall } from '../core/engine-options.ts'
+import { isOfSession } from '../core/failure.ts'
+import { type Deadline, deliver, type Outcome } from '../core/pending-call.ts'
+import type { Partitions } from './partitions.ts'
+import { bytesOf } from './record.ts'
+
+const name = 'PRODUCE'
+
+/** Of a batch of several units. A unit that is larger by itself goes alone, and the node says whether it may. */
+const batchLimits = { recordsMax: 2_000, bytesMax: 512 * 1024 } as const
+
+/** Where a record is. */
+export interface Produced {
+  readonly partition: number
+  readonly offset: number
+}
+
+export interface ProduceInput extends Deadline {
+  readonly stream: string
+  readonly records: readonly WireRecord[]
+  /** null: by key, or whichever. */
+  readonly partition: number | null
+}
+
+export class Producer {
+  private readonly engine: Engine
+  private readonly partitions: Partitions
+  private readonly aborts = new Aborts()
+  private readonly streams = new Map<string, StreamProducer>()
+  /** Where a stream's first record without key goes: one call after another goes round, too. */
+  private turn = Math.floor(Math.random() * 1024)
+
+  constructor(engine: Engine, partitions: Partitions) {
+    this.engine = engine
+    this.partitions = partitions
+  }
+
+  /** A place for each record. Rejects with CallError. */
+  produce(options: ProduceInput): Promise<readonly Produced[]> {
+    return new Promise((resolve, reject) => {
+      const bytes = options.records.reduce((sum, record) => sum + bytesOf(record), 0)
+      const call = new ProduceCall(options, resolve, reject)
+      const refusal = this.engine.enter(call, { name, bytes, signal: options.signal })
+      if (refusal !== null) {
+        reject(refusal)
+        return
+      }
+      call.onSettled = () => this.engine.leave(call, bytes)
+      if (options.records.length === 0) {
+        call.finish()
+        return
+      }
+      call.watch(this.aborts)
+      this.stream(options.stream).add(call)
+    })
+  }
+
+  private stream(stream: string): StreamProducer {
+    let found = this.streams.get(stream)
+    if (found === undefined) {
+      const onIdle = () => void this.streams.delete(stream)
+      found = new StreamProducer(stream, this.engine, this.partitions, this.turn++, onIdle)
+      this.streams.set(stream, found)
+    }
+    return found
+  }
+}
+
+/** The records of one stream. It goes when it has none. */
+class StreamProducer {
+  readonly name: string
+  readonly engine: Engine
+  readonly partitions: Partitions
+  private readonly onIdle: () => void
+  /** Until it is known how many partitions there are. */
+  private waiting: ProduceCall[] = []
+  private readonly lines = new Map<number, PartitionLine>()
+  /** Where records without key go. */
+  private turn: number
+
+  constructor(name: string, engine: Engine, partitions: Partitions, turn: number, onIdle: () => void) {
+    this.name = name
+    this.engine = engine
+    this.partitions = partitions
+    this.onIdle = onIdle
+    this.turn = turn
+  }
+
+  add(call: ProduceCall): void {
+    const { partition } = call.options
+    const count = partition === null ? this.partitions.countOf(this.name) : 0
+    if (this.waiting.length === 0 && count !== null) {
+      this.place(call, count)
+      return
+    }
+    this.waiting.push(call)
+    if (this.waiting.length === 1) void this.ask()
+  }
+
+  private async ask(): Promise<void> {
+    // The first one's time is that of all; who comes while it is asked asks again.
+    const [{ options }] = this.waiting as [ProduceCall]
+    const asked = this.waiting.length
+    let count: number | null = null
+    let failure: unknown = null
+    try {
+      count = await this.partitions.ask(this.name, options)
+    } catch (error) {
+      failure = error
+    }
+    const calls = this.waiting
+    this.waiting = []
+    for (const [i, call] of calls.entries()) {
+      if (count !== null || call.options.partition !== null) this.place(call, count ?? 0)
+      else if (i < asked || (failure as CallError).code === 'NO_SUCH_STREAM') call.fail(failure as CallError)
+      else this.add(call)
+    }
+    this.forgetIdle()
+  }
+
+  private place(call: ProduceCall, count: number): void {
+    if (call.isSettled) return
+    const { records, partition } = call.options
+    if (partition !== null || count === 1) {
+      this.line(partition ?? 0).add(call.unit(records.map((_, i) => i)))
+      return
+    }
+    const byPartition = new Map<number, number[]>()
+    let keyless: number | null = null
+    for (const [i, { key }] of records.entries()) {
+      if (key === undefined) keyless ??= this.nextTurn(count)
+      const place = key === undefined ? keyless! : this.partitions.ofKey(key, count)
+      const indexes = byPartition.get(place)
+      if (indexes === undefined) byPartition.set(place, [i])
+      else indexes.push(i)
+    }
+    const units = [...byPartition].map(([place, indexes]) => [place, call.unit(indexes)] as const)
+    for (const [place, unit] of units) this.line(place).add(unit)
+  }
+
+  /** A batch that waits is filled before another one begins. */
+  private nextTurn(count: number): number {
+    if (this.lines.get(this.turn % count)?.hasWaiting !== true) this.turn++
+    return this.turn % count
+  }
+
+  private line(partition: number): PartitionLine {
+    let line = this.lines.get(partition)
+    if (line === undefined) {
+      const onIdle = () => {
+        this.lines.delete(partition)
+        this.forgetIdle()
+      }
+      line = new PartitionLine(this, partition, onIdle)
+      this.lines.set(partition, line)
+    }
+    return line
+  }
+
+  private forgetIdle(): void {
+    if (this.lines.size === 0 && this.waiting.length === 0) this.onIdle()
+  }
+}
+
+/** The records of one partition, one batch after another. */
+class PartitionLine {
+  private readonly stream: StreamProducer
+  private readonly partition: number
+  private readonly onIdle: () => void
+  private units: Unit[] = []
+  private isRunning = false
+
+  constructor(stream: StreamProducer, partition: number, onIdle: () => void) {
+    this.stream = stream
+    this.partition = partition
+    this.onIdle = onIdle
+  }
+
+  get hasWaiting(): boolean {
+    return this.units.length > 0
+  }
+
+  add(unit: Unit): void {
+    this.units.push(unit)
+    if (this.isRunning) return
+    this.isRunning = true
+    // Records of one turn of the event loop go together.
+    queueMicrotask(() => void this.run())
+  }
+
+  private async run(): Promise<void> {
+    for (let batch = this.next(); batch.length > 0; batch = this.next()) {
+      const outcome = await this.send(batch)
+      if (outcome.ok) this.answered(batch, outcome.answer)
+      else if (batch.length > 1 && isRefusal(outcome.tried)) for (const unit of batch) await this.alone(unit)
+      else this.failed(batch, outcome.tried)
+    }
+    this.isRunning = false
+    this.onIdle()
+  }
+
+  private async alone(unit: Unit): Promise<void> {
+    if (unit.call.isSettled) return
+    const outcome = await this.send([unit])
+    if (outcome.ok) this.answered([unit], outcome.answer)
+    else this.failed([unit], outcome.tried)
+  }
+
+  /** As many as fit, and at least one. Calls that have given up by now are left out. */
+  private next(): Unit[] {
+    const batch: Unit[] = []
+    let records = 0
+    let bytes = 0
+    let taken = 0
+    for (const unit of this.units) {
+      if (!unit.call.isSettled) {
+        records += unit.records.length
+        bytes += unit.bytes
+        if (batch.length > 0 && (records > batchLimits.recordsMax || bytes > batchLimits.bytesMax)) break
+        batch.push(unit)
+      }
+      taken++
+    }
+    this.units.splice(0, taken)
+    return batch
+  }
+
+  /** One entry. It is tried until all who wait for it have given up. */
+  private async send(batch: readonly Unit[]): Promise<Outcome<ProduceResponse>> {
+    const end = new AbortController()
+    let left = batch.length
+    const onGivenUp = () => {
+      if (--left === 0) end.abort()
+    }
+    for (const { call } of batch) {
+      call.begin()
+      call.gaveUp.push(onGivenUp)
+    }
+    try {
+      const outcome = await this.attempt(batch, end.signal, false)
+      // Refused for its session alone: nothing of it was appended. A session of its own may have room.
+      const goesOn =
+        !outcome.ok && outcome.tried.undecided === null && isOfSession(outcome.tried.last ?? { code: '' })
+      return goesOn ? await this.attempt(batch, end.signal, true) : outcome
+    } finally {
+      for (const { call } of batch) call.gaveUp.splice(call.gaveUp.indexOf(onGivenUp), 1)
+    }
+  }
+
+  private async attempt(
+    batch: readonly Unit[],
+    signal: AbortSignal,
+    isOwn: boolean,
+  ): Promise<Outcome<ProduceResponse>> {
+    const { stream, partition } = this
+    const { engine, partitions } = stream
+    const number = await engine.sequence(signal, isOwn)
+    if (number === null) return { ok: false, tried: untried }
+    const records = batch.length === 1 ? batch[0]!.records : batch.flatMap(unit => unit.records)
+    try {
+      return await deliver(engine, {
+        ...{
+          name,
+          key: partitions.keyOf(stream.name, partition),
+          access: 'write',
+          isRepeatable: true,
+          signal,
+        },
+        deadlineMs: Math.max(...batch.map(({ call }) => call.deadlineMs)),
+        send: (link, timeoutMs) => {
+          for (const { call } of batch) call.attempts++
+          const request: ProduceRequest = {
+            record: undefined,
+            stream: stream.name,
+            partition,
+            acks: 0,
+            records,
+            ...carriedBy(number),
+          }
+          return link.call(LogClient, log => log.produce, request, timeoutMs, signal)
+        },
+      })
+    } finally {
+      number.settle()
+    }
+  }
+
+  private answered(batch: readonly Unit[], { partition, offset }: ProduceResponse): void {
+    let next = Number(offset)
+    for (const unit of batch) {
+      unit.call.appended(unit, partition, next)
+      next += unit.records.length
+    }
+  }
+
+  private failed(batch: readonly Unit[], tried: AttemptResult): void {
+    const code = tried.last?.code
+    if (code === 'NO_SUCH_STREAM' || code === 'NO_SUCH_PARTITION')
+      this.stream.partitions.forget(this.stream.name)
+    for (const { call } of batch) call.unitFailed(givenUp(tried))
+  }
+}
+
+const untried: AttemptResult = { command: name, startedMs: 0, attempts: 0, last: null, undecided: null }
+
+/** Certainly nothing of it was appended. */
+function isRefusal({ last, undecided }: AttemptResult): boolean {
+  return last !== null && last.retry === 'never' && (undecided === null || last.isAnswer)
+}
+
+/** What one call has for one partition. */
+interface Unit {
+  readonly call: ProduceCall
+  readonly records: WireRecord[]
+  /** Places of the records in the call. */
+  readonly indexes: readonly number[]
+  readonly bytes: number
+}
+
+class ProduceCall implements ActiveCall {
+  readonly options: ProduceInput
+  deadlineMs = 0
+  isSettled = false
+  /** Sent units, those that were sent again counted again. */
+  attempts = 0
+  onSettled: () => void = () => {}
+  /** Called when it is settled before its units are. */
+  readonly gaveUp: (() => void)[] = []
+  private startedMs = 0
+  private readonly resolve: (places: readonly Produced[]) => void
+  private readonly reject: (error: CallError) => void
+  private readonly places: Produced[]
+  private unitsLeft = 0
+  private unitsDone = 0
+  private firstError: CallError | null = null
+  private timer: NodeJS.Timeout | null = null
+  private unlisten: (() => void) | null = null
+
+  constructor(
+    options: ProduceInput,
+    resolve: (places: readonly Produced[]) => void,
+    reject: (error: CallError) => void,
+  ) {
+    this.options = options
+    this.resolve = resolve
+    this.reject = reject
+    this.places = new Array(options.records.length)
+  }
+
+  /** Its time begins when the first of it is sent. */
+  begin(): void {
+    if (this.timer !== null) return
+    const { timeoutMs } = this.options
+    this.startedMs = performance.now()
+    this.deadlineMs = this.startedMs + timeoutMs
+    this.timer = setTimeout(() => this.late(), timeoutMs)
+  }
+
+  watch(aborts: Aborts): void {
+    const { signal } = this.options
+    if (signal !== null)
+      this.unlisten = aborts.listen(signal, () => this.fail(aborted(name, signal, this.ending)))
+  }
+
+  unit(indexes: readonly number[]): Unit {
+    this.unitsLeft++
+    const records = indexes.map(i => this.options.records[i]!)
+    return { call: this, records, indexes, bytes: records.reduce((sum, each) => sum + bytesOf(each), 0) }
+  }
+
+  appended({ indexes }: Unit, partition: number, offset: number): void {
+    for (const [i, place] of indexes.entries()) this.places[place] = { partition, offset: offset + i }
+    this.unitsDone++
+    this.unitSettled()
+  }
+
+  unitFailed(error: CallError): void {
+    this.firstError ??= error
+    this.unitSettled()
+  }
+
+  fail(error: CallError): void {
+    if (this.isSettled) return
+    this.end()
+    for (const each of [...this.gaveUp]) each()
+    this.reject(error)
+  }
+
+  finish(): void {
+    if (this.isSettled) return
+    this.end()
+    this.resolve(this.places)
+  }
+
+  destroy(): void {
+    this.fail(cutOff({ command: name, ...this.ending }))
+  }
+
+  private unitSettled(): void {
+    if (--this.unitsLeft > 0) return
+    const { firstError: error, unitsDone } = this
+    if (error === null) this.finish()
+    else if (unitsDone === 0 || error.outcome !== 'refused') this.fail(error)
+    else {
+      const { code, attempts } = error
+      const message = `${error.message}; its records for ${unitsDone} other partitions were appended`
+      this.fail(new CallError({ code, message, outcome: 'unknown', command: name, attempts, cause: error }))
+    }
+  }
+
+  private late(): void {
+    const why = this.attempts === 0 ? 'it was not sent in time' : 'nobody answered'
+    const failure = { ...lateFailure(why), outcome: this.attempts === 0 ? 'refused' : 'unknown' } as const
+    this.fail(
+      givenUp({
+        ...{ command: name, startedMs: this.startedMs, attempts: this.attempts, last: failure },
+        undecided: this.attempts === 0 ? null : failure,
+      }),
+    )
+  }
+
+  private get ending() {
+    return {
+      ...({ access: 'write', undecided: null, isSent: this.attempts > 0, attempts: this.attempts } as const),
+    }
+  }
+
+  private end(): void {
+    this.isSettled = true
+    if (this.timer !== null) clearTimeout(this.timer)
+    this.unlisten?.()
+    this.onSettled()
+  }
+}

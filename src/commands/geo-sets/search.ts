@@ -1,0 +1,234 @@
+import {
+  cellsAround,
+  distanceWithin,
+  type Position,
+  positionOf,
+  type Shape,
+  scoresOf,
+  world,
+} from '../../geometry/cells.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { ListItem, Reply } from '../command.ts'
+import type { RedisValue } from '../redis/reply.ts'
+import { parseSafeInteger } from '../shared/integer.ts'
+import { parseIndex } from '../shared/lists.ts'
+import { fromDouble, longDoubleText } from '../shared/long-double.ts'
+import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { listOf } from '../shared/replies.ts'
+import { parseScore, readScore } from '../shared/score.ts'
+
+/** Searches for members near a place: GEOSEARCH, GEORADIUS and their kin, which say the same in other words. */
+export interface PlaceSearch {
+  readonly centre: Position | { readonly member: Bytes }
+  readonly shape: Shape
+  readonly unitMeters: number
+  readonly order: 'nearest' | 'farthest' | null
+  /** 0: all. */
+  readonly count: number
+  /** The first that are found will do. */
+  readonly isAny: boolean
+  readonly shows: { readonly distance: boolean; readonly hash: boolean; readonly position: boolean }
+  readonly destination: Bytes | undefined
+  readonly storesDistance: boolean
+}
+
+export interface FoundPlace {
+  readonly member: Bytes
+  readonly score: number
+  readonly position: Position
+  /** In the unit of the search. */
+  readonly distance: number
+}
+
+const units: Readonly<Record<string, number>> = { M: 1, KM: 1000, FT: 0.3048, MI: 1609.34 }
+
+/** Metres. Throws SYNTAX. */
+export function readUnit(text: Bytes): number {
+  const name = toLatin1(text).toUpperCase()
+  return Object.hasOwn(units, name)
+    ? units[name]!
+    : refuseOptions('unsupported unit provided. please use M, KM, FT, MI')
+}
+
+/** Throws NOT_FLOAT, SYNTAX. */
+export function readPosition(longitudeText: Bytes, latitudeText: Bytes): Position {
+  const [longitude, latitude] = [readScore(longitudeText), readScore(latitudeText)]
+  const isThere =
+    longitude >= world.west && longitude <= world.east && latitude >= world.south && latitude <= world.north
+  if (!isThere)
+    refuseOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
+  return { longitude, latitude }
+}
+
+function readLength(text: Bytes, what: string, negative: string): number {
+  const length = parseScore(text) ?? refuseOptions(`need numeric ${what}`)
+  return length < 0 ? refuseOptions(negative) : length
+}
+
+export interface SearchForm {
+  readonly command: string
+  /** GEOSEARCH names centre and shape by options; the older ones begin with them. */
+  readonly begins: 'options' | 'position' | 'member'
+  /** STORE and STOREDIST with a key; STOREDIST alone; none. */
+  readonly stores: 'key' | 'flag' | 'none'
+}
+
+/** `args` stand behind the key or keys. Throws SYNTAX, NOT_FLOAT, NOT_INTEGER. */
+export function parseSearch(args: readonly Bytes[], { command, begins, stores }: SearchForm): PlaceSearch {
+  let centre: PlaceSearch['centre'] | null = null
+  let shape: Shape | null = null
+  let unitMeters = 1
+  let order: PlaceSearch['order'] = null
+  let count = 0
+  let destination: Bytes | undefined
+  const given = new Set<string>()
+  let at = 0
+  const circle = () => {
+    const radius = readLength(args[at++]!, 'radius', 'radius cannot be negative')
+    unitMeters = readUnit(args[at++]!)
+    shape = { kind: 'circle', radius: radius * unitMeters }
+  }
+  if (begins === 'position') centre = readPosition(args[at++]!, args[at++]!)
+  if (begins === 'member') centre = { member: args[at++]! }
+  if (begins !== 'options') circle()
+  const hasMore = (words: number) => at + words <= args.length
+  while (at < args.length) {
+    const option = toLatin1(args[at++]!).toUpperCase()
+    const isFree = begins === 'options'
+    if (['WITHDIST', 'WITHHASH', 'WITHCOORD', 'ANY'].includes(option)) given.add(option)
+    else if (option === 'ASC') order = 'nearest'
+    else if (option === 'DESC') order = 'farthest'
+    else if (option === 'COUNT' && hasMore(1)) {
+      count = parseIndex(args[at++]!)
+      if (count <= 0) refuseOptions('COUNT must be > 0')
+    } else if ((option === 'STORE' || option === 'STOREDIST') && stores === 'key' && hasMore(1)) {
+      destination = args[at++]!
+      if (option === 'STOREDIST') given.add(option)
+      else given.delete('STOREDIST')
+    } else if (option === 'STOREDIST' && stores === 'flag') given.add(option)
+    else if (option === 'FROMMEMBER' && isFree && centre === null && hasMore(1))
+      centre = { member: args[at++]! }
+    else if (option === 'FROMLONLAT' && isFree && centre === null && hasMore(2))
+      centre = readPosition(args[at++]!, args[at++]!)
+    else if (option === 'BYRADIUS' && isFree && shape === null && hasMore(2)) circle()
+    else if (option === 'BYBOX' && isFree && shape === null && hasMore(3)) {
+      const sides = ['width', 'height'].map(side =>
+        readLength(args[at++]!, side, 'height or width cannot be negative'),
+      )
+      unitMeters = readUnit(args[at++]!)
+      shape = { kind: 'box', width: sides[0]! * unitMeters, height: sides[1]! * unitMeters }
+    } else refuseSyntax(`${option.slice(0, 32)} does not fit here`)
+  }
+  const shows = {
+    distance: given.has('WITHDIST'),
+    hash: given.has('WITHHASH'),
+    position: given.has('WITHCOORD'),
+  }
+  if ((destination !== undefined || stores === 'flag') && (shows.distance || shows.hash || shows.position)) {
+    const storing = stores === 'flag' ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS'
+    refuseOptions(`${storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`)
+  }
+  const name = command.toLowerCase()
+  if (centre === null) refuseOptions(`exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`)
+  if (shape === null) refuseOptions(`exactly one of BYRADIUS and BYBOX can be specified for ${name}`)
+  const isAny = given.has('ANY')
+  if (isAny && count === 0) refuseOptions('the ANY argument requires COUNT argument')
+  // The first so many are the nearest, unless any will do.
+  if (count > 0 && order === null && !isAny) order = 'nearest'
+  return {
+    centre,
+    shape,
+    unitMeters,
+    order,
+    count,
+    isAny,
+    shows,
+    destination,
+    storesDistance: given.has('STOREDIST'),
+  }
+}
+
+/** Throws WRONG_TYPE, and SYNTAX where the member to begin from is missing. */
+export function findPlaces(keyspace: Keyspace, key: Bytes, search: PlaceSearch): FoundPlace[] {
+  const { sortedSets } = keyspace
+  const { shape, unitMeters, order, count, isAny } = search
+  if (sortedSets.count(key) === 0) return []
+  const centre = centreOf(keyspace, key, search)
+  const found: FoundPlace[] = []
+  for (const cell of cellsAround(shape, centre)) {
+    const [from, to] = scoresOf(cell)
+    const ranks = sortedSets.countBefore(key, { score: from, member: '' }, { score: to, member: '' })
+    for (const { score, member } of sortedSets.slice(key, ranks[0]!, ranks[1]!)) {
+      if (isAny && found.length >= count) break
+      const position = positionOf(score)
+      const meters = distanceWithin(shape, centre, position)
+      if (meters !== null)
+        found.push({ member: fromLatin1(member), score, position, distance: meters / unitMeters })
+    }
+  }
+  if (order !== null)
+    found.sort((a, b) => (order === 'nearest' ? a.distance - b.distance : b.distance - a.distance))
+  return count > 0 ? found.slice(0, count) : found
+}
+
+function centreOf(keyspace: Keyspace, key: Bytes, { centre }: PlaceSearch): Position {
+  if (!('member' in centre)) return centre
+  const score = keyspace.sortedSets.score(key, centre.member)
+  return score === undefined ? refuseOptions('could not decode requested zset member') : positionOf(score)
+}
+
+/** The key is a sorted set of the places: by cell, or by distance. Answers how many there are. */
+export function storePlaces(
+  keyspace: Keyspace,
+  destination: Bytes,
+  places: readonly FoundPlace[],
+  { storesDistance }: PlaceSearch,
+): number {
+  const entries = places.map(({ member, score, distance }) => ({
+    member: toLatin1(member),
+    score: storesDistance ? distance : score,
+  }))
+  return keyspace.sortedSets.replace(destination, entries)
+}
+
+// --- Replies ----------------------------------------------------------------------------------------------------------
+
+export const degreesText = (degrees: number) => longDoubleText(fromDouble(degrees))
+
+/** A name each; with what WITHDIST, WITHHASH and WITHCOORD ask for as its value, with spaces between. */
+export function placesReply(places: readonly FoundPlace[], { shows }: PlaceSearch): Reply {
+  const itemOf = ({ member, score, position, distance }: FoundPlace): ListItem => {
+    const shown = [
+      ...(shows.distance ? [distance.toFixed(4)] : []),
+      ...(shows.hash ? [String(Math.trunc(score))] : []),
+      ...(shows.position ? [degreesText(position.longitude), degreesText(position.latitude)] : []),
+    ]
+    return shown.length === 0 ? { key: member } : { key: member, value: fromLatin1(shown.join(' ')) }
+  }
+  return listOf(places, itemOf, 'ask for fewer with COUNT')
+}
+
+/** What Redis makes of such a reply: an array of arrays where there is more than names. */
+export function placesValue(reply: Reply, { shows }: PlaceSearch): RedisValue | null {
+  if (reply.kind !== 'list' || !(shows.distance || shows.hash || shows.position)) return null
+  const items = reply.items.map(({ key, value }): RedisValue => {
+    const words = toLatin1(value!).split(' ')
+    return {
+      kind: 'array',
+      items: [
+        { kind: 'bulk', value: key! },
+        ...(shows.distance ? [{ kind: 'bulk', value: fromLatin1(words.shift()!) } as const] : []),
+        ...(shows.hash
+          ? [{ kind: 'integer', value: parseSafeInteger(fromLatin1(words.shift()!))! } as const]
+          : []),
+        ...(shows.position ? [positionValue(words)] : []),
+      ],
+    }
+  })
+  return { kind: 'array', items }
+}
+
+export function positionValue(words: readonly string[]): RedisValue {
+  return { kind: 'array', items: words.map(word => ({ kind: 'double', value: fromLatin1(word) })) }
+}

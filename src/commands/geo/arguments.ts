@@ -1,0 +1,155 @@
+import { RoundhouseError } from '../../errors.ts'
+import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
+import type { Position } from '../../geometry/cells.ts'
+import type { FoundThing } from '../../keyspace/geo/objects.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
+import type { ListItem } from '../command.ts'
+import { scanEnd } from '../shared/cursor.ts'
+import { parseSafeInteger } from '../shared/integer.ts'
+import { refuseSyntax } from '../shared/refusals.ts'
+import { parseScore } from '../shared/score.ts'
+import { readAreaCursor } from './area-cursor.ts'
+
+/** What the commands on located things have in common: positions, areas and replies as text. */
+
+const cornersMax = 1_000
+const thingsMax = 1_000_000
+
+/** Throws INVALID_ARGUMENT, TOO_LARGE. */
+export function checkNamespace({ length }: Bytes): void {
+  if (length === 0)
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'empty namespace', accepted: 'a name' })
+  if (length > limits.namespaceBytesMax)
+    throw new RoundhouseError('TOO_LARGE', {
+      what: 'namespace',
+      bytes: length,
+      max: limits.namespaceBytesMax,
+    })
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function readPosition(latitude: Bytes, longitude: Bytes): Position {
+  return {
+    latitude: readDegrees('latitude', latitude, 90),
+    longitude: readDegrees('longitude', longitude, 180),
+  }
+}
+
+function readDegrees(what: string, text: Bytes, max: number): number {
+  const degrees = parseScore(text)
+  if (degrees === undefined || Math.abs(degrees) > max)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `${what} ${quote(text)}`,
+      accepted: `degrees from -${max} to ${max}`,
+    })
+  return degrees
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function readMeters(text: Bytes): number {
+  const meters = parseScore(text)
+  if (meters === undefined || meters < 0)
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: `distance ${quote(text)}`, accepted: 'metres' })
+  return meters
+}
+
+/** From 1 up. Throws INVALID_ARGUMENT. */
+export function readThingsMax(text: Bytes): number {
+  const count = parseSafeInteger(text)
+  if (count === undefined || count < 1)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `number of things ${quote(text)}`,
+      accepted: 'an integer from 1 up',
+    })
+  return Math.min(count, thingsMax)
+}
+
+export interface AreaQuery {
+  readonly area: Area
+  /** null: as many as a reply holds. */
+  readonly thingsMax: number | null
+  readonly cursor: Bytes
+  /** The area's words. */
+  readonly rest: readonly Bytes[]
+}
+
+/** Words behind the namespace. Throws SYNTAX, INVALID_ARGUMENT. */
+export function readAreaQuery(args: readonly Bytes[]): AreaQuery {
+  const kind = toLatin1(args[0]!).toUpperCase()
+  let end = 1
+  while (end < args.length && !/^(limit|cursor)$/i.test(toLatin1(args[end]!))) end++
+  const area = knownArea(args.slice(0, end), () => areaOfShape(readShape(kind, args.slice(1, end))))
+  let thingsMax: number | null = null
+  let cursor = scanEnd
+  for (let at = end; at < args.length; at += 2) {
+    const value = args[at + 1] ?? refuseSyntax('LIMIT and CURSOR have a value')
+    const option = toLatin1(args[at]!).toUpperCase()
+    if (option === 'LIMIT') thingsMax = readThingsMax(value)
+    else if (option === 'CURSOR') {
+      readAreaCursor(value)
+      cursor = value
+    } else refuseSyntax(`${quote(args[at]!)} does not fit here`)
+  }
+  return { area, thingsMax, cursor, rest: args.slice(0, end) }
+}
+
+/** Of late, by their words: a query asks each shard of a node for the same area. */
+const areas = new Map<string, Area>()
+const areasMax = 16
+const areaBytesMax = 1_024
+
+function knownArea(words: readonly Bytes[], read: () => Area): Area {
+  const name = words.map(toLatin1).join(' ')
+  const known = areas.get(name)
+  if (known !== undefined || name.length > areaBytesMax) return known ?? read()
+  const area = read()
+  if (areas.size >= areasMax) areas.clear()
+  areas.set(name, area)
+  return area
+}
+
+/** Throws SYNTAX, INVALID_ARGUMENT. */
+export function readShape(kind: string, words: readonly Bytes[]): Shape {
+  if (kind === 'BOX' && words.length === 4) {
+    const [a, b] = [readPosition(words[0]!, words[1]!), readPosition(words[2]!, words[3]!)]
+    return { kind: 'box', latitudes: [a.latitude, b.latitude], west: a.longitude, east: b.longitude }
+  }
+  if (kind === 'CIRCLE' && words.length === 3)
+    return { kind: 'circle', ...readPosition(words[0]!, words[1]!), meters: readMeters(words[2]!) }
+  if (kind === 'POLYGON' && words.length >= 6 && words.length % 2 === 0 && words.length <= 2 * cornersMax) {
+    const corners: Position[] = []
+    for (let at = 0; at < words.length; at += 2)
+      corners.push({
+        latitude: readDegrees('latitude', words[at]!, 90),
+        // One over the antimeridian goes past it.
+        longitude: readDegrees('longitude', words[at + 1]!, 360),
+      })
+    return { kind: 'polygon', corners }
+  }
+  return refuseSyntax(
+    `an area is BOX lat lon lat lon, CIRCLE lat lon metres, or POLYGON with 3 to ${cornersMax} times lat lon`,
+  )
+}
+
+/** The fewest digits that give the same double back. */
+export function degreesText(degrees: number): string {
+  return Object.is(degrees, -0) ? '-0' : String(degrees)
+}
+
+/** `latitude longitude`. */
+export function positionText({ latitude, longitude }: Position): string {
+  return `${degreesText(latitude)} ${degreesText(longitude)}`
+}
+
+/** All texts share one buffer: to make one for each took longer than to write their digits. */
+export function itemsOf(things: readonly FoundThing[]): ListItem[] {
+  const values = things.map(({ position }) => positionText(position))
+  const { buffer, byteOffset } = fromLatin1(things.map(({ id }, i) => id + values[i]!).join(''))
+  let at = byteOffset
+  const next = ({ length }: string) => {
+    at += length
+    return new Uint8Array(buffer, at - length, length)
+  }
+  return things.map(({ id }, i) => ({ key: next(id), value: next(values[i]!) }))
+}

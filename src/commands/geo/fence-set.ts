@@ -1,0 +1,73 @@
+import { RoundhouseError } from '../../errors.ts'
+import { type Fence, fenceEvents, fenceLimits } from '../../keyspace/geo/fences.ts'
+import { type Bytes, toUtf8 } from '../../lib/bytes.ts'
+import { write } from '../command.ts'
+import { count } from '../shared/replies.ts'
+import { amountOf } from '../shared/stream-arguments.ts'
+
+/** For the cluster's own housekeeping, a shard at a time: an older version than the shard's changes nothing. */
+export const fenceSet = write({
+  name: 'FENCE.SET',
+  summary: 'Gives a shard the fences of the catalogue, as of a version; answers which one it has',
+  usage: 'version fences',
+  keys: 'every-shard',
+  since: 3,
+  mayBeAtomic: false,
+  check: args => void fencesOf(args),
+  gather: parts =>
+    count(Math.min(...parts.map(({ reply }) => (reply.kind === 'count' ? Number(reply.count) : 0)))),
+  run(keyspace, args) {
+    const { version, fences } = fencesOf(args)
+    keyspace.fences.replace(version, fences)
+    // What is left is the sweep's.
+    keyspace.places.beginFences(fenceLimits.firstThingsMax)
+    return count(keyspace.fences.version)
+  },
+})
+
+/** Every field: an entry that throws anything but a refusal would end all replicas. Throws INVALID_ARGUMENT. */
+function fencesOf([version, json]: readonly Bytes[]): { version: number; fences: readonly Fence[] } {
+  let fences: unknown
+  try {
+    fences = JSON.parse(toUtf8(json!))
+  } catch {}
+  if (!Array.isArray(fences) || !fences.every(isFence))
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'fences', accepted: 'those of the catalogue' })
+  return { version: amountOf(version!, 'version', 1), fences }
+}
+
+const isNumber = (value: unknown): value is number => Number.isFinite(value)
+const isCount = (value: unknown) => Number.isSafeInteger(value) && (value as number) >= 0
+const isLatin1 = (value: unknown) =>
+  typeof value === 'string' && [...value].every(char => char.charCodeAt(0) < 256)
+const isPosition = (value: unknown) => {
+  const { latitude, longitude } = (value ?? {}) as Record<string, unknown>
+  return isNumber(latitude) && isNumber(longitude)
+}
+
+function isFence(value: unknown): value is Fence {
+  const { id, namespace, name, shape, detect, isInitial, events } = (value ?? {}) as Record<string, unknown>
+  const { stream, partition, key } = (events ?? {}) as Record<string, unknown>
+  return (
+    [id, stream, partition].every(isCount) &&
+    isLatin1(namespace) &&
+    isLatin1(key) &&
+    typeof name === 'string' &&
+    typeof isInitial === 'boolean' &&
+    Array.isArray(detect) &&
+    detect.every(event => fenceEvents.includes(event)) &&
+    isShape(shape)
+  )
+}
+
+function isShape(value: unknown): boolean {
+  const { kind, latitudes, west, east, meters, corners } = (value ?? {}) as Record<string, unknown>
+  if (kind === 'circle') return isPosition(value) && isNumber(meters)
+  if (kind === 'polygon') return Array.isArray(corners) && corners.length >= 3 && corners.every(isPosition)
+  return (
+    kind === 'box' &&
+    Array.isArray(latitudes) &&
+    latitudes.length === 2 &&
+    [...latitudes, west, east].every(isNumber)
+  )
+}

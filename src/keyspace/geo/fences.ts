@@ -1,0 +1,263 @@
+import { RoundhouseError } from '../../errors.ts'
+import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
+import type { Position } from '../../geometry/cells.ts'
+import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../../lib/bytes.ts'
+import type { Keys } from '../keys.ts'
+import { numberKey, prefixes, readNumber, systemRows, writeNumber } from '../rows/rows.ts'
+import type { PartitionId, Partitions } from '../streams/partitions.ts'
+import { encodeRecords } from '../streams/record.ts'
+
+/**
+ * Fences: areas whose events are appended to a stream by the very entry that moves a thing, in the shard that has it. The
+ * catalogue of the cluster holds them (node/meta-fences.ts); each shard has a copy of all, which replaces an older one as a
+ * whole, so that whatever comes late or twice changes nothing.
+ *
+ * ```
+ *  'c' fences       version of the catalogue(8)
+ *  'h'              the fences, as JSON
+ *  'h' fence(8)     log clock(8) and revision(8) at which this shard got it, and while its first events are written:
+ *                   the id behind which they go on
+ * ```
+ *
+ * What an event is follows from the old and the new position alone. Things that expired are gone when their time is over, so
+ * their exit has that time, though it is written by whichever comes first: the next write to them or the sweep.
+ */
+export interface Fence {
+  /** Never used again. */
+  readonly id: number
+  /** A char a byte. */
+  readonly namespace: string
+  readonly name: string
+  readonly shape: Shape
+  readonly detect: readonly FenceEvent[]
+  /** Whatever is inside when it is made has entered. */
+  readonly isInitial: boolean
+  /** Where this shard's events go. `key`: the partition's, a char a byte. */
+  readonly events: PartitionId & { readonly key: string }
+}
+
+export const fenceEvents = ['enter', 'exit', 'inside'] as const
+export type FenceEvent = (typeof fenceEvents)[number]
+
+export const fenceLimits = {
+  /** Of one entry. Judged while entries are applied. */
+  eventsMax: 10_000,
+  /** Things that the entry which brings a fence looks at, and each sweep behind it. */
+  firstThingsMax: 1_000,
+} as const
+
+interface Known extends Fence {
+  readonly area: Area
+}
+
+interface Loaded {
+  readonly version: number
+  readonly all: readonly Known[]
+  readonly byNamespace: ReadonlyMap<string, readonly Known[]>
+}
+
+interface Creation {
+  readonly clockMs: number
+  readonly revision: number
+  /** null: all things that were there are through. */
+  readonly after: string | null
+}
+
+/** A thing as an entry finds it. */
+export interface OldThing {
+  readonly position: Position
+  readonly expiresAtMs: number | null
+  readonly revision: number
+}
+
+const strictText = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
+
+export class Fences {
+  private readonly keys: Keys
+  private readonly partitions: Partitions
+  /** What the rows say, as of a version. */
+  private known: Loaded = { version: 0, all: [], byNamespace: new Map() }
+  private entry = { revision: 0, events: 0 }
+
+  constructor(keys: Keys, partitions: Partitions) {
+    this.keys = keys
+    this.partitions = partitions
+  }
+
+  get version(): number {
+    const bytes = this.keys.rows.get(systemRows.fences)
+    return bytes === undefined ? 0 : readNumber(bytes, 0)
+  }
+
+  private of(namespace: string): readonly Known[] {
+    return this.load().byNamespace.get(namespace) ?? []
+  }
+
+  /** A version is the same fences on every replica, for ever. */
+  private load(): Loaded {
+    const { version } = this
+    if (this.known.version === version) return this.known
+    const bytes = this.keys.rows.get(prefixes.fence)
+    const fences = bytes === undefined ? [] : (JSON.parse(toUtf8(bytes)) as Fence[])
+    const all = fences.map(fence => ({ ...fence, area: areaOfShape(fence.shape) }))
+    const byNamespace = new Map<string, Known[]>()
+    for (const fence of all)
+      byNamespace.set(fence.namespace, [...(byNamespace.get(fence.namespace) ?? []), fence])
+    this.known = { version, all, byNamespace }
+    return this.known
+  }
+
+  /** Those of all namespaces, as of the shard's version. */
+  all(): readonly Fence[] {
+    return this.load().all
+  }
+
+  /** Takes the place of an older version. */
+  replace(version: number, fences: readonly Fence[]): void {
+    const { rows, logNowMs, revision } = this.keys
+    if (version <= this.version) return
+    const old = new Set(this.load().all.map(({ id }) => id))
+    const isKnown = ({ id }: Fence) => old.delete(id)
+    for (const { id, isInitial } of fences.filter(fence => !isKnown(fence)))
+      rows.put(creationRow(id), encodeCreation({ clockMs: logNowMs, revision, after: isInitial ? '' : null }))
+    for (const id of old) rows.delete(creationRow(id))
+    rows.put(prefixes.fence, fromUtf8(JSON.stringify(fences)))
+    const bytes = new Uint8Array(8)
+    writeNumber(bytes, 0, version)
+    rows.put(systemRows.fences, bytes)
+  }
+
+  // --- What happens to a thing ----------------------------------------------------------------------------------------
+
+  /** `position`: null where it is gone. Throws OVERLOADED where an entry has too many events. */
+  changed(namespace: string, id: string, old: OldThing | undefined, position: Position | null): void {
+    const fences = this.of(namespace)
+    if (fences.length === 0) return
+    const { logNowMs } = this.keys
+    for (const fence of fences) {
+      const was = old !== undefined && fence.area.contains(old.position)
+      const is = position !== null && fence.area.contains(position)
+      if (!was && !is) continue
+      const isOver = old !== undefined && old.expiresAtMs !== null && old.expiresAtMs <= logNowMs
+      if (was) {
+        const creation = this.creationOf(fence)
+        // It was gone before there was the fence.
+        const isBefore = isOver && old.expiresAtMs! <= creation.clockMs
+        if (isBefore) {
+          if (is) this.tell(fence, 'enter', id, position, logNowMs)
+          continue
+        }
+        if (isUnreported(creation, id, old)) this.tell(fence, 'enter', id, old.position, creation.clockMs)
+        if (isOver) this.tell(fence, 'exit', id, old.position, old.expiresAtMs!)
+      }
+      const stays = was && !isOver
+      if (is) this.tell(fence, stays ? 'inside' : 'enter', id, position, logNowMs)
+      else if (stays) this.tell(fence, 'exit', id, position ?? old.position, logNowMs)
+    }
+  }
+
+  /** Whatever can go on in another entry should. */
+  get isBusy(): boolean {
+    return this.entry.revision === this.keys.revision && this.entry.events >= fenceLimits.eventsMax / 2
+  }
+
+  private tell(fence: Fence, event: FenceEvent, id: string, position: Position, at: number): void {
+    const { events, name, detect } = fence
+    // A stream can be deleted when the catalogue has no fence for it, which this shard may hear later.
+    if (!detect.includes(event) || this.partitions.isGone(events.stream)) return
+    const { revision } = this.keys
+    if (this.entry.revision !== revision) this.entry = { revision, events: 0 }
+    if (++this.entry.events > fenceLimits.eventsMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'events of fences in one entry',
+        max: fenceLimits.eventsMax,
+      })
+    const { latitude: lat, longitude: lon } = position
+    const value = fromUtf8(JSON.stringify({ fence: name, event, id: textOf(id), lat, lon, at }))
+    const record = { value, key: fromLatin1(id), headers: [], type: 0 }
+    this.partitions.append(events, fromLatin1(events.key), [encodeRecords([record])])
+  }
+
+  // --- What was there before the fence --------------------------------------------------------------------------------
+
+  private creationOf({ id }: Fence): Creation {
+    return decodeCreation(this.keys.rows.get(creationRow(id))!)
+  }
+
+  /** Those whose first events are not all written. */
+  unfinished(): readonly Fence[] {
+    return this.load().all.filter(fence => fence.isInitial && this.creationOf(fence).after !== null)
+  }
+
+  /** `things`: all behind `placeOf`, in the order of their ids; answers how many of them it has looked at. */
+  begin(fence: Fence, things: Iterable<OldThing & { readonly id: string }>, thingsMax: number): number {
+    const creation = this.creationOf(fence)
+    const { area } = this.load().all.find(({ id }) => id === fence.id)!
+    let visited = 0
+    let after: string | null = creation.after
+    for (const { id, ...thing } of things) {
+      if (visited === thingsMax || this.isBusy) {
+        this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after }))
+        return visited
+      }
+      visited++
+      after = id
+      const isThere = thing.expiresAtMs === null || thing.expiresAtMs > creation.clockMs
+      if (isThere && isUnreported(creation, id, thing) && area.contains(thing.position))
+        this.tell(fence, 'enter', id, thing.position, creation.clockMs)
+    }
+    this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after: null }))
+    return visited
+  }
+
+  /** Behind which id `begin` is to go on. */
+  placeOf(fence: Fence): string {
+    return this.creationOf(fence).after ?? ''
+  }
+}
+
+/** The words that GEO.FENCE.CREATE and GEO.WITHIN have for a shape. */
+export function shapeWords(shape: Shape): readonly string[] {
+  switch (shape.kind) {
+    case 'box': {
+      const { latitudes, west, east } = shape
+      return ['BOX', ...[latitudes[0], west, latitudes[1], east].map(String)]
+    }
+    case 'circle':
+      return ['CIRCLE', ...[shape.latitude, shape.longitude, shape.meters].map(String)]
+    case 'polygon':
+      return [
+        'POLYGON',
+        ...shape.corners.flatMap(({ latitude, longitude }) => [String(latitude), String(longitude)]),
+      ]
+  }
+}
+
+/** The thing was inside when the fence was made, and no event has said so yet. */
+function isUnreported({ after, revision }: Creation, id: string, thing: OldThing): boolean {
+  return after !== null && id > after && thing.revision <= revision
+}
+
+/** As JSON has bytes: a text where they are UTF-8. */
+function textOf(id: string): string | { readonly base64: string } {
+  try {
+    return strictText.decode(fromLatin1(id))
+  } catch {
+    return { base64: btoa(id) }
+  }
+}
+
+const creationRow = (id: number) => prefixes.fence + numberKey(id)
+
+function encodeCreation({ clockMs, revision, after }: Creation): Bytes {
+  const bytes = new Uint8Array(after === null ? 16 : 17 + after.length)
+  writeNumber(bytes, 0, clockMs)
+  writeNumber(bytes, 8, revision)
+  if (after !== null) bytes.set(fromLatin1(after), 17)
+  return bytes
+}
+
+function decodeCreation(bytes: Bytes): Creation {
+  const after = bytes.length === 16 ? null : toLatin1(bytes.subarray(17))
+  return { clockMs: readNumber(bytes, 0), revision: readNumber(bytes, 8), after }
+}

@@ -1,0 +1,67 @@
+import type { Position } from '../../geometry/cells.ts'
+import { type Bytes, latin1Of } from '../../lib/bytes.ts'
+import type { RowStore } from '../rows/row-store.ts'
+import { prefixes } from '../rows/rows.ts'
+import { ChangeRing } from '../watch/changes.ts'
+import { expiryIn, nameOf, positionIn } from './object-rows.ts'
+
+/**
+ * Recent changes of located things, for those who watch an area: a ring as that of the keys. A change's key is the thing's
+ * name and, behind it, where it is and where it was: a ring gives up values when it has no room, and a movement without
+ * positions would match no watch.
+ *
+ * ```
+ *  key   namespace bytes(2) namespace id [latitude(8) longitude(8)] [the same before] flags(1)
+ *        bit 0: it is somewhere, bit 1: it was
+ * ```
+ */
+export class MovementRing extends ChangeRing {
+  override note(row: string, value: Bytes | null, rows: RowStore): void {
+    if (row.charCodeAt(0) !== thingCode) return
+    const { timeMs, isSweep } = this.entry
+    const old = rows.get(row)
+    if (value === null && old === undefined) return
+    const expiresAtMs = old === undefined ? null : expiryIn(old)
+    const isOver = isSweep || (expiresAtMs !== null && expiresAtMs <= timeMs)
+    // One that is saved when its time is over is there anew.
+    const from = old === undefined || (value !== null && isOver) ? null : old
+    const flags = (value === null ? 0 : 1) | (from === null ? 0 : 2)
+    const movement = `${placeText(value)}${placeText(from)}${String.fromCharCode(flags)}`
+    this.add(row + movement, value !== null ? 'set' : isOver ? 'expire' : 'delete', 'thing', timeMs, null)
+  }
+}
+
+export interface Movement {
+  readonly id: string
+  readonly to: Position | null
+  readonly from: Position | null
+}
+
+const thingCode = prefixes.thing.charCodeAt(0)
+/** Where a row has latitude and longitude. */
+const placeAt = 8
+const placeBytes = 16
+
+function placeText(row: Bytes | null): string {
+  return row === null ? '' : latin1Of(row, placeAt, placeAt + placeBytes)
+}
+
+/** What the keys of all changes in a namespace begin with. */
+export const movementsOf = (namespace: string) => nameOf(namespace)
+
+/** `key`: of a change. */
+export function readMovement(key: string): Movement {
+  const flags = key.charCodeAt(key.length - 1)
+  const count = (flags & 1) + (flags >> 1)
+  const end = key.length - 1 - placeBytes * count
+  const placeIn = (i: number) => {
+    const bytes = new Uint8Array(placeAt + placeBytes)
+    for (let at = 0; at < placeBytes; at++) bytes[placeAt + at] = key.charCodeAt(end + placeBytes * i + at)
+    return positionIn(bytes)
+  }
+  return {
+    id: key.slice(2 + key.charCodeAt(0) * 256 + key.charCodeAt(1), end),
+    to: (flags & 1) === 0 ? null : placeIn(0),
+    from: (flags & 2) === 0 ? null : placeIn(flags & 1),
+  }
+}

@@ -1,0 +1,47 @@
+import type { Position } from '../../geometry/cells.ts'
+import { cellNumberOf } from '../../geometry/cover.ts'
+import { numberKey, prefixes, readNumber, writeNumber } from '../rows/rows.ts'
+
+/** A located thing as a row; places.ts draws them. */
+export interface Thing {
+  readonly position: Position
+  readonly expiresAtMs: number | null
+  /** Raft index of the entry that saved it last. */
+  readonly revision: number
+}
+
+/** With its length, so that no namespace is the beginning of another. */
+export function nameOf(namespace: string): string {
+  return String.fromCharCode(namespace.length >>> 8, namespace.length & 0xff) + namespace
+}
+
+export function cellRow(name: string, id: string, position: Position): string {
+  return prefixes.cell + name + numberKey(cellNumberOf(position)) + id
+}
+
+/** Positions go through here: a view of each row would cost more than all that is done with it. */
+const place = new Uint8Array(16)
+const degrees = new DataView(place.buffer)
+
+export function encode({ position, expiresAtMs, revision }: Thing): Uint8Array {
+  const bytes = new Uint8Array(expiresAtMs === null ? 24 : 32)
+  writeNumber(bytes, 0, revision)
+  degrees.setFloat64(0, position.latitude)
+  degrees.setFloat64(8, position.longitude)
+  bytes.set(place, 8)
+  if (expiresAtMs !== null) writeNumber(bytes, 24, expiresAtMs)
+  return bytes
+}
+
+export function decode(bytes: Uint8Array): Thing {
+  return { position: positionIn(bytes), expiresAtMs: expiryIn(bytes), revision: readNumber(bytes, 0) }
+}
+
+export function positionIn(bytes: Uint8Array): Position {
+  for (let i = 0; i < 16; i++) place[i] = bytes[8 + i]!
+  return { latitude: degrees.getFloat64(0), longitude: degrees.getFloat64(8) }
+}
+
+export function expiryIn(bytes: Uint8Array): number | null {
+  return bytes.length === 24 ? null : readNumber(bytes, 24)
+}

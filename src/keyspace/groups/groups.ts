@@ -1,0 +1,389 @@
+import { type FactsOf, RoundhouseError } from '../../errors.ts'
+import { assert } from '../../lib/assert.ts'
+import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
+import type { Keys } from '../keys.ts'
+import { limits } from '../limits.ts'
+import type { Strategy } from './assignment.ts'
+import { isGivingUp, rebalance, release } from './rebalance.ts'
+import {
+  type Beat,
+  type GroupRow,
+  type Holding,
+  inOrder,
+  type MemberRow,
+  type Members,
+  type OffsetRow,
+  type Partition,
+  partitionKey,
+  refuseFull,
+  type Subscription,
+} from './rows.ts'
+import { GroupStore } from './store.ts'
+
+/**
+ * Consumer groups: who reads which partition of which streams, and how far. A group is rows in the shard of its name
+ * (group-rows.ts); what it does is decided where entries are applied, alike on every replica. Rebalancing is cooperative
+ * (KIP-429) and reckoned here rather than by a member (KIP-848): a member that keeps a partition never stops reading it.
+ *
+ * ```
+ *               rebalance: target is m            rebalance: target is n            m acknowledges a generation ≥ g,
+ *   free ────────────────────────▶ m has it ─────────────────▶ m gives it up, n awaits ─────────────▶ n has it
+ *                                  [from, ∞)    (generation g)      [from, g)     m leaves, m is silent   [now, ∞)
+ *                                      ▲                                │
+ *                                      └── a later rebalance: target is m
+ * ```
+ * 1. Each join, leave and expiry makes a new generation, its targets, and of each partition that shall go a revocation.
+ * 2. A member learns of it from its next heartbeat's answer, stops reading what is revoked, commits that for the last
+ *    time *under its old generation*, and from then on says the new one: that is the acknowledgement. Until then its
+ *    heartbeats and commits say the old one; it reads what it keeps all the while, and what is new to it afterwards.
+ * 3. A member that says nothing for its timeout, or does not acknowledge a revocation for five minutes, by the log clock,
+ *    is taken out by the sweep, and its partitions are free.
+ *
+ * Invariants: in one generation a partition has one member at most (the ranges above don't meet), and a commit is taken
+ * under a generation in its range only; a committed offset never goes back but by RESET; generations of a name are never
+ * used twice, not even when the group was deleted between (the shard keeps the highest one).
+ */
+export interface Joining {
+  readonly member: Bytes
+  readonly timeoutMs: number
+  readonly strategy: Strategy
+  /** By stream, each once. */
+  readonly reads: readonly Subscription[]
+}
+
+/** What a member gets: read `assigned`, stop reading `revoked`, then say `generation`. */
+export interface Membership {
+  readonly generation: number
+  readonly assigned: readonly Partition[]
+  readonly revoked: readonly Partition[]
+}
+
+/** `offset`: of the record that is to be read next; null takes the committed one away. */
+export interface NewOffset extends Partition {
+  readonly offset: number | null
+}
+
+export type CommittedOffset = Partition & OffsetRow
+
+export interface GroupDescription {
+  readonly generation: number
+  readonly strategy: Strategy
+  /** null while there are members. */
+  readonly emptySinceMs: number | null
+  readonly members: readonly (Beat & {
+    readonly member: Bytes
+    readonly generation: number
+    readonly joinedMs: number
+    readonly reads: readonly Subscription[]
+    readonly assigned: readonly Partition[]
+    readonly revoked: readonly Partition[]
+    readonly awaited: readonly Partition[]
+  })[]
+  readonly offsets: readonly CommittedOffset[]
+}
+
+export interface GroupSummary {
+  readonly name: Bytes
+  readonly generation: number
+  readonly members: number
+}
+
+export class Groups {
+  private readonly store: GroupStore
+
+  constructor(keys: Keys) {
+    this.store = new GroupStore(keys)
+  }
+
+  /** Groups in this shard. */
+  get count(): number {
+    return this.store.count
+  }
+
+  // --- Membership -----------------------------------------------------------------------------------------------------
+
+  /**
+   * Makes `member` one of the group's, which is made where there is none. One that is a member already begins anew: it
+   * has what the answer says and nothing else, and what was sent under its name before is old.
+   * Throws GROUP_STRATEGY, GROUP_FULL.
+   */
+  join(group: Bytes, { member, timeoutMs, strategy, reads }: Joining): Membership {
+    const [name, id] = [toLatin1(group), toLatin1(member)]
+    const row = this.store.load(name) ?? this.store.create(name, strategy)
+    if (row.members === 0) row.strategy = strategy
+    else if (row.strategy !== strategy)
+      throw new RoundhouseError('GROUP_STRATEGY', {
+        group: quote(group),
+        asked: strategy,
+        strategy: row.strategy,
+      })
+    const members = this.store.loadMembers(name)
+    const old = members.get(id)
+    if (old === undefined && row.members >= limits.groupMembersMax)
+      refuseFull('members of this group', limits.groupMembersMax)
+    members.set(id, {
+      generation: row.generation + 1,
+      joinedMs: old?.joinedMs ?? this.store.nowMs,
+      revokedMs: null,
+      reads,
+      holds: old?.holds ?? new Map(),
+      awaits: new Map(),
+    })
+    this.rebalance(name, row, members)
+    const joined = members.get(id)!
+    release(row, members, joined)
+    this.store.beat(name, id, timeoutMs)
+    this.store.file(name, row, Math.min(row.filedMs, this.store.nowMs + timeoutMs))
+    this.store.save(name, row)
+    this.store.saveMembers(name, members)
+    return membershipOf(row, joined)
+  }
+
+  /**
+   * The member is alive and has carried out what `generation` revoked.
+   * Throws NO_SUCH_GROUP, NO_SUCH_MEMBER, STALE_GENERATION.
+   */
+  heartbeat(group: Bytes, member: Bytes, generation: number): Membership {
+    const [name, id] = [toLatin1(group), toLatin1(member)]
+    const { row, found } = this.find(group, member, generation)
+    this.store.beat(name, id, this.store.beatOf(name, id).timeoutMs)
+    if (generation === found.generation) return membershipOf(row, found)
+    found.generation = generation
+    if (isGivingUp(found, generation)) {
+      const members = this.store.loadMembers(name)
+      members.set(id, found)
+      release(row, members, found)
+      this.store.saveMembers(name, members)
+    } else this.store.saveMember(name, id, found)
+    return membershipOf(row, found)
+  }
+
+  /**
+   * What the member had is free at once. null: somebody else takes it out, whatever its generation. False: there is no
+   * such member. Throws STALE_GENERATION.
+   */
+  leave(group: Bytes, member: Bytes, generation: number | null): boolean {
+    const [name, id] = [toLatin1(group), toLatin1(member)]
+    const row = this.store.load(name)
+    if (row === undefined || this.store.member(name, id) === undefined) return false
+    if (generation !== null) this.find(group, member, generation)
+    this.remove(name, row, [id])
+    return true
+  }
+
+  // --- Offsets --------------------------------------------------------------------------------------------------------
+
+  /**
+   * All of them or none. One that is below what is committed already changes nothing: it came late.
+   * Throws NO_SUCH_GROUP, NO_SUCH_MEMBER, STALE_GENERATION, GROUP_FULL.
+   */
+  commit(
+    group: Bytes,
+    member: Bytes,
+    generation: number,
+    offsets: readonly (Partition & { readonly offset: number })[],
+  ): void {
+    const { row, found } = this.find(group, member, generation)
+    for (const { stream, partition } of offsets) {
+      const holding = found.holds.get(partitionKey({ stream, partition }))
+      if (holding === undefined || generation < holding.from || generation >= (holding.to ?? Infinity))
+        refuseStale(group, member, generation, row.generation, whose(holding, { stream, partition }))
+    }
+    const before = row.offsets
+    for (const { stream, partition, offset } of offsets) {
+      const committed = this.store.offsetOf(row, { stream, partition })
+      if (committed === undefined || committed.offset < offset)
+        this.store.putOffset(row, { stream, partition, offset })
+    }
+    if (row.offsets !== before) this.store.save(toLatin1(group), row)
+  }
+
+  /**
+   * Sets offsets to whatever is said, back or forth. Refused while a member has one of the partitions: it would commit
+   * where it stands. Forced: such members are taken out first, and begin at the new offsets when they join again.
+   * Throws GROUP_ACTIVE, GROUP_FULL.
+   */
+  reset(group: Bytes, offsets: readonly NewOffset[], isForced: boolean): void {
+    const name = toLatin1(group)
+    const row = this.store.load(name) ?? this.store.create(name, 'sticky')
+    const wanted = new Set(offsets.map(partitionKey))
+    const holders: string[] = []
+    for (const [id, { holds }] of this.store.loadMembers(name))
+      if ([...holds.keys()].some(key => wanted.has(key))) holders.push(id)
+    if (holders.length > 0 && !isForced) refuseActive(group, holders.length)
+    if (holders.length > 0) this.remove(name, row, holders)
+    // Within a generation offsets only grow.
+    row.generation++
+    for (const { stream, partition, offset } of offsets) {
+      if (offset !== null) this.store.putOffset(row, { stream, partition, offset })
+      else this.store.removeOffset(row, { stream, partition })
+    }
+    if (row.members === 0) this.store.setEmpty(name, row)
+    this.store.save(name, row)
+  }
+
+  /** By stream and partition; of one stream where it is given. None of a group that is not there. */
+  offsets(group: Bytes, stream: number | null): CommittedOffset[] {
+    const row = this.store.load(toLatin1(group))
+    return row === undefined ? [] : this.store.offsets(row, stream)
+  }
+
+  // --- Groups ---------------------------------------------------------------------------------------------------------
+
+  /** undefined: no such group. */
+  describe(group: Bytes): GroupDescription | undefined {
+    const name = toLatin1(group)
+    const row = this.store.load(name)
+    if (row === undefined) return undefined
+    const { generation, strategy, emptySinceMs } = row
+    return {
+      generation,
+      strategy,
+      emptySinceMs,
+      members: Array.from(this.store.loadMembers(name), ([id, member]) => ({
+        member: fromLatin1(id),
+        ...this.store.beatOf(name, id),
+        generation: member.generation,
+        joinedMs: member.joinedMs,
+        reads: member.reads,
+        assigned: membershipOf(row, member).assigned,
+        revoked: membershipOf(row, member).revoked,
+        awaited: inOrder(member.awaits),
+      })),
+      offsets: this.offsets(group, null),
+    }
+  }
+
+  /** By name; where a stream is given those that read it or have an offset of it. */
+  list(stream: number | null): GroupSummary[] {
+    const found: GroupSummary[] = []
+    for (const [name, row] of this.store.all()) {
+      const isAbout = row.streams.some(read => read.stream === stream)
+      if (stream === null || isAbout || this.store.hasOffsets(row, stream))
+        found.push({ name: fromLatin1(name), generation: row.generation, members: row.members })
+    }
+    return found
+  }
+
+  /** False: there is none. Throws GROUP_ACTIVE while it has members, unless forced. */
+  delete(group: Bytes, isForced: boolean): boolean {
+    const name = toLatin1(group)
+    const row = this.store.load(name)
+    if (row === undefined) return false
+    if (row.members > 0 && !isForced) refuseActive(group, row.members)
+    this.store.drop(name, row)
+    return true
+  }
+
+  /**
+   * Takes out members whose time is over, or a group that has been empty for long. Answers how many rows it touched.
+   *
+   * A sweep that comes late itself could not come in time: the shard had no leader, and nobody's heartbeats were taken
+   * either. Members then get time for a heartbeat, once; so an election doesn't take every group apart.
+   */
+  sweep(name: string, dueMs: number): number {
+    const row = this.store.load(name)
+    assert(row?.filedMs === dueMs, `due row at ${dueMs} of a group that is filed otherwise`)
+    const { nowMs } = this.store
+    if (row.emptySinceMs !== null) {
+      const endsMs = row.emptySinceMs + limits.groupEmptyMs
+      if (endsMs <= nowMs) return this.store.drop(name, row)
+      this.store.file(name, row, endsMs)
+      this.store.save(name, row)
+      return 1
+    }
+    const members = this.store.loadMembers(name)
+    const late: string[] = []
+    let graceMs: number = limits.groupGraceMs
+    let nextMs = Number.MAX_SAFE_INTEGER
+    for (const [id, { revokedMs }] of members) {
+      const { lastMs, timeoutMs } = this.store.beatOf(name, id)
+      const endsMs = Math.min(lastMs + timeoutMs, (revokedMs ?? Infinity) + limits.groupRevokeMs)
+      if (endsMs > nowMs) nextMs = Math.min(nextMs, endsMs)
+      else {
+        late.push(id)
+        graceMs = Math.min(graceMs, timeoutMs)
+      }
+    }
+    row.isGraced = late.length > 0 && !row.isGraced && nowMs > dueMs + limits.groupSweepLateMs
+    if (row.isGraced) {
+      for (const id of late) {
+        const member = members.get(id)!
+        if (member.revokedMs !== null) member.revokedMs = nowMs
+      }
+      this.store.saveMembers(name, members)
+      this.store.file(name, row, Math.min(nextMs, nowMs + graceMs))
+    } else if (late.length > 0) {
+      if (late.length < members.size) this.store.file(name, row, nextMs)
+      this.remove(name, row, late)
+    } else this.store.file(name, row, nextMs)
+    this.store.save(name, row)
+    return 1 + late.length
+  }
+
+  /** Throws NO_SUCH_GROUP, NO_SUCH_MEMBER, STALE_GENERATION. */
+  private find(group: Bytes, member: Bytes, generation: number): { row: GroupRow; found: MemberRow } {
+    const name = toLatin1(group)
+    const row = this.store.load(name)
+    if (row === undefined) throw new RoundhouseError('NO_SUCH_GROUP', { group: quote(group) })
+    const found = this.store.member(name, toLatin1(member))
+    if (found === undefined)
+      throw new RoundhouseError('NO_SUCH_MEMBER', { group: quote(group), member: quote(member) })
+    if (generation < found.generation)
+      refuseStale(group, member, generation, found.generation, 'it was over for this member')
+    if (generation > row.generation) refuseStale(group, member, generation, row.generation, 'it never was')
+    return { row, found }
+  }
+
+  /** Who has to give something up for it has until the sweep comes. */
+  private rebalance(name: string, row: GroupRow, members: Members): void {
+    const { store } = this
+    if (rebalance(row, members, store.nowMs))
+      store.file(name, row, Math.min(row.filedMs, store.nowMs + limits.groupRevokeMs))
+  }
+
+  /** Takes members out, and shares what they had among the others. */
+  private remove(name: string, row: GroupRow, ids: readonly string[]): void {
+    const members = this.store.loadMembers(name)
+    for (const id of ids) {
+      members.delete(id)
+      this.store.removeMember(name, id)
+    }
+    this.rebalance(name, row, members)
+    if (row.members === 0) this.store.setEmpty(name, row)
+    this.store.save(name, row)
+    this.store.saveMembers(name, members)
+  }
+}
+
+function membershipOf({ generation }: GroupRow, { holds }: MemberRow): Membership {
+  const held = inOrder(holds)
+  const plain = ({ stream, partition }: Partition) => ({ stream, partition })
+  return {
+    generation,
+    assigned: held.filter(({ to }) => to === null).map(plain),
+    revoked: held.filter(({ to }) => to !== null).map(plain),
+  }
+}
+
+function whose(holding: Holding | undefined, { stream, partition }: Partition): string {
+  const what = `partition ${partition} of stream ${stream}`
+  if (holding === undefined) return `${what} is not this member's`
+  const { from, to } = holding
+  return `${what} is this member's from generation ${from}${to === null ? '' : ` to ${to - 1}`}`
+}
+
+function refuseStale(group: Bytes, member: Bytes, generation: number, current: number, why: string): never {
+  const facts: FactsOf<'STALE_GENERATION'> = {
+    group: quote(group),
+    member: quote(member),
+    generation,
+    current,
+    why,
+  }
+  throw new RoundhouseError('STALE_GENERATION', facts)
+}
+
+function refuseActive(group: Bytes, members: number): never {
+  throw new RoundhouseError('GROUP_ACTIVE', { group: quote(group), members })
+}

@@ -1,0 +1,80 @@
+import { limits } from '../limits.ts'
+import { assign } from './assignment.ts'
+import { type GroupRow, type MemberRow, type Members, partitionKey, refuseFull } from './rows.ts'
+
+/**
+ * A new generation: who is to have what, and what has to be given up for it. Answers whether anybody has to who had not. Throws
+ * GROUP_FULL.
+ */
+export function rebalance(row: GroupRow, members: Members, nowMs: number): boolean {
+  const ids = [...members.keys()].sort()
+  const sizes = new Map<number, number>()
+  for (const { reads } of members.values())
+    for (const { stream, partitions } of reads)
+      sizes.set(stream, Math.max(sizes.get(stream) ?? 0, partitions))
+  const streams = [...sizes].sort(([a], [b]) => a - b).map(([stream, partitions]) => ({ stream, partitions }))
+  const total = streams.reduce((sum, { partitions }) => sum + partitions, 0)
+  if (total > limits.groupPartitionsMax)
+    refuseFull('partitions that this group reads', limits.groupPartitionsMax)
+  const partitions = streams.flatMap(({ stream, partitions }) =>
+    Array.from({ length: partitions }, (_, partition) => ({ stream, partition })),
+  )
+  const places = new Map(partitions.map((partition, place) => [partitionKey(partition), place]))
+  const before = new Array<number>(total).fill(-1)
+  for (const [place, id] of ids.entries()) {
+    // Its present owner comes before a future one: what stays where it is need not be given up.
+    for (const key of members.get(id)!.holds.keys()) if (places.has(key)) before[places.get(key)!] = place
+    for (const key of members.get(id)!.awaits.keys())
+      if (before[places.get(key) ?? -1] === -1) before[places.get(key)!] = place
+  }
+  const readers = streams.map(({ stream }) =>
+    [...ids.keys()].filter(place => members.get(ids[place]!)!.reads.some(read => read.stream === stream)),
+  )
+  const streamOf = streams.flatMap(({ partitions }, place) => new Array<number>(partitions).fill(place))
+  const targets = assign(row.strategy, { streams: streamOf, readers, members: ids.length }, before)
+
+  row.generation++
+  let isAsked = false
+  const held = new Set<string>()
+  for (const [place, id] of ids.entries()) {
+    const member = members.get(id)!
+    for (const [key, holding] of member.holds) {
+      held.add(key)
+      const at = places.get(key)
+      if (at !== undefined && targets[at] === place) holding.to = null
+      else holding.to ??= row.generation
+    }
+    member.awaits.clear()
+    if (!isGivingUp(member, row.generation)) member.revokedMs = null
+    else if (member.revokedMs === null) {
+      member.revokedMs = nowMs
+      isAsked = true
+    }
+  }
+  for (const [key, place] of places) {
+    const target = members.get(ids[targets[place]!] ?? '')
+    if (target === undefined || target.holds.has(key)) continue
+    if (held.has(key)) target.awaits.set(key, partitions[place]!)
+    else target.holds.set(key, { ...partitions[place]!, from: row.generation, to: null })
+  }
+  row.streams = streams
+  row.members = members.size
+  row.emptySinceMs = null
+  return isAsked
+}
+
+export function isGivingUp({ holds }: MemberRow, generation: number): boolean {
+  for (const { to } of holds.values()) if (to !== null && to <= generation) return true
+  return false
+}
+
+/** What the member has given up by its generation goes to those who await it. */
+export function release(row: GroupRow, members: Members, from: MemberRow): void {
+  for (const [key, { stream, partition, to }] of from.holds) {
+    if (to === null || to > from.generation) continue
+    from.holds.delete(key)
+    from.revokedMs = null
+    for (const { awaits, holds } of members.values())
+      if (awaits.delete(key)) holds.set(key, { stream, partition, from: row.generation, to: null })
+  }
+}

@@ -1,0 +1,189 @@
+import { assert } from '../../lib/assert.ts'
+import { equalBytes } from '../../lib/bytes.ts'
+import type { Keys } from '../keys.ts'
+import { limits } from '../limits.ts'
+import {
+  dueKey,
+  emptyRow,
+  endOf,
+  numberKey,
+  prefixes,
+  readCount,
+  systemRows,
+  writeCount,
+} from '../rows/rows.ts'
+import type { Strategy } from './assignment.ts'
+import {
+  type Beat,
+  decodeBeat,
+  decodeGroup,
+  decodeMember,
+  decodeOffset,
+  encodeBeat,
+  encodeGroup,
+  encodeMember,
+  encodeOffset,
+  type GroupRow,
+  groupKeys,
+  type MemberRow,
+  type Members,
+  type OffsetRow,
+  type Partition,
+  partitionKey,
+  readPartitionKey,
+  refuseFull,
+} from './rows.ts'
+
+/** Reads and writes the rows of consumer groups. Names are a char a byte. */
+export class GroupStore {
+  private readonly keys: Keys
+
+  constructor(keys: Keys) {
+    this.keys = keys
+  }
+
+  get nowMs(): number {
+    return this.keys.logNowMs
+  }
+
+  /** Groups in this shard. */
+  get count(): number {
+    return readCount(this.keys.rows, systemRows.groups)
+  }
+
+  load(name: string): GroupRow | undefined {
+    const bytes = this.keys.rows.get(groupKeys.group(name))
+    return bytes && decodeGroup(bytes)
+  }
+
+  create(name: string, strategy: Strategy): GroupRow {
+    if (this.count >= limits.groupsMax) refuseFull('groups in this shard', limits.groupsMax)
+    writeCount(this.keys.rows, systemRows.groups, this.count + 1)
+    const row: GroupRow = {
+      life: this.keys.birth(),
+      strategy,
+      generation: readCount(this.keys.rows, systemRows.groupGeneration),
+      filedMs: 0,
+      isGraced: false,
+      members: 0,
+      offsets: 0,
+      emptySinceMs: null,
+      streams: [],
+    }
+    this.setEmpty(name, row)
+    return row
+  }
+
+  /** Answers how many rows went. */
+  drop(name: string, row: GroupRow): number {
+    const { rows } = this.keys
+    const going = [groupKeys.group(name), dueKey(row.filedMs, 'group', name)]
+    for (const prefix of [groupKeys.members(name), groupKeys.beats(name)])
+      for (const [key] of rows.range(prefix, endOf(prefix))) going.push(key)
+    for (const key of going) rows.delete(key)
+    if (row.offsets > 0) rows.put(prefixes.garbage + row.life, emptyRow)
+    writeCount(rows, systemRows.groups, this.count - 1)
+    const highest = readCount(rows, systemRows.groupGeneration)
+    if (row.generation > highest) writeCount(rows, systemRows.groupGeneration, row.generation)
+    return going.length
+  }
+
+  setEmpty(name: string, row: GroupRow): void {
+    row.emptySinceMs = this.nowMs
+    this.file(name, row, this.nowMs + limits.groupEmptyMs)
+  }
+
+  /** The sweep looks at the group then: never later than somebody's time is over. */
+  file(name: string, row: GroupRow, dueMs: number): void {
+    if (row.filedMs !== 0) this.keys.rows.delete(dueKey(row.filedMs, 'group', name))
+    row.filedMs = dueMs
+    this.keys.rows.put(dueKey(dueMs, 'group', name), emptyRow)
+  }
+
+  save(name: string, row: GroupRow): void {
+    this.keys.rows.put(groupKeys.group(name), encodeGroup(row))
+  }
+
+  /** With their names, in order. */
+  *all(): Iterable<readonly [name: string, row: GroupRow]> {
+    const { groups } = groupKeys
+    for (const [key, bytes] of this.keys.rows.range(groups, endOf(groups)))
+      yield [key.slice(groups.length), decodeGroup(bytes)]
+  }
+
+  member(name: string, id: string): MemberRow | undefined {
+    const bytes = this.keys.rows.get(groupKeys.members(name) + id)
+    return bytes && decodeMember(bytes)
+  }
+
+  removeMember(name: string, id: string): void {
+    this.keys.rows.delete(groupKeys.members(name) + id)
+    this.keys.rows.delete(groupKeys.beats(name) + id)
+  }
+
+  /** By id, in order. */
+  loadMembers(name: string): Members {
+    const prefix = groupKeys.members(name)
+    const members: Members = new Map()
+    for (const [key, bytes] of this.keys.rows.range(prefix, endOf(prefix)))
+      members.set(key.slice(prefix.length), decodeMember(bytes))
+    return members
+  }
+
+  saveMember(name: string, id: string, member: MemberRow): void {
+    const key = groupKeys.members(name) + id
+    const bytes = encodeMember(member)
+    const old = this.keys.rows.get(key)
+    if (old === undefined || !equalBytes(old, bytes)) this.keys.rows.put(key, bytes)
+  }
+
+  saveMembers(name: string, members: Members): void {
+    for (const [id, member] of members) this.saveMember(name, id, member)
+  }
+
+  beat(name: string, id: string, timeoutMs: number): void {
+    this.keys.rows.put(groupKeys.beats(name) + id, encodeBeat({ lastMs: this.nowMs, timeoutMs }))
+  }
+
+  beatOf(name: string, id: string): Beat {
+    const bytes = this.keys.rows.get(groupKeys.beats(name) + id)
+    assert(bytes !== undefined, 'a member without a heartbeat')
+    return decodeBeat(bytes)
+  }
+
+  offsetOf(row: GroupRow, partition: Partition): OffsetRow | undefined {
+    const bytes = this.keys.rows.get(groupKeys.offsets(row.life) + partitionKey(partition))
+    return bytes && decodeOffset(bytes)
+  }
+
+  putOffset(row: GroupRow, { offset, ...partition }: Partition & { readonly offset: number }): void {
+    if (this.offsetOf(row, partition) === undefined && ++row.offsets > limits.groupOffsetsMax)
+      refuseFull('offsets of this group', limits.groupOffsetsMax)
+    this.keys.rows.put(
+      groupKeys.offsets(row.life) + partitionKey(partition),
+      encodeOffset({ offset, generation: row.generation, committedMs: this.nowMs }),
+    )
+  }
+
+  removeOffset(row: GroupRow, partition: Partition): void {
+    if (this.offsetOf(row, partition) === undefined) return
+    this.keys.rows.delete(groupKeys.offsets(row.life) + partitionKey(partition))
+    row.offsets--
+  }
+
+  /** By stream and partition; of one stream where it is given. */
+  offsets(row: GroupRow, stream: number | null): (Partition & OffsetRow)[] {
+    const life = groupKeys.offsets(row.life)
+    const prefix = stream === null ? life : life + numberKey(stream)
+    return Array.from(this.keys.rows.range(prefix, endOf(prefix)), ([key, bytes]) => ({
+      ...readPartitionKey(key, life.length),
+      ...decodeOffset(bytes),
+    }))
+  }
+
+  hasOffsets(row: GroupRow, stream: number): boolean {
+    const prefix = groupKeys.offsets(row.life) + numberKey(stream)
+    for (const _ of this.keys.rows.range(prefix, endOf(prefix))) return true
+    return false
+  }
+}

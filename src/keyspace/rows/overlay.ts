@@ -1,0 +1,147 @@
+import type { Bytes } from '../../lib/bytes.ts'
+import type { RecordStore, RowStore } from './row-store.ts'
+
+/** Most entries write a few rows, and to look through those is faster than a Map. */
+const listedMax = 8
+
+/**
+ * Writes that are not yet made, over rows that are: an entry's operations run against it, see each other's writes, and
+ * are committed or discarded as one.
+ */
+export class Overlay implements RowStore {
+  private readonly base: RowStore
+  /** Rows that are written, in the order of their first write, and what each is to hold; null = deleted. */
+  private keys: string[] = []
+  private values: (Bytes | null)[] = []
+  private count = 0
+  /** Where each row stands in them, once they are more than `listedMax`. */
+  private places: Map<string, number> | null = null
+  /** Since the mark, if there is one: how many rows were written before it, and what those held that were written again. */
+  private undo: {
+    readonly count: number
+    readonly values: Map<number, Bytes | null>
+    readonly recordWrites: number
+  } | null = null
+  /** What is to be done to the logs of records, in order. */
+  private readonly recordWrites: ((records: RecordStore) => void)[] = []
+  /** An entry that writes records reads none, so reads go to the logs as they are. */
+  readonly records: RecordStore
+
+  constructor(base: RowStore) {
+    this.base = base
+    const later = (write: (records: RecordStore) => void) => void this.recordWrites.push(write)
+    this.records = {
+      append: (log, first, added, stamp) => later(records => records.append(log, first, added, stamp)),
+      trim: (log, start) => later(records => records.trim(log, start)),
+      drop: log => later(records => records.drop(log)),
+      read: (log, from, to, bytesMax) => base.records.read(log, from, to, bytesMax),
+      seek: (log, timestampMs) => base.records.seek(log, timestampMs),
+      bytesOf: log => base.records.bytesOf(log),
+      cutFor: (log, bytesMax) => base.records.cutFor(log, bytesMax),
+    }
+  }
+
+  get(key: string, isGlance = false): Bytes | undefined {
+    const at = this.placeOf(key)
+    return at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
+  }
+
+  put(key: string, value: Bytes): void {
+    this.write(key, value)
+  }
+
+  delete(key: string): void {
+    this.write(key, null)
+  }
+
+  private placeOf(key: string): number {
+    if (this.places !== null) return this.places.get(key) ?? -1
+    for (let at = 0; at < this.count; at++) if (this.keys[at] === key) return at
+    return -1
+  }
+
+  private write(key: string, value: Bytes | null): void {
+    const { undo } = this
+    const at = this.placeOf(key)
+    if (at === -1) {
+      this.keys[this.count] = key
+      this.values[this.count++] = value
+      if (this.places !== null) this.places.set(key, this.count - 1)
+      else if (this.count > listedMax) this.places = new Map(this.keys.map((each, place) => [each, place]))
+      return
+    }
+    if (undo !== null && at < undo.count && !undo.values.has(at)) undo.values.set(at, this.values[at]!)
+    this.values[at] = value
+  }
+
+  /** What is written from here on can be taken back by itself. */
+  mark(): void {
+    this.undo = { count: this.count, values: new Map(), recordWrites: this.recordWrites.length }
+  }
+
+  /** Takes back what was written since `mark`. */
+  discardToMark(): void {
+    const { count, values, recordWrites } = this.undo!
+    for (const [at, value] of values) this.values[at] = value
+    this.truncate(count)
+    this.recordWrites.length = recordWrites
+    this.undo = null
+  }
+
+  range(from: string, to: string): Iterable<readonly [key: string, value: Bytes]> {
+    if (this.count === 0) return this.base.range(from, to)
+    const touched = this.keys.slice(0, this.count).filter(key => key >= from && key < to)
+    return touched.length === 0 ? this.base.range(from, to) : this.merged(from, to, touched.sort())
+  }
+
+  /** Two ordered runs in one: at equal keys the written row hides the one below. */
+  private *merged(from: string, to: string, touched: string[]): Generator<readonly [string, Bytes]> {
+    let next = 0
+    for (const row of this.base.range(from, to)) {
+      for (; next < touched.length && touched[next]! < row[0]; next++) yield* this.row(touched[next]!)
+      if (touched[next] !== row[0]) yield row
+    }
+    for (; next < touched.length; next++) yield* this.row(touched[next]!)
+  }
+
+  private *row(key: string): Generator<readonly [string, Bytes]> {
+    const value = this.values[this.placeOf(key)]
+    if (value != null) yield [key, value]
+  }
+
+  /**
+   * Makes the writes. Tells `before` of each row once, in the order of the first write, and of what it is to hold (null: it
+   * is deleted), while the rows below still have it as it was.
+   */
+  commit(before: (key: string, value: Bytes | null) => void = nobody): void {
+    for (let at = 0; at < this.count; at++) {
+      const key = this.keys[at]!
+      const value = this.values[at]!
+      before(key, value)
+      if (value === null) this.base.delete(key)
+      else this.base.put(key, value)
+    }
+    for (const write of this.recordWrites) write(this.base.records)
+    this.discard()
+  }
+
+  discard(): void {
+    this.undo = null
+    this.truncate(0)
+    if (this.recordWrites.length > 0) this.recordWrites.length = 0
+  }
+
+  private truncate(count: number): void {
+    if (this.places === null) {
+      // Their room is for the next entry. What they held may be long: it is not kept.
+      for (let at = count; at < this.count; at++) this.values[at] = null
+    } else {
+      this.keys = this.keys.slice(0, count)
+      this.values = this.values.slice(0, count)
+      this.places = count > listedMax ? new Map(this.keys.map((each, place) => [each, place])) : null
+    }
+    this.count = count
+  }
+}
+
+const nobody = () => {}

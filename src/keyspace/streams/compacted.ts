@@ -1,0 +1,195 @@
+import { firstWhere } from '../../lib/bisect.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { rowNameOfBytes } from '../rows/element-names.ts'
+import type { RowStore } from '../rows/row-store.ts'
+import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeNumber } from '../rows/rows.ts'
+import { RecordPositions, timestampOf } from './record.ts'
+
+/**
+ * The beginning of a partition that was compacted: of each key the record that came last, in rows; its log begins behind them.
+ * The rows are those of a collection, so that one garbage row takes all of them away (rows.ts):
+ *
+ * ```
+ *  'l' generation(12) offset(8)              a kept record
+ *  'f' generation(12) key                    offset(8): where the key's record is; long keys as in element-names.ts
+ *  'x' generation(12) timestamp(8) offset(8) –   a record without value: it deletes its key, and goes itself after a while
+ * ```
+ *
+ * Invariant: a record with a key is here only while 'f' names it. One without a key is superseded by none.
+ */
+export interface CompactedPart {
+  readonly generation: string
+  /** The offset at which the log begins. */
+  readonly to: number
+  readonly records: number
+  readonly bytes: number
+}
+
+export interface FoundRecords {
+  readonly offsets: number[]
+  readonly records: Bytes[]
+}
+
+export class CompactedRows {
+  private readonly rows: RowStore
+  private readonly generation: string
+  private records: number
+  private bytes: number
+
+  constructor(rows: RowStore, { generation, records, bytes }: Omit<CompactedPart, 'to'>) {
+    this.rows = rows
+    this.generation = generation
+    this.records = records
+    this.bytes = bytes
+  }
+
+  /** As it is after what was done to it. */
+  partTo(to: number): CompactedPart {
+    const { generation, records, bytes } = this
+    return { generation, to, records, bytes }
+  }
+
+  /** Behind all that is here. An earlier record of its key goes. */
+  add(offset: number, kept: Bytes): void {
+    const { rows, generation } = this
+    const at = positions.of(kept)
+    if (at.key >= 0) {
+      const row = this.keyRow(kept, at)
+      const earlier = rows.get(row)
+      if (earlier !== undefined) this.takeAway(readNumber(earlier, 0))
+      const place = new Uint8Array(8)
+      writeNumber(place, 0, offset)
+      rows.put(row, place)
+      if (at.value === at.valueEnd)
+        rows.put(prefixes.fieldDue + generation + numberKey(at.timestampMs) + numberKey(offset), emptyRow)
+    }
+    rows.put(this.recordRow(offset), kept)
+    this.records++
+    this.bytes += kept.length
+  }
+
+  /**
+   * Removes records before `start`, and deletions of before `deletedBeforeMs`; of each about `rowsMax` at most. The partition's
+   * last record stays: a reader below `end` finds something.
+   */
+  sweep(start: number, deletedBeforeMs: number, end: number, rowsMax: number): void {
+    const { rows } = this
+    for (const offset of this.trimmed(start, rowsMax)) this.remove(offset)
+    for (const { row, offset } of this.deletions(deletedBeforeMs, end, rowsMax)) {
+      rows.delete(row)
+      // A later record of the key may have taken it away.
+      if (rows.get(this.recordRow(offset)) !== undefined) this.remove(offset)
+    }
+  }
+
+  /** Whether a sweep would find anything. */
+  isDue(start: number, deletedBeforeMs: number, end: number): boolean {
+    return this.trimmed(start, 1).length + this.deletions(deletedBeforeMs, end, 1).length > 0
+  }
+
+  /** From an offset on, the first in any case; none where there are none. */
+  read(from: number, countMax: number, bytesMax: number): FoundRecords {
+    const found: FoundRecords = { offsets: [], records: [] }
+    let bytes = 0
+    for (const [row, kept] of this.rows.range(this.recordRow(from), this.end)) {
+      bytes += kept.length
+      if (found.records.length >= countMax || (found.records.length > 0 && bytes > bytesMax)) break
+      found.offsets.push(this.offsetOf(row))
+      found.records.push(kept)
+    }
+    return found
+  }
+
+  /** The first offset whose record is of that time or later; null: all are earlier. */
+  seek(timestampMs: number, from: number, to: number): number | null {
+    const next = (offset: number) => this.rows.range(this.recordRow(offset), this.end)
+    const found = firstWhere(from, to, offset => {
+      for (const [, kept] of next(offset)) return timestampOf(kept) >= timestampMs
+      return true
+    })
+    for (const [row] of next(found)) return this.offsetOf(row)
+    return null
+  }
+
+  /** Where to begin so that about `bytes` go, of `rowsMax` records at most. */
+  startWithout(bytes: number, from: number, to: number, rowsMax: number): number {
+    let left = bytes
+    let rows = 0
+    for (const [row, kept] of this.rows.range(this.recordRow(from), this.end)) {
+      if (left <= 0 || rows++ >= rowsMax) return this.offsetOf(row)
+      left -= kept.length
+    }
+    return to
+  }
+
+  private get end(): string {
+    return endOf(prefixes.element + this.generation)
+  }
+
+  private trimmed(start: number, rowsMax: number): number[] {
+    const found: number[] = []
+    for (const [row] of this.rows.range(this.recordRow(0), this.recordRow(start))) {
+      if (found.length >= rowsMax) break
+      found.push(this.offsetOf(row))
+    }
+    return found
+  }
+
+  private deletions(beforeMs: number, end: number, rowsMax: number): { row: string; offset: number }[] {
+    const found: { row: string; offset: number }[] = []
+    const prefix = prefixes.fieldDue + this.generation
+    for (const [row] of this.rows.range(prefix, prefix + numberKey(beforeMs))) {
+      if (found.length >= rowsMax) break
+      const offset = readNumberKey(row, prefix.length + 8)
+      if (offset !== end - 1) found.push({ row, offset })
+    }
+    return found
+  }
+
+  private remove(offset: number): void {
+    const kept = this.takeAway(offset)
+    const at = positions.of(kept)
+    if (at.key >= 0) this.rows.delete(this.keyRow(kept, at))
+  }
+
+  private takeAway(offset: number): Bytes {
+    const row = this.recordRow(offset)
+    const kept = this.rows.get(row)!
+    this.rows.delete(row)
+    this.records--
+    this.bytes -= kept.length
+    return kept
+  }
+
+  private recordRow(offset: number): string {
+    return prefixes.element + this.generation + numberKey(offset)
+  }
+
+  private keyRow(kept: Bytes, { key, keyEnd }: RecordPositions): string {
+    return prefixes.field + this.generation + rowNameOfBytes(kept.subarray(key, keyEnd))
+  }
+
+  private offsetOf(row: string): number {
+    return readNumberKey(row, prefixes.element.length + this.generation.length)
+  }
+}
+
+/** One for all: they are read one after another. */
+const positions = new RecordPositions()
+
+/** Of these records, in the order of their offsets, the last of each key, and those without. */
+export function lastOfKeys(first: number, records: readonly Bytes[]): FoundRecords {
+  const last = new Map<string, number>()
+  const names = records.map(kept => {
+    const at = positions.of(kept)
+    return at.key < 0 ? null : rowNameOfBytes(kept.subarray(at.key, at.keyEnd))
+  })
+  for (const [i, name] of names.entries()) if (name !== null) last.set(name, i)
+  const found: FoundRecords = { offsets: [], records: [] }
+  for (const [i, name] of names.entries()) {
+    if (name !== null && last.get(name) !== i) continue
+    found.offsets.push(first + i)
+    found.records.push(records[i]!)
+  }
+  return found
+}

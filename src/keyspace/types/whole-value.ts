@@ -1,0 +1,56 @@
+import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { pack, unpack } from '../../lib/packed.ts'
+import { varintBytes, writeVarint } from '../../lib/varint.ts'
+import { typeBytes } from '../rows/rows.ts'
+
+/**
+ * All that a key holds in one piece, as KEY.LOAD takes it: thousands of keys are one entry, and a backup is restored in a
+ * fraction of the time that a command a key takes.
+ *
+ * ```
+ *  type(1): as in a header (rows.ts) · how(1) · varint expiry, ms since 1970, 0: never · elements, packed
+ * ```
+ */
+export interface WholeValue {
+  readonly type: LoadedType
+  /** new: only where there is no key · replace: whatever is there · more: elements for a key that is there */
+  readonly how: (typeof loadModes)[number]
+  readonly expiresAtMs: number | null
+  /** Of a string its value, of a sorted set score and member in turns, of a hash field, value and expiry (ms as text, or empty). */
+  readonly elements: readonly Bytes[]
+}
+
+export type LoadedType = (typeof loadedTypes)[number]
+
+const loadedTypes = ['string', 'hash', 'list', 'set', 'zset'] as const
+const loadModes = ['new', 'replace', 'more'] as const
+/** So many make one. */
+const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2 } as const
+
+export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue): Bytes {
+  const { bytes: packed } = pack(elements)
+  const at = 2 + varintBytes(expiresAtMs ?? 0)
+  const bytes = new Uint8Array(at + packed.length)
+  bytes[0] = typeBytes[type]
+  bytes[1] = loadModes.indexOf(how)
+  writeVarint(bytes, 2, expiresAtMs ?? 0)
+  bytes.set(packed, at)
+  return bytes
+}
+
+/** Elements are views. Throws Malformed. */
+export function decodeWhole(bytes: Bytes): WholeValue {
+  const reader = new ByteReader(bytes)
+  const typeByte = reader.byte()
+  const type = loadedTypes.find(each => typeBytes[each] === typeByte)
+  const how = loadModes[reader.byte()]
+  if (type === undefined || how === undefined)
+    throw new Malformed('of no type, or to be written in no known way')
+  const expiresAtMs = reader.varint() || null
+  const elements = unpack(reader.raw(reader.remaining))
+  const isWhole = type === 'string' ? elements.length === 1 && how !== 'more' : elements.length > 0
+  if (!isWhole || elements.length % parts[type] !== 0)
+    throw new Malformed(`${elements.length} elements of a ${type}`)
+  return { type, how, expiresAtMs, elements }
+}

@@ -1,0 +1,135 @@
+import type { Command } from '../commands/command.ts'
+import type { FenceRequest } from '../commands/geo/fence-request.ts'
+import { RoundhouseError } from '../errors.ts'
+import { fenceEvents } from '../keyspace/geo/fences.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+import type { StreamRecord } from './metadata.ts'
+import {
+  define,
+  fencesKey,
+  flag,
+  id,
+  json,
+  list,
+  load,
+  loadCluster,
+  ofLevel3,
+  type Shape,
+  store,
+  storeCluster,
+  streamsKey,
+  text,
+} from './rows.ts'
+
+/**
+ * The catalogue of fences, a row of the meta shard. Its version rises with every change: shards are given all fences of a
+ * version at once (keyspace/fences.ts), and hear of a change when they are asked to or by their leader's look at the register.
+ */
+export interface FenceRecord extends FenceRequest {
+  /** Never used again, also when the name is. */
+  readonly id: number
+  readonly streamId: number
+  /** By the log clock of the meta shard, ms since 1970. */
+  readonly createdMs: number
+}
+
+export interface FenceCatalogue {
+  readonly version: number
+  readonly nextFence: number
+  readonly fences: readonly FenceRecord[]
+}
+
+export const fenceCatalogueLimits = {
+  /** Of one namespace: each write to one of its things looks at all of them. */
+  fencesMax: 1_000,
+  /** Of all fences: each shard is given them with every change. */
+  bytesMax: 1024 * 1024,
+} as const
+
+export type CreateFenceRequest = FenceRequest & { readonly streamId: number }
+
+export interface DeleteFenceRequest {
+  readonly namespace: string
+  readonly name: string
+}
+
+export const noFences: FenceCatalogue = { version: 0, nextFence: 1, fences: [] }
+
+export const loadFences = (keyspace: Keyspace) => load<FenceCatalogue>(keyspace, fencesKey) ?? noFences
+
+const namespace = (value: unknown) => typeof value === 'string' && value.length <= 512
+const createShape: Shape<CreateFenceRequest> = {
+  namespace,
+  name: text,
+  stream: text,
+  streamId: id,
+  shape: value => typeof value === 'object' && value !== null,
+  detect: list(value => (fenceEvents as readonly unknown[]).includes(value)),
+  isInitial: flag,
+}
+
+/** Answers the fence; one that is there and the same is as good as a new one. */
+const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (keyspace, request) => {
+  const cluster = loadCluster(keyspace)
+  const { namespace, name, stream, streamId } = request
+  const streams = load<StreamRecord[]>(keyspace, streamsKey) ?? []
+  if (!streams.some(each => each.id === streamId)) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
+  const { version, nextFence, fences } = loadFences(keyspace)
+  const known = fences.find(each => each.namespace === namespace && each.name === name)
+  if (known !== undefined) {
+    const { id, createdMs, ...rest } = known
+    if (sameFence(rest, request)) return json(known)
+    throw new RoundhouseError('FENCE_EXISTS', { fence: name })
+  }
+  const { fencesMax, bytesMax } = fenceCatalogueLimits
+  if (fences.filter(each => each.namespace === namespace).length >= fencesMax)
+    throw new RoundhouseError('OVERLOADED', { what: 'fences of a namespace', max: fencesMax })
+  const fence: FenceRecord = { ...request, id: nextFence, createdMs: keyspace.nowMs }
+  const row = { version: version + 1, nextFence: nextFence + 1, fences: [...fences, fence] }
+  if (JSON.stringify(row).length > bytesMax)
+    throw new RoundhouseError('OVERLOADED', { what: 'bytes of all fences', max: bytesMax })
+  store(keyspace, fencesKey, row)
+  storeCluster(keyspace, cluster)
+  return json(fence)
+})
+
+function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
+  const parts = ({ stream, streamId, shape, detect, isInitial }: CreateFenceRequest) =>
+    JSON.stringify([stream, streamId, Object.entries(shape).sort(), detect, isInitial])
+  return parts(a) === parts(b)
+}
+
+/** Answers whether there was one. */
+const remove = define<DeleteFenceRequest>(
+  'META.FENCE.DELETE',
+  { namespace, name: text },
+  (keyspace, request) => {
+    const cluster = loadCluster(keyspace)
+    const { version, nextFence, fences } = loadFences(keyspace)
+    const left = fences.filter(each => each.namespace !== request.namespace || each.name !== request.name)
+    if (left.length === fences.length) return json(false)
+    store(keyspace, fencesKey, { version: version + 1, nextFence, fences: left })
+    storeCluster(keyspace, cluster)
+    return json(true)
+  },
+)
+
+/** What shards are given, with the streams that it is about: both of one moment, for a version is the same everywhere. */
+export interface KnownFences extends FenceCatalogue {
+  readonly streams: readonly StreamRecord[]
+}
+
+/** As it is now: a node's copy of the register may be older. */
+const read = define<object>(
+  'META.FENCE.LIST',
+  {},
+  keyspace => {
+    const catalogue = loadFences(keyspace)
+    const used = new Set(catalogue.fences.map(({ streamId }) => streamId))
+    const streams = (load<StreamRecord[]>(keyspace, streamsKey) ?? []).filter(each => used.has(each.id))
+    return json({ ...catalogue, streams } satisfies KnownFences)
+  },
+  'read',
+)
+
+export const fenceCommands: readonly Command[] = [...[create, remove].map(ofLevel3), read]

@@ -1,0 +1,300 @@
+import { slotCount } from '../api/slot.ts'
+import type { Command, Reply } from '../commands/command.ts'
+import { RoundhouseError } from '../errors.ts'
+import type { Keyspace } from '../keyspace/keyspace.ts'
+import { fromUtf8, toUtf8 } from '../lib/bytes.ts'
+import { loadFences } from './fences.ts'
+import type { StreamRecord } from './metadata.ts'
+import { slotsByName } from './partition-slots.ts'
+import {
+  type ClusterRow,
+  define,
+  id,
+  json,
+  list,
+  load,
+  loadCluster,
+  ofLevel3,
+  optional,
+  type Shape,
+  store,
+  storeCluster,
+  streamsKey,
+  text,
+} from './rows.ts'
+
+/**
+ * The catalogue of streams, a row of the meta shard. A stream's id is given out here and never again: whatever shards and
+ * disks hold of a stream refers to it, so a stream that is made anew under an old name begins empty. How many partitions a
+ * stream has never changes: keys would move between them.
+ */
+export const streamLimits = {
+  nameBytesMax: 255,
+  /** Of one stream. */
+  partitionsMax: 1024,
+  /** Of a cluster, and of all its streams together: each partition is a log with files of its own on each replica. */
+  streamsMax: 1_000,
+  allPartitionsMax: 10_000,
+  retentionMsMin: 1_000,
+  compactAfterMsMin: 1_000,
+  /** Leaves as many again. */
+  leastIdMax: 2 ** 52,
+  /** Retention by size cuts whole segments, of 64 MiB: less than one can't be kept to. */
+  retentionBytesMin: 64 * 1024 * 1024,
+} as const
+
+/** Where the seeds' clients produce, who know no names: made when it is first used. */
+export const defaultStream = 'default'
+
+export interface CreateStreamRequest {
+  readonly name: string
+  readonly partitions: number
+  readonly retentionMs: number | null
+  readonly retentionBytes: number | null
+  /** Drawn by the asker: the same request, sent again, gets the stream that it made. */
+  readonly nonce: number
+  /** True: a stream that is there is as good as a new one. */
+  readonly ifMissing: boolean
+}
+
+/** Feature level from which on the catalogue names the slots of partitions. */
+export const placedLevel = 3
+
+export interface PlaceStreamRequest extends CreateStreamRequest {
+  /** Of each partition, for ever. */
+  readonly slots: readonly number[]
+  /** Absent: all records of a key stay. */
+  readonly compactAfterMs?: number
+  /** Its id is at least this: a restored stream has none that readers of the old one may still hold. */
+  readonly leastId?: number
+}
+
+export interface DeleteStreamRequest {
+  readonly name: string
+  /** A request that comes late must not delete the next stream of that name. */
+  readonly id: number
+}
+
+export interface FindStreamRequest {
+  readonly name: string
+}
+
+/** What is absent stays as it is; null: kept for ever. */
+export interface ChangeStreamRequest extends DeleteStreamRequest {
+  readonly retentionMs?: number | null
+  readonly retentionBytes?: number | null
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function checkStreamName(name: string): void {
+  const bytes = fromUtf8(name)
+  const isText = toUtf8(bytes) === name && !/\p{Cc}/u.test(name)
+  if (isText && bytes.length >= 1 && bytes.length <= streamLimits.nameBytesMax) return
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `stream name ${JSON.stringify(name.slice(0, 64))}`,
+    accepted: `1 to ${streamLimits.nameBytesMax} bytes of UTF-8 without control characters`,
+  })
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function checkPartitions(partitions: number): void {
+  const max = streamLimits.partitionsMax
+  if (Number.isInteger(partitions) && partitions >= 1 && partitions <= max) return
+  throw new RoundhouseError('INVALID_ARGUMENT', { what: `partitions ${partitions}`, accepted: `1 to ${max}` })
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function checkRetention({ retentionMs, retentionBytes }: Partial<CreateStreamRequest>): void {
+  checkAtLeast('retention', retentionMs, streamLimits.retentionMsMin, 'ms')
+  checkAtLeast('retention by size', retentionBytes, streamLimits.retentionBytesMin, 'bytes')
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function checkCompactAfter(compactAfterMs: number | null | undefined): void {
+  checkAtLeast('compaction after', compactAfterMs, streamLimits.compactAfterMsMin, 'ms')
+}
+
+function checkAtLeast(what: string, value: number | null | undefined, min: number, unit: string): void {
+  if (value === null || value === undefined || (Number.isSafeInteger(value) && value >= min)) return
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `${what} ${value} ${unit}`,
+    accepted: `${min} ${unit} or more, or none`,
+  })
+}
+
+const retention = (value: unknown) => value === null || id(value)
+const loadStreams = (keyspace: Parameters<Command['run']>[0]) =>
+  load<StreamRecord[]>(keyspace, streamsKey) ?? []
+
+const createShape: Shape<CreateStreamRequest> = {
+  name: text,
+  partitions: id,
+  retentionMs: retention,
+  retentionBytes: retention,
+  nonce: id,
+  ifMissing: value => typeof value === 'boolean',
+}
+
+const create = define<CreateStreamRequest>('META.STREAM.CREATE', createShape, (keyspace, request) =>
+  addStream(keyspace, request, {}),
+)
+
+/** As META.STREAM.CREATE, of a stream whose partitions lie where the request says. */
+const place = define<PlaceStreamRequest>(
+  'META.STREAM.PLACE',
+  {
+    ...createShape,
+    slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
+    compactAfterMs: optional(id),
+    leastId: optional(value => id(value) && (value as number) <= streamLimits.leastIdMax),
+  },
+  (keyspace, request) => {
+    const { slots, partitions, compactAfterMs } = request
+    checkCompactAfter(compactAfterMs)
+    if (slots.length !== partitions)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `${slots.length} slots`,
+        accepted: `one for each of ${partitions} partitions`,
+      })
+    return addStream(keyspace, request, {
+      slots,
+      ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
+    })
+  },
+)
+
+function addStream(
+  keyspace: Keyspace,
+  request: CreateStreamRequest & Pick<PlaceStreamRequest, 'leastId'>,
+  placed: Pick<StreamRecord, 'slots' | 'compactAfterMs'>,
+): Reply {
+  const cluster = loadCluster(keyspace)
+  const { name, partitions, retentionMs, retentionBytes, nonce, ifMissing, leastId = 0 } = request
+  checkStreamName(name)
+  checkPartitions(partitions)
+  checkRetention(request)
+  const streams = loadStreams(keyspace)
+  const known = streams.find(each => each.name === name)
+  if (known !== undefined) {
+    if (ifMissing || known.nonce === nonce) return json(known)
+    throw new RoundhouseError('STREAM_EXISTS', { stream: name })
+  }
+  checkRoom(streams, partitions)
+  const stream: StreamRecord = {
+    name,
+    id: Math.max(nextStreamOf(cluster), leastId),
+    partitions,
+    ...placed,
+    retentionMs,
+    retentionBytes,
+    createdMs: keyspace.nowMs,
+    nonce,
+  }
+  store(keyspace, streamsKey, [...streams, stream])
+  storeCluster(keyspace, { ...cluster, nextStream: stream.id + 1 })
+  return json(stream)
+}
+
+function checkRoom(streams: readonly StreamRecord[], partitions: number): void {
+  const { streamsMax, allPartitionsMax } = streamLimits
+  if (streams.length >= streamsMax)
+    throw new RoundhouseError('OVERLOADED', { what: 'streams of the cluster', max: streamsMax })
+  const all = streams.reduce((sum, each) => sum + each.partitions, partitions)
+  if (all > allPartitionsMax)
+    throw new RoundhouseError('OVERLOADED', { what: 'partitions of all streams', max: allPartitionsMax })
+}
+
+/**
+ * Answers {}; a stream that is gone already is no error: the request may have been sent twice. One that a fence writes to stays.
+ */
+const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, id }, (keyspace, request) => {
+  const cluster = loadCluster(keyspace)
+  const streams = loadStreams(keyspace)
+  const left = streams.filter(each => each.name !== request.name || each.id !== request.id)
+  if (left.length === streams.length) return json({})
+  const fence = loadFences(keyspace).fences.find(({ streamId }) => streamId === request.id)
+  if (fence !== undefined)
+    throw new RoundhouseError('STREAM_IN_USE', { stream: request.name, fence: fence.name })
+  store(keyspace, streamsKey, left)
+  storeCluster(keyspace, cluster)
+  return json({})
+})
+
+const changeShape: Shape<ChangeStreamRequest> = {
+  name: text,
+  id,
+  retentionMs: optional(retention),
+  retentionBytes: optional(retention),
+}
+
+/** Throws NO_SUCH_STREAM. */
+function findStream(keyspace: Keyspace, name: string, id?: number): StreamRecord {
+  const known = loadStreams(keyspace).find(each => each.name === name && (id === undefined || each.id === id))
+  if (known === undefined) throw new RoundhouseError('NO_SUCH_STREAM', { stream: name })
+  return known
+}
+
+function storeChanged(keyspace: Keyspace, cluster: ClusterRow, changed: StreamRecord): Reply {
+  const streams = loadStreams(keyspace).map(each => (each.id === changed.id ? changed : each))
+  store(keyspace, streamsKey, streams)
+  storeCluster(keyspace, cluster)
+  return json(changed)
+}
+
+const change = define<ChangeStreamRequest>('META.STREAM.CHANGE', changeShape, (keyspace, request) => {
+  const cluster = loadCluster(keyspace)
+  checkRetention(request)
+  const known = findStream(keyspace, request.name, request.id)
+  const { retentionMs = known.retentionMs, retentionBytes = known.retentionBytes } = request
+  const changed: StreamRecord = { ...known, retentionMs, retentionBytes }
+  if (JSON.stringify(changed) === JSON.stringify(known)) return json(known)
+  return storeChanged(keyspace, cluster, changed)
+})
+
+export interface ExtendStreamRequest extends DeleteStreamRequest {
+  /** As many as the asker has seen: more than that, and the stream stays as it is. */
+  readonly partitions: number
+  readonly slots: readonly number[]
+}
+
+/**
+ * Partitions in more slots, behind those that are there: for streams that shards write to, each to its own. What producers choose
+ * by a key goes elsewhere from then on.
+ */
+const extend = define<ExtendStreamRequest>(
+  'META.STREAM.EXTEND',
+  {
+    ...{ name: text, id, partitions: id },
+    slots: list(slot => id(slot) && (slot as number) < slotCount, streamLimits.partitionsMax),
+  },
+  (keyspace, { name, id, partitions, slots }) => {
+    const cluster = loadCluster(keyspace)
+    const known = findStream(keyspace, name, id)
+    if (known.partitions !== partitions) return json(known)
+    checkPartitions(partitions + slots.length)
+    checkRoom(loadStreams(keyspace), slots.length)
+    const placed = known.slots ?? slotsByName(name, partitions)
+    const extended = { ...known, partitions: partitions + slots.length, slots: [...placed, ...slots] }
+    return storeChanged(keyspace, cluster, extended)
+  },
+)
+
+/** Answers the stream; of its name nothing but this may say that there is none, for any copy of the register may be old. */
+const find = define<FindStreamRequest>(
+  'META.STREAM.FIND',
+  { name: text },
+  (keyspace, { name }) => {
+    loadCluster(keyspace)
+    return json(findStream(keyspace, name))
+  },
+  'read',
+)
+
+export function nextStreamOf(cluster: ClusterRow): number {
+  return cluster.nextStream ?? 1
+}
+
+export const streamCommands: readonly Command[] = [
+  ...[create, remove, change, find],
+  ...[place, extend].map(ofLevel3),
+]

@@ -1,0 +1,301 @@
+import { get } from '../../commands/strings/get.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
+import type { RestoreRecord, RestoreRequest } from '../../metadata/backups.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
+import type { Snapshot } from '../../shard/ports.ts'
+import type { Settled } from '../../shard/proposal.ts'
+import type { Replica } from '../../shard/replica.ts'
+import type { BackupRecord, ClusterCut, CopyService, ShardCopy, ShardCut, Transfer } from '../ports.ts'
+import { requireAddress, requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+
+/** prepare: checkpoints now, so that the next are short · hold: from now on nothing is begun · mark: the cut · release: go on */
+type CutStep = 'prepare' | 'hold' | 'mark' | 'release'
+
+interface LedCut extends ShardCut {
+  readonly shard: number
+}
+
+interface Held {
+  readonly snapshot: Snapshot
+  usedAtMs: number
+}
+
+/** Held or being made at one node: each takes the disk that its shard takes. */
+const copiesMax = 16
+/** A hold ends by itself, even if its coordinator dies; a cut that did not fit into it is tried again. */
+const holdMsMax = 2_000
+const cutAttemptsMax = 3
+/** Before it checkpoints are made, so that those of the cut are short. */
+const prepareMsMax = 10_000
+/** One that nobody reads any more is dropped. */
+const idleMsMax = 60_000
+/** The checkpoints of a cut are kept for so long, or until memory is short. */
+const copiedMsMax = 600_000
+/** On a busy node a checkpoint waits for those of other shards, and a copy rests between its parts. */
+const checkpointMsMax = 60_000
+const copyMsMax = 300_000
+const pollMs = 10
+export const copyReadBytesMax = 1024 * 1024
+
+/**
+ * Copies of shards for backups. The leader confirms that it leads, as for a read, and copies a checkpoint that has what it
+ * had applied by then. So the copy is as of one committed entry, and has all that was acknowledged before it was asked for;
+ * the shard goes on serving, and its other replicas do nothing for it. It is the copy that a new replica gets, made and read in
+ * the same way.
+ *
+ * A *cut* is one moment for all shards. All nodes hold back new calls of clients; when the last has confirmed that, each
+ * commits a VERIFY entry, at which replicas checkpoint, to the shards that it leads, and then all go on. Any two writes are on the
+ * same side of it as of each other: while the entries are proposed no node takes a new one, so a client that has seen a write
+ * behind the cut writes behind it, too.
+ */
+export class ShardCopies implements CopyService {
+  static readonly lookMs = 5_000
+  private readonly options: NodeContext
+  private readonly copies = new Map<string, Held>()
+  private making = 0
+  private isStopped = false
+
+  constructor(options: NodeContext) {
+    this.options = options
+  }
+
+  async cut(): Promise<ClusterCut> {
+    for (let attempt = 1; ; attempt++)
+      try {
+        return await this.tryToCut()
+      } catch (error) {
+        // A leader may have changed meanwhile.
+        if (attempt === cutAttemptsMax) throw error
+      }
+  }
+
+  private async tryToCut(): Promise<ClusterCut> {
+    const { register, isDown, shardCount, clock } = this.options
+    const members = register()?.nodes.filter(({ nodeId, state }) => state !== 'left' && !isDown(nodeId)) ?? []
+    const all = (step: CutStep) =>
+      Promise.all(
+        members.map(({ nodeId }) =>
+          nodeId === this.options.nodeId
+            ? this.cutHere(step)
+            : this.askOther(nodeId, 'cut', { step }, step === 'prepare' ? 2 * prepareMsMax : holdMsMax),
+        ),
+      )
+    await all('prepare')
+    const beganMs = clock.now()
+    const marks = await (async () => {
+      try {
+        await all('hold')
+        return (await all('mark')) as LedCut[][]
+      } finally {
+        await all('release').catch(() => undefined)
+      }
+    })()
+    const heldMs = Math.ceil(clock.now() - beganMs)
+    const led = new Map(marks.flat().map(({ shard, node, index }) => [shard, { node, index }]))
+    const shards = Array.from({ length: shardCount() ?? 0 }, (_, shard) => {
+      const found = led.get(shard)
+      if (found === undefined) throw new RoundhouseError('NO_LEADER', { shard })
+      return found
+    })
+    return { shards, heldMs }
+  }
+
+  private async cutHere(step: CutStep): Promise<readonly LedCut[]> {
+    const { host, nodeId, clock } = this.options
+    if (step === 'prepare') await host.checkpointer.checkpointAll(clock.now() + prepareMsMax)
+    else if (step === 'hold') host.hold(holdMsMax)
+    else if (step === 'release') host.release()
+    if (step !== 'mark') return []
+    if (!host.isHolding) throw new RoundhouseError('NOT_READY', { why: 'writes were held for too long' })
+    return [...host.all()].flatMap(replica => {
+      if (replica.group === metaGroup) return []
+      const index = replica.proposeVerify()
+      if (index === null) return []
+      replica.copiedAt = index
+      host.touch(replica)
+      clock.after(copiedMsMax, () => {
+        if (replica.copiedAt === index) replica.copiedAt = null
+      })
+      return [{ shard: replica.group, node: nodeId, index }]
+    })
+  }
+
+  make(shard: number, cut: ShardCut | null): Promise<ShardCopy> {
+    const count = requireJoined(this.options.shardCount())
+    if (!(Number.isInteger(shard) && shard >= 0 && shard < count))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `shard ${shard}`,
+        accepted: `0 to ${count - 1}`,
+      })
+    if (cut !== null) {
+      if (cut.node === this.options.nodeId) return this.makeHere(shard, cut.index)
+      return this.askOther(
+        cut.node,
+        'copy-shard',
+        { shard, index: cut.index },
+        copyMsMax,
+      ) as Promise<ShardCopy>
+    }
+    if (this.options.host.group(shard)?.isLeader) return this.makeHere(shard)
+    return this.askOther(
+      this.options.leaderOf(shard),
+      'copy-shard',
+      { shard },
+      copyMsMax,
+      shard,
+    ) as Promise<ShardCopy>
+  }
+
+  async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
+    const { nodeId, peers, timeoutMsMax } = this.options
+    if (!(length > 0 && length <= copyReadBytesMax && Number.isSafeInteger(position)))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `length ${length}`,
+        accepted: `1 to ${copyReadBytesMax} bytes of a part`,
+      })
+    if (node !== nodeId)
+      return peers.fetchChunk(
+        requireAddress(node, this.options.addressOf(node)),
+        { shard: 0, snapshot, part, position, length },
+        timeoutMsMax,
+      )
+    const bytes = this.held(snapshot, part, position, length)
+    if (bytes === null) throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
+    return bytes
+  }
+
+  async drop(node: string, id: string): Promise<void> {
+    if (node !== this.options.nodeId)
+      await this.askOther(node, 'drop-copy', { id }, 2 * this.options.timeoutMsMax)
+    else this.release(id)
+  }
+
+  /** Of a backup that this node made by itself. */
+  async note(backup: Omit<BackupRecord, 'nodeId'>): Promise<void> {
+    await this.options.meta('META.BACKUP', { nodeId: this.options.nodeId, ...backup } satisfies BackupRecord)
+  }
+
+  async restore(request: RestoreRequest | null): Promise<string> {
+    if (request !== null) await this.options.meta('META.RESTORE', request)
+    return (await this.options.meta<RestoreRecord | null>('META.RESTORE.FIND', {}))?.note ?? ''
+  }
+
+  /** Bytes of a copy that this node has; null: it has none of that id. */
+  held(id: string, part: string, position: number, length: number): Bytes | null {
+    const held = this.copies.get(id)
+    if (held === undefined) return null
+    const known = held.snapshot.manifest.parts.find(({ name }) => name === part)
+    if (known === undefined || position + length > known.bytes)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `part ${JSON.stringify(part)} from ${position}`,
+        accepted: 'bytes of the parts that the copy was announced with',
+      })
+    held.usedAtMs = this.options.clock.now()
+    return held.snapshot.read(part, position, length)
+  }
+
+  /** What other nodes ask; null: something else. */
+  answer(method: string, request: unknown): Promise<unknown> | null {
+    if (method === 'cut') return this.cutHere((request as { step: CutStep }).step)
+    if (method === 'copy-shard') {
+      const { shard, index } = request as { shard: unknown; index?: unknown }
+      return this.makeHere(Number(shard), index === undefined ? null : Number(index))
+    }
+    if (method !== 'drop-copy') return null
+    this.release(String((request as { id: unknown }).id))
+    return Promise.resolve({})
+  }
+
+  dropIdle(): void {
+    const now = this.options.clock.now()
+    for (const [id, { usedAtMs }] of this.copies) if (now - usedAtMs > idleMsMax) this.release(id)
+  }
+
+  stop(): void {
+    this.isStopped = true
+    for (const id of [...this.copies.keys()]) this.release(id)
+  }
+
+  private release(id: string): void {
+    this.copies.get(id)?.snapshot.release()
+    this.copies.delete(id)
+  }
+
+  private async makeHere(shard: number, at: number | null = null): Promise<ShardCopy> {
+    const { host, nodeId, clock } = this.options
+    const replica = host.group(shard)
+    if (replica === undefined || (at === null && !replica.isLeader))
+      throw new RoundhouseError('NOT_LEADER', { shard, leader: this.options.leaderOf(shard), address: null })
+    if (this.copies.size + this.making >= copiesMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'copies of shards', max: copiesMax })
+    this.making++
+    try {
+      await this.checkpointed(replica, at ?? (await this.confirmed(replica)))
+      const snapshot = await replica.state.takeSnapshot()
+      if (this.isStopped) {
+        snapshot.release()
+        throw new RoundhouseError('SHUTTING_DOWN', {})
+      }
+      if (at !== null) {
+        replica.copiedAt = null
+        if (snapshot.manifest.index !== at) {
+          snapshot.release()
+          throw new RoundhouseError('NO_SUCH_TRANSFER', { id: `shard ${shard} at entry ${at}` })
+        }
+      }
+      const { id, term, parts } = snapshot.manifest
+      this.copies.set(id, { snapshot, usedAtMs: clock.now() })
+      return { node: nodeId, id, index: snapshot.manifest.index, term, parts }
+    } finally {
+      this.making--
+    }
+  }
+
+  /** An entry that is applied here, behind all that was acknowledged before the call. */
+  private confirmed(replica: Replica): Promise<number> {
+    const { host, clock, timeoutMsMax } = this.options
+    return new Promise((resolve, reject) => {
+      // What is read does not matter: the leader answers once others have confirmed it, and it has applied what was committed.
+      const settle = (result: Settled) => (result.ok ? resolve(replica.appliedIndex) : reject(result.error))
+      replica.enqueueRead({ command: get, args: [emptyBytes], deadline: clock.now() + timeoutMsMax, settle })
+      host.touch(replica)
+    })
+  }
+
+  /** Resolves when the entry is in a durable checkpoint. */
+  private async checkpointed(replica: Replica, index: number): Promise<void> {
+    const { host, clock } = this.options
+    const untilMs = clock.now() + checkpointMsMax
+    replica.checkpointWantedAt = Math.max(replica.checkpointWantedAt, index)
+    host.touch(replica)
+    while ((replica.state.checkpointed?.index ?? 0) < index) {
+      const isGone = replica.halted !== null || host.replica(replica.id) !== replica
+      if (isGone || clock.now() > untilMs || this.isStopped)
+        throw new RoundhouseError('NOT_READY', { why: `shard ${replica.group} has made no checkpoint` })
+      await sleep(clock, pollMs)
+    }
+  }
+
+  private async askOther(
+    node: string | null,
+    method: string,
+    request: unknown,
+    ms: number,
+    shard = 0,
+  ): Promise<unknown> {
+    const { nodeId, peers } = this.options
+    if (node === null || node === nodeId)
+      throw new RoundhouseError('NOT_LEADER', { shard, leader: null, address: null })
+    return JSON.parse(
+      await peers.ask(
+        requireAddress(node, this.options.addressOf(node)),
+        method,
+        JSON.stringify(request),
+        ms,
+      ),
+    ) as unknown
+  }
+}

@@ -1,0 +1,107 @@
+import { RoundhouseError } from '../../errors.ts'
+import { sleep } from '../../lib/clock.ts'
+import type { ReplaceRequest } from '../../metadata/commands.ts'
+import { metaGroup } from '../../metadata/metadata.ts'
+import type { NodeOptions } from '../node-options.ts'
+import type { VerifyResult } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import { type Controller, isTransient } from './controller.ts'
+import type { NodeTable } from './node-table.ts'
+import type { Verifier } from './verifier.ts'
+
+/** What operators ask for: nodes leave or are replaced, rebalancing pauses, replicas are compared. Each waits out an election. */
+export class Administration {
+  private readonly options: NodeOptions
+  private readonly controller: Controller
+  private readonly nodes: NodeTable
+  private readonly verifier: Verifier
+
+  constructor(options: NodeOptions, controller: Controller, nodes: NodeTable, verifier: Verifier) {
+    this.options = options
+    this.controller = controller
+    this.nodes = nodes
+    this.verifier = verifier
+  }
+
+  /** Runs a command of the meta shard. */
+  execute<Answer>(command: string, request: unknown): Promise<Answer> {
+    return this.retry(() => this.controller.execute<Answer>(command, request))
+  }
+
+  private async retry<Answer>(work: () => Promise<Answer>): Promise<Answer> {
+    const { clock, messageTimeoutMs } = this.options
+    const untilMs = clock.now() + messageTimeoutMs
+    for (;;) {
+      try {
+        return await work()
+      } catch (error) {
+        if (!isTransient(error) || clock.now() > untilMs) throw error
+        await sleep(clock, 100)
+      }
+    }
+  }
+
+  async leave(node: string, allowUnderReplicated: boolean): Promise<void> {
+    const { nodes, settings } = requireJoined(this.controller.register)
+    const members = nodes.filter(each => each.state === 'member')
+    const known = nodes.find(each => each.nodeId === node && each.state !== 'left')
+    if (known === undefined)
+      throw new RoundhouseError('UNKNOWN_NODE', { node, known: members.map(each => each.nodeId).join(' ') })
+    const left = members.filter(each => each !== known).length
+    if (left === 0) throw new RoundhouseError('LEAVE_REFUSED', { node, why: 'it is the last member' })
+    const { replicationFactor } = settings
+    if (left < replicationFactor && members.length >= replicationFactor && !allowUnderReplicated)
+      throw new RoundhouseError('LEAVE_REFUSED', {
+        node,
+        why: `${left} members would be left for a replication factor of ${replicationFactor} (--allow-under-replicated lets it go)`,
+      })
+    await this.execute('META.STATE', { nodeId: node, state: 'leaving' })
+  }
+
+  /**
+   * Gives up a dead node's directory. Under its own name the node may come back with an empty one. If another node replaces
+   * it, which has joined already, the dead one's replicas move as those of any node that leaves.
+   */
+  async replace(dead: string, replacement: string): Promise<void> {
+    const register = requireJoined(this.controller.register)
+    const nodes = register.nodes.filter(each => each.state !== 'left')
+    for (const node of [dead, replacement])
+      if (!nodes.some(each => each.nodeId === node))
+        throw new RoundhouseError('UNKNOWN_NODE', { node, known: nodes.map(each => each.nodeId).join(' ') })
+    if (!this.nodes.isDown(dead))
+      throw new RoundhouseError('REPLACE_REFUSED', {
+        node: dead,
+        why: 'it is not dead: let it leave instead, or stop it and wait until status shows it dead',
+      })
+    if (dead === replacement) {
+      const lost = nodes.find(each => each.nodeId === dead)!
+      const request: ReplaceRequest = { nodeId: dead }
+      await this.execute('META.REPLACE', register.level < 3 ? request : { ...request, storeId: lost.storeId })
+      return
+    }
+    if (nodes.find(each => each.nodeId === replacement)?.state !== 'member' || this.nodes.isDown(replacement))
+      throw new RoundhouseError('REPLACE_REFUSED', {
+        node: dead,
+        why: `${replacement} is not a living member`,
+      })
+    await this.execute('META.STATE', { nodeId: dead, state: 'leaving' })
+  }
+
+  async verify(shard: number): Promise<VerifyResult> {
+    const { shardCount } = requireJoined(this.controller.register).settings
+    if (shard !== metaGroup && !(Number.isInteger(shard) && shard >= 0 && shard < shardCount))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `shard ${shard}`,
+        accepted: `0 to ${shardCount - 1}, or ${metaGroup} for the meta shard`,
+      })
+    return this.retry(() => this.verifier.verify(shard))
+  }
+
+  /** Resolves when this node's copy of the register shows it too, or should by now. */
+  async pauseRebalance(isPaused: boolean): Promise<void> {
+    const { clock } = this.options
+    await this.execute('META.PAUSE', { isPaused })
+    const untilMs = clock.now() + 1_000
+    while (this.controller.register?.isPaused !== isPaused && clock.now() < untilMs) await sleep(clock, 10)
+  }
+}

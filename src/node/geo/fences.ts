@@ -1,0 +1,161 @@
+import type { Command, ListItem, Reply } from '../../commands/command.ts'
+import { readFenceName, readFenceRequest } from '../../commands/geo/fence-request.ts'
+import { fenceSet } from '../../commands/geo/fence-set.ts'
+import { geoFenceCreate } from '../../commands/geo/geo-fence-create.ts'
+import { geoFenceDelete } from '../../commands/geo/geo-fence-delete.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { Shape } from '../../geometry/area.ts'
+import type { Fence } from '../../keyspace/geo/fences.ts'
+import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
+import type { CreateFenceRequest, DeleteFenceRequest, KnownFences } from '../../metadata/fences.ts'
+import { metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
+import { partitionIn, partitionKey } from '../../metadata/partition-slots.ts'
+import type { Host } from '../../shard/host.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+
+/**
+ * Fences as clients know them. The catalogue decides which there are; then every shard is given all of them, by an entry of
+ * its own. The call that creates one waits for that. A shard that can't be reached meanwhile hears of it from its leader, which
+ * compares what the shard has with the register now and then.
+ */
+export interface FencesOptions extends Pick<NodeContext, 'log' | 'register' | 'meta'> {
+  readonly host: Pick<Host, 'all'>
+  readonly execute: (call: Call) => Promise<CallResult>
+  /** Makes a stream with a partition in each shard, where there is none of that name; one that is there may get more of them. */
+  readonly streamInAllShards: (name: string, maySpread: boolean) => Promise<StreamRecord>
+}
+
+const shardsAtOnce = 32
+const callMs = 5_000
+/** Of a refusal. */
+const shardsShownMax = 8
+
+/** As clients write areas. */
+function areaOf(shape: Shape): unknown {
+  if (shape.kind === 'polygon') return { polygon: shape.corners }
+  if (shape.kind === 'circle') {
+    const { latitude, longitude, meters } = shape
+    return { circle: { latitude, longitude, meters } }
+  }
+  const { latitudes, west, east } = shape
+  return { box: { south: Math.min(...latitudes), west, north: Math.max(...latitudes), east } }
+}
+
+/** Not of the clients' table: what a replica has, however old. */
+const fenceVersion: Command = {
+  ...{ name: 'FENCE.VERSION', summary: 'Which fences a shard has', usage: '', arity: { min: 0, max: 0 } },
+  ...{ keys: 'none', access: 'read', isInternal: true },
+  run: keyspace => ({ kind: 'count', count: keyspace.fences.version }),
+}
+
+export class Fences {
+  private readonly options: FencesOptions
+  private isSweeping = false
+
+  /** How often the node is to call `sweep`, ms. */
+  static readonly sweepMs = 5_000
+
+  constructor(options: FencesOptions) {
+    this.options = options
+  }
+
+  /** Runs a command whose keys are the `catalogue`'s. */
+  async execute(command: Command, args: readonly Bytes[]): Promise<CallResult> {
+    return { reply: await this.run(command, args), revision: 0, lagMs: 0 }
+  }
+
+  private run(command: Command, args: readonly Bytes[]): Promise<Reply> {
+    if (command === geoFenceCreate) return this.create(args)
+    if (command === geoFenceDelete) return this.delete(args)
+    return this.list(args)
+  }
+
+  private async create(args: readonly Bytes[]): Promise<Reply> {
+    const { meta, streamInAllShards } = this.options
+    const { isSpread, ...wanted } = readFenceRequest(args)
+    const { id: streamId } = await streamInAllShards(wanted.stream, isSpread)
+    await meta('META.FENCE.CREATE', { ...wanted, streamId } satisfies CreateFenceRequest)
+    await this.sendToAllShards(`fence ${wanted.name}`)
+    return { kind: 'success', success: true }
+  }
+
+  private async delete([namespace, name]: readonly Bytes[]): Promise<Reply> {
+    const wanted: DeleteFenceRequest = readFenceName(namespace!, name!)
+    const wasThere = await this.options.meta<boolean>('META.FENCE.DELETE', wanted)
+    // Also where there is none: an earlier call may have been interrupted here.
+    await this.sendToAllShards(`the end of fence ${wanted.name}`)
+    return { kind: 'count', count: wasThere ? 1 : 0 }
+  }
+
+  private async list([namespace]: readonly Bytes[]): Promise<Reply> {
+    const { fences } = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
+    const own = fences.filter(each => each.namespace === toLatin1(namespace!))
+    const items = own.map(({ name, stream, shape, detect }): ListItem => {
+      const text = JSON.stringify({ stream, area: areaOf(shape), detect })
+      return { key: fromUtf8(name), value: fromUtf8(text) }
+    })
+    return { kind: 'list', items }
+  }
+
+  /** Resolves when every shard has what the catalogue has now. Throws NOT_EVERYWHERE, which names the others. */
+  private async sendToAllShards(what: string): Promise<void> {
+    const catalogue = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
+    if (catalogue.version === 0) return
+    const { shardCount } = requireJoined(this.options.register()).settings
+    const left = Array.from({ length: shardCount }, (_, shard) => shard)
+    const failed: number[] = []
+    let why = ''
+    const work = async () => {
+      for (let shard = left.pop(); shard !== undefined; shard = left.pop())
+        try {
+          await this.tell(shard, catalogue)
+        } catch (error) {
+          failed.push(shard)
+          why = (error as Error).message
+        }
+    }
+    await Promise.all(Array.from({ length: shardsAtOnce }, work))
+    if (failed.length === 0) return
+    const shards = failed.sort((a, b) => a - b)
+    const shown = shards.slice(0, shardsShownMax).join(', ')
+    const more = shards.length > shardsShownMax ? ` and ${shards.length - shardsShownMax} more` : ''
+    throw new RoundhouseError('NOT_EVERYWHERE', { what, shards: shown + more, why })
+  }
+
+  private async tell(shard: number, { version, fences, streams }: KnownFences): Promise<void> {
+    const { shardCount } = requireJoined(this.options.register()).settings
+    const byId = new Map(streams.map(each => [each.id, each]))
+    const own = fences.flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
+      const stream = byId.get(streamId)
+      const partition = stream === undefined ? null : partitionIn(stream, shard, shardCount)
+      if (stream === undefined || partition === null) return []
+      const key = toLatin1(partitionKey(stream, partition))
+      return [{ ...fence, events: { stream: streamId, partition, key } }]
+    })
+    const args = [fromUtf8(String(version)), fromUtf8(JSON.stringify(own))]
+    await this.options.execute({ ...plainCall(fenceSet.name, args, callMs), shard })
+  }
+
+  /** Gives the shards led here what they have missed. */
+  async sweep(): Promise<void> {
+    const { host, log } = this.options
+    const register = this.options.register()
+    if (this.isSweeping || register?.fences === undefined) return
+    const catalogue: KnownFences = { ...register.fences, streams: [...register.streams.values()] }
+    this.isSweeping = true
+    try {
+      for (const replica of [...host.all()]) {
+        if (!replica.isLeader || replica.group === metaGroup) continue
+        const known = replica.peek(fenceVersion, [])
+        if (known?.kind === 'count' && Number(known.count) < catalogue.version)
+          await this.tell(replica.group, catalogue)
+      }
+    } catch (error) {
+      log.debug('fences are sent again later', { error: (error as Error).message })
+    } finally {
+      this.isSweeping = false
+    }
+  }
+}

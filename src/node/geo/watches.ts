@@ -1,0 +1,157 @@
+import type { ListItem } from '../../commands/command.ts'
+import { type AreaCursor, readAreaCursor, writeAreaCursor } from '../../commands/geo/area-cursor.ts'
+import { checkNamespace, positionText, readAreaQuery } from '../../commands/geo/arguments.ts'
+import { RoundhouseError } from '../../errors.ts'
+import type { Area } from '../../geometry/area.ts'
+import { movementsOf, readMovement } from '../../keyspace/geo/movements.ts'
+import type { Change } from '../../keyspace/watch/changes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+import type { OpenWatch, ThingWatchOptions, ThingWatchService, WatchResult } from '../watch/ports.ts'
+import type { Watches } from '../watch/watches.ts'
+
+/**
+ * Located things as they move: what a watch of a namespace tells, seen from an area. A change's key is the thing's id, its
+ * type what happened (enter, inside, exit) and its value where, as GEO.GET has it.
+ *
+ * A watch may begin with what is there: it comes shard by shard, and then what came after the revision that it was of: no
+ * thing is left out between the two, and none comes twice.
+ */
+export interface ThingWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
+  /** Of things. */
+  readonly watches: Pick<Watches, 'open'>
+  readonly router: Pick<Router, 'execute'>
+}
+
+const shardsAtOnce = 16
+const pageThings = 10_000
+
+/** Of a shard: behind this id, things were given as of this revision; null: from the first on. */
+interface Given {
+  readonly behind: string | null
+  readonly revision: number
+}
+
+export class ThingWatches implements ThingWatchService {
+  private readonly options: ThingWatchesOptions
+
+  constructor(options: ThingWatchesOptions) {
+    this.options = options
+  }
+
+  async open({ namespace, area, from, onThings, signal }: ThingWatchOptions): Promise<OpenWatch> {
+    checkNamespace(namespace)
+    const query = readAreaQuery(area)
+    const { watches, clock } = this.options
+    const given = onThings === undefined ? null : await this.give(namespace, area, onThings, signal)
+    const places = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
+    const watch = await watches.open({
+      ...{ key: null, prefix: fromLatin1(movementsOf(toLatin1(namespace))), isSpread: true },
+      from: places ?? from,
+      ...(signal === undefined ? {} : { signal }),
+    })
+    return new ThingWatch(watch, query.area, given, clock)
+  }
+
+  private async give(
+    namespace: Bytes,
+    area: readonly Bytes[],
+    onThings: NonNullable<ThingWatchOptions['onThings']>,
+    signal: AbortSignal | undefined,
+  ): Promise<Map<number, readonly Given[]>> {
+    const shardCount = requireJoined(this.options.shardCount())
+    const given = new Map<number, readonly Given[]>()
+    let next = 0
+    const work = async () => {
+      while (next < shardCount && signal?.aborted !== true) {
+        const shard = next++
+        given.set(shard, await this.giveShard(shard, [namespace, ...area], onThings, signal))
+      }
+    }
+    await Promise.all(Array.from({ length: shardsAtOnce }, work))
+    return given
+  }
+
+  private async giveShard(
+    shard: number,
+    args: readonly Bytes[],
+    onThings: NonNullable<ThingWatchOptions['onThings']>,
+    signal: AbortSignal | undefined,
+  ): Promise<readonly Given[]> {
+    const given: Given[] = []
+    const words = ['LIMIT', String(pageThings), 'CURSOR'].map(fromLatin1)
+    for (let cursor: AreaCursor = { shard, after: null, view: 0 }; ; ) {
+      const { reply } = await this.options.router.execute({
+        ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
+        shard,
+        ...(signal === undefined ? {} : { signal }),
+      })
+      if (reply.kind !== 'list' || reply.cursor === undefined)
+        throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the answer of another node' })
+      const next = readAreaCursor(reply.cursor)
+      // Another one than the page before: the shard's leader has changed.
+      if (given.at(-1)?.revision !== next.view)
+        given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
+      if (reply.items.length > 0) await onThings(reply.items as readonly Required<ListItem>[])
+      if (next.shard !== shard) return given
+      cursor = next
+    }
+  }
+}
+
+class ThingWatch implements OpenWatch {
+  private readonly watch: OpenWatch
+  private readonly area: Area
+  private readonly given: ReadonlyMap<number, readonly Given[]> | null
+  private readonly clock: Clock
+
+  constructor(
+    watch: OpenWatch,
+    area: Area,
+    given: ReadonlyMap<number, readonly Given[]> | null,
+    clock: Clock,
+  ) {
+    this.watch = watch
+    this.area = area
+    this.given = given
+    this.clock = clock
+  }
+
+  get cursor(): ReadonlyMap<number, number> {
+    return this.watch.cursor
+  }
+
+  async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
+    const untilMs = this.clock.now() + waitMs
+    for (;;) {
+      const news = await this.watch.next(bytesMax, Math.max(0, untilMs - this.clock.now()))
+      if (news.kind === 'idle') return news
+      const changes = news.changes.flatMap(each => this.seen(news.shard, each))
+      if (changes.length > 0) return { ...news, changes }
+      if (this.clock.now() >= untilMs) return { kind: 'idle' }
+    }
+  }
+
+  close(): void {
+    this.watch.close()
+  }
+
+  /** A change as the area sees it; nothing where neither the old nor the new position is in it. */
+  private seen(shard: number, change: Change): Change[] {
+    const { id, to, from } = readMovement(change.key)
+    const was = from !== null && this.area.contains(from)
+    const is = to !== null && this.area.contains(to)
+    if ((!was && !is) || this.wasGiven(shard, id, change.index)) return []
+    const type = is ? (was ? 'inside' : 'enter') : 'exit'
+    return [{ ...change, key: id, type, value: fromLatin1(positionText((to ?? from)!)) }]
+  }
+
+  private wasGiven(shard: number, id: string, index: number): boolean {
+    const part = this.given?.get(shard)?.findLast(({ behind }) => behind === null || id > behind)
+    return part !== undefined && index <= part.revision
+  }
+}

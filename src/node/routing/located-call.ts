@@ -1,0 +1,34 @@
+import type { Outcome } from '../../commands/machine/packed-calls.ts'
+import type { Call } from '../ports.ts'
+import type { ShardContext } from './context.ts'
+import type { Part } from './parts.ts'
+
+/** A call whose keys all live in one shard, the time that it has, and what its attempts have shown. */
+export interface LocatedCall extends Part {
+  readonly call: Call
+  readonly timeoutMs: number
+  /** On the node's monotonic clock. */
+  readonly deadline: number
+  /** Of an attempt that was made ahead of its turn. */
+  outcome: Outcome | null
+  /** The error of the first attempt that may have been applied. */
+  unknown: Error | null
+}
+
+export function locate(
+  { shard, command, args }: Part,
+  call: Call,
+  { clock, timeoutMsMax }: Pick<ShardContext, 'clock' | 'timeoutMsMax'>,
+): LocatedCall {
+  const timeoutMs = Math.min(call.timeoutMs, timeoutMsMax)
+  return {
+    shard,
+    command,
+    args,
+    call,
+    timeoutMs,
+    deadline: clock.now() + timeoutMs,
+    outcome: null,
+    unknown: null,
+  }
+}

@@ -1,0 +1,273 @@
+import { shardOfSlot, slotCount, slotOf } from '../../api/slot.ts'
+import type { Command, GatherPart, Plan, Reply } from '../../commands/command.ts'
+import { planAcross } from '../../commands/shared/across.ts'
+import { argsOfPart, keysOf } from '../../commands/shared/scatter.ts'
+import { type ParsedCall, parseCall } from '../../commands/table.ts'
+import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
+import { Keyspace } from '../../keyspace/keyspace.ts'
+import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { Durations } from '../../lib/durations.ts'
+import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import { answerParts, encodePart, type Part, partsCommand, readParts } from './parts.ts'
+import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
+
+/**
+ * From a call to its shards: key → slot → shard. A call with keys of several shards is scattered, and its answers are
+ * gathered. The way on to each leader is shard-calls.ts.
+ */
+export interface RouterOptions extends ShardCallsOptions {
+  /** Runs what is the catalogue's. */
+  readonly catalogue: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
+}
+
+/** Calls in progress at this node; further ones are refused. */
+export const callsMax = 20_000
+/** Argument bytes of the calls under way. */
+export const callBytesMax = 256 * 1024 * 1024
+
+const empty = new Keyspace(new MemoryRows())
+
+export class Router {
+  private readonly options: RouterOptions
+  readonly counters = { calls: 0, forwarded: 0, retried: 0, refused: 0 }
+  /** Of clients' calls, by command. */
+  readonly durations = new Durations()
+  /** Those of them that failed, by kind of error. */
+  readonly failures = new Map<ErrorKind | 'internal', number>()
+  /** Keys of clients' calls by their slots, since somebody set them to 0. */
+  readonly slotCalls = new Uint32Array(slotCount)
+  private underWay = 0
+  private bytesUnderWay = 0
+  readonly shards: ShardCalls
+
+  constructor(options: RouterOptions) {
+    this.options = options
+    this.shards = new ShardCalls(options, this.counters)
+  }
+
+  /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. */
+  async execute(call: Call): Promise<CallResult> {
+    const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked)
+    checkSession(call)
+    const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
+    if (this.underWay >= callsMax) this.overloaded('calls under way', callsMax)
+    if (this.bytesUnderWay + bytes > callBytesMax) this.overloaded('bytes under way', callBytesMax)
+    this.counters.calls++
+    this.underWay++
+    this.bytesUnderWay += bytes
+    const beganMs = this.options.clock.now()
+    try {
+      return await this.run(parsed, call)
+    } catch (error) {
+      // The node that the client asked counts it.
+      if (call.hops === 0) this.countFailure(error)
+      throw error
+    } finally {
+      this.underWay--
+      this.bytesUnderWay -= bytes
+      if (call.hops === 0) this.durations.observe(parsed.command.name, this.options.clock.now() - beganMs)
+    }
+  }
+
+  /** Calls that are not answered yet. */
+  get callsUnderWay(): number {
+    return this.underWay
+  }
+
+  private countFailure(error: unknown): void {
+    const kind = hasCode(error) ? error.kind : 'internal'
+    this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)
+  }
+
+  private overloaded(what: string, max: number): never {
+    this.counters.refused++
+    throw new RoundhouseError('OVERLOADED', { what, max })
+  }
+
+  private run({ command, args }: ParsedCall, call: Call): Promise<CallResult> | CallResult {
+    if (command.keys === 'catalogue') return this.options.catalogue(command, args)
+    if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
+    const shardCount = requireJoined(this.options.shardCount())
+    if (call.shard !== null) {
+      if (call.shard >= shardCount)
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: `shard ${call.shard}`,
+          accepted: `0 to ${shardCount - 1}`,
+        })
+      return this.shards.run({ shard: call.shard, command, args }, call)
+    }
+    if (command.keys === 'every-shard') {
+      const shards = Array.from({ length: shardCount }, (_, shard) => shard)
+      return this.scatter(
+        command,
+        args,
+        call,
+        shards.map(shard => ({ shard, args, positions: [] })),
+      )
+    }
+    if (command.plan !== undefined)
+      return this.follow(command, command.plan(args, shardCount, this.options.random), call)
+    const keys = keysOf(command, args)
+    const slot = slotOf(keys[0]!)
+    this.slotCalls[slot]!++
+    const first = shardOfSlot(slot, shardCount)
+    if (keys.length === 1) return this.shards.run({ shard: first, command, args }, call)
+    const places = new Map<number, number[]>()
+    for (const [position, key] of keys.entries()) {
+      const slot = slotOf(key)
+      if (position > 0) this.slotCalls[slot]!++
+      const shard = shardOfSlot(slot, shardCount)
+      const positions = places.get(shard)
+      if (positions === undefined) places.set(shard, [position])
+      else positions.push(position)
+    }
+    if (places.size === 1) return this.shards.run({ shard: first, command, args }, call)
+    if (command.across !== undefined) return this.follow(command, planAcross(command, args, shardCount), call)
+    const parts = [...places].map(([shard, positions]) => ({
+      shard,
+      positions,
+      args: argsOfPart(command, args, positions),
+    }))
+    return this.scatter(command, args, call, parts)
+  }
+
+  private async scatter(
+    command: Command,
+    args: readonly Bytes[],
+    call: Call,
+    parts: readonly {
+      readonly shard: number
+      readonly args: readonly Bytes[]
+      readonly positions: readonly number[]
+    }[],
+  ): Promise<CallResult> {
+    const results = await Promise.allSettled(
+      this.runParts(
+        parts.map(part => ({ ...part, command })),
+        call,
+      ),
+    )
+    const gathered: GatherPart[] = []
+    let lagMs = 0
+    let revision = 0
+    for (const [i, result] of results.entries()) {
+      // Some parts may have been applied: the call as a whole is neither done nor undone.
+      if (result.status === 'rejected') throw this.partly(command, result.reason as Error, results.length)
+      gathered.push({ positions: parts[i]!.positions, reply: result.value.reply })
+      lagMs = Math.max(lagMs, result.value.lagMs)
+      revision = Math.max(revision, result.value.revision)
+    }
+    return { reply: command.gather!(gathered, args), revision, lagMs }
+  }
+
+  /** A call that goes from shard to shard, within the time of one. */
+  private async follow(command: Command, plan: Plan, call: Call): Promise<CallResult> {
+    const { clock } = this.options
+    const deadline = clock.now() + Math.min(call.timeoutMs, this.options.timeoutMsMax)
+    let step: Plan | Reply = plan
+    let lagMs = 0
+    let revision = 0
+    while ('ask' in step) {
+      // One that writes to a shard again and again would meet its own first answer there.
+      const session = command.keys === 'shard-by-shard' ? null : call.session
+      const within = { ...call, ...signalOf(call), session, timeoutMs: Math.max(1, deadline - clock.now()) }
+      const parts = step.ask.map(({ shard, command: name, args }) => ({
+        shard,
+        command: name === undefined ? command : parseCall(name, args, this.options.commands).command,
+        args,
+      }))
+      const results = await Promise.all(this.runParts(parts, within))
+      for (const result of results) {
+        lagMs = Math.max(lagMs, result.lagMs)
+        revision = Math.max(revision, result.revision)
+      }
+      step = step.next(results.map(({ reply }) => reply))
+    }
+    return { reply: step, revision, lagMs }
+  }
+
+  /** Side by side. Reads of shards that one other node leads are one request to it (parts.ts). */
+  private runParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
+    const { clock, candidates } = this.options
+    const isTogether = (part: Part) => part.command.access === 'read' && !this.shards.leadsHere(part.shard)
+    const byNode = new Map<string, Part[]>()
+    if (call.read === 'linearizable' && call.forward && call.order === undefined)
+      for (const part of parts.filter(isTogether)) {
+        const [node] = candidates(part.shard)
+        if (node === undefined) continue
+        if (!byNode.has(node)) byNode.set(node, [])
+        byNode.get(node)!.push(part)
+      }
+    const untilMs = clock.now() + Math.min(call.timeoutMs, this.options.timeoutMsMax)
+    const answers = new Map<Part, Promise<CallResult | null>>()
+    for (const [node, several] of byNode) {
+      if (several.length === 1) continue
+      const answer = this.askTogether(node, several, call).catch(() => [])
+      for (const [i, part] of several.entries())
+        answers.set(
+          part,
+          answer.then(found => found[i] ?? null),
+        )
+    }
+    const runAlone = (part: Part) => {
+      const timeoutMs = Math.max(1, untilMs - clock.now())
+      return this.shards.run(part, { ...call, ...signalOf(call), timeoutMs })
+    }
+    // Begun at once where nothing is waited for: calls with an order enter it here.
+    return parts.map(
+      part => answers.get(part)?.then(found => found ?? runAlone(part)) ?? this.shards.run(part, call),
+    )
+  }
+
+  private async askTogether(
+    node: string,
+    parts: readonly Part[],
+    call: Call,
+  ): Promise<readonly (CallResult | null)[]> {
+    const address = this.options.addressOf(node)
+    if (address === null) return []
+    this.counters.forwarded++
+    const request = {
+      ...plainCall(partsCommand, parts.map(encodePart), call.timeoutMs),
+      hops: 1,
+      forward: false,
+    }
+    const { shard } = parts[0]!
+    const answer = this.options.peers.execute(address, request)
+    const { reply } = await this.shards.forwarded.waitFor(answer, shard, node, node)
+    return readParts(reply)
+  }
+
+  /** What another node's `askTogether` asks. */
+  answerParts(call: Call): Promise<CallResult> {
+    const { read, hops, timeoutMs } = call
+    return answerParts(call.args, ({ command, args, shard }) =>
+      this.execute({ command, args, session: null, read, forward: false, hops, shard, timeoutMs }),
+    )
+  }
+
+  private partly(command: Command, error: Error, parts: number): Error {
+    if (command.access === 'read' || parts === 1) return error
+    return new RoundhouseError('OUTCOME_UNKNOWN', {
+      why: `a part of ${command.name}, which is not atomic over ${parts} shards, failed: ${error.message}`,
+    })
+  }
+}
+
+function signalOf({ signal }: Call): Pick<Call, 'signal'> {
+  return signal === undefined ? {} : { signal }
+}
+
+/** 16 bytes and a sequence from 1 up; anything else is no session. */
+function checkSession({ session }: Call): void {
+  if (session === null) return
+  const { id, sequence, ackedBelow } = session
+  const isSequence = Number.isSafeInteger(sequence) && sequence >= 1
+  if (id.length !== 16 || !isSequence || !Number.isSafeInteger(ackedBelow) || ackedBelow < 0)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'session',
+      accepted: '16 bytes, with a sequence from 1 up',
+    })
+}

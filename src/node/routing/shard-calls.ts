@@ -1,0 +1,357 @@
+import type { Command, Reply } from '../../commands/command.ts'
+import type { Operation } from '../../commands/machine/envelope.ts'
+import type { Outcome } from '../../commands/machine/packed-calls.ts'
+import { levelOf, wideLevel } from '../../commands/machine/release.ts'
+import { atomicReply } from '../../commands/server/atomic.ts'
+import { parseCall } from '../../commands/table.ts'
+import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
+import { refuseAbove } from '../../metadata/feature-level.ts'
+import type { Register } from '../../metadata/metadata.ts'
+import type { Settled } from '../../shard/proposal.ts'
+import type { Replica } from '../../shard/replica.ts'
+import type { Call, CallResult } from '../ports.ts'
+import { requireAddress } from '../require.ts'
+import type { Turn } from './call-order.ts'
+import type { ShardContext } from './context.ts'
+import { isRefusedEarly, isTransient, isUnknown, isWithoutLeader } from './failed-calls.ts'
+import { ForwardedCalls } from './forwarded-calls.ts'
+import { type LocatedCall, locate } from './located-call.ts'
+import type { Part } from './parts.ts'
+import {
+  batchCommand,
+  batchOf,
+  decodeBatch,
+  decodeOutcomes,
+  encodeBatch,
+  encodeOutcomes,
+  mayBeBatched,
+} from './write-batch.ts'
+
+/**
+ * From a shard to its leader. What this node leads goes to its replica, the rest is forwarded once. A definite refusal
+ * (nothing was appended anywhere) is tried again, here or elsewhere, until the call's time is up; an unknown outcome only
+ * where a session makes the retry harmless.
+ */
+export interface ShardCallsOptions extends ShardContext {
+  readonly register: () => Pick<Register, 'level' | 'nodes'> | null
+  /** Of the leader that is known; 0: none is, and the first candidate is a guess. */
+  readonly leaderTerm: (shard: number) => number
+  /** Whether enough of the shard's voters can be reached from here. */
+  readonly hasQuorum: (shard: number) => boolean
+}
+
+/** Pause before the next try, ms: grows to the maximum while an election runs. */
+const retryPauseMs = { min: 5, max: 100 }
+const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']
+
+/** The node that a call asks next: the likeliest leader, then the others in turn, until another leader is known. */
+class LeaderSearch {
+  private likeliest: string | null = null
+  private term = 0
+  private tries = 0
+
+  next(candidates: readonly string[], term: number): string | null {
+    const [first = null] = candidates
+    if (first !== this.likeliest || term > this.term) this.tries = 0
+    this.likeliest = first
+    this.term = term
+    return candidates[this.tries++ % Math.max(1, candidates.length)] ?? null
+  }
+}
+
+export class ShardCalls {
+  private readonly options: ShardCallsOptions
+  private readonly counters: { forwarded: number; retried: number }
+  /** Writes brought to a shard's leader here, and those that it did not commit, by kind of error. */
+  readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
+  readonly forwarded: ForwardedCalls
+
+  constructor(options: ShardCallsOptions, counters: ShardCalls['counters']) {
+    this.options = options
+    this.counters = counters
+    const { clock, candidates, leaderTerm, nodeId } = options
+    this.forwarded = new ForwardedCalls({
+      ...{ clock, leaderTerm, isCutOff: shard => this.isCutOff(shard) },
+      leaderOf: shard => (this.leadsHere(shard) ? nodeId : (candidates(shard)[0] ?? null)),
+    })
+  }
+
+  /** Runs a command whose keys all live in one shard. */
+  run(part: Part, call: Call): Promise<CallResult> {
+    const located = locate(part, call, this.options)
+    const replica = this.options.host.group(part.shard)
+    const isLeader = replica?.isLeader === true
+    const isRead = part.command.access === 'read'
+    const turn = call.order?.enter(part.shard, isLeader && !isRead ? replica.raft.term : null, isRead) ?? null
+    if (!isLeader || turn?.previous != null || (isRead && call.read === 'stale'))
+      return this.runInTurn(located, turn)
+    // Most calls: for a leader that is here, and there is nothing to wait for. One promise serves.
+    return new Promise(resolve => {
+      this.begin(replica, located, outcome => {
+        if (outcome instanceof Error) {
+          located.outcome = outcome
+          resolve(this.runInTurn(located, turn))
+        } else {
+          turn?.leave()
+          resolve(outcome)
+        }
+      })
+    })
+  }
+
+  /** After those that are to go before it, and again while that is of use. */
+  private async runInTurn(located: LocatedCall, turn: Turn | null): Promise<CallResult> {
+    const { shard, command, call, deadline, timeoutMs } = located
+    const { clock, random } = this.options
+    const isRead = command.access === 'read'
+    const search = new LeaderSearch()
+    try {
+      // A write lets a moment pass even where none is before it: those that were read with it line up behind it.
+      if (turn !== null && located.outcome === null && (turn.previous !== null || mayBeBatched(located))) {
+        turn.waiting = located
+        await turn.previous
+        turn.waiting = null
+        if (located.outcome === null && this.isOver(located))
+          throw (
+            located.unknown ??
+            new RoundhouseError('NOT_READY', { why: 'the turn of the call did not come in time' })
+          )
+      }
+      for (let attempt = 0; ; attempt++) {
+        try {
+          const { outcome } = located
+          located.outcome = null
+          if (outcome instanceof Error) throw outcome
+          return outcome ?? (await this.attempt(located, turn, search))
+        } catch (error) {
+          if (!(error instanceof Error)) throw error
+          if (!isRead && isUnknown(error)) located.unknown ??= error
+          const { unknown } = located
+          // An earlier try may have been applied: that a later one was refused before it began does not undo that.
+          const isBehind = this.isBehind(error, located)
+          const reported = unknown !== null && isRefusedEarly(error) ? unknown : error
+          if (!isTransient(error, isRead || call.session !== null) && !isBehind) throw reported
+          if (!call.forward && !this.leadsHere(shard)) throw reported
+          if (this.isCutOff(shard))
+            throw isWithoutLeader(reported) ? new RoundhouseError('NO_LEADER', { shard }) : reported
+          const pauseMs = Math.min(retryPauseMs.max, retryPauseMs.min * 2 ** attempt) * (0.5 + random.next())
+          if (clock.now() + pauseMs >= deadline || call.signal?.aborted === true)
+            throw this.outOfTime(shard, reported, timeoutMs)
+          this.counters.retried++
+          const before = turn?.retry() ?? null
+          await sleep(clock, pauseMs)
+          if (before !== null) await before
+          if (this.isOver(located)) throw this.outOfTime(shard, reported, timeoutMs)
+        }
+      }
+    } finally {
+      turn?.leave()
+    }
+  }
+
+  /** While a call waits its caller may go, or its time: what it does not ask for any more is not begun, nor forwarded. */
+  private isOver({ call, deadline }: LocatedCall): boolean {
+    return call.signal?.aborted === true || this.options.clock.now() >= deadline
+  }
+
+  /**
+   * The leader has not heard yet of the level that the cluster has reached: it will in a moment, and nothing was
+   * proposed.
+   */
+  private isBehind(error: Error, { command, args }: Part): boolean {
+    if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
+    const operations = command.operations?.(args) ?? [{ command: command.name, args }]
+    const needed = levelOf(neededBy(command, operations), this.options.commands)
+    return (this.options.register()?.level ?? 1) >= needed
+  }
+
+  private outOfTime(shard: number, last: Error, waitedMs: number): Error {
+    if (isWithoutLeader(last))
+      return new RoundhouseError('NO_LEADER', { shard, waitedMs: Math.round(waitedMs) })
+    return last
+  }
+
+  leadsHere(shard: number): boolean {
+    return this.options.host.group(shard)?.isLeader ?? false
+  }
+
+  /** No node that could answer is reachable from here: the caller should ask another node instead of waiting. */
+  private isCutOff(shard: number): boolean {
+    return !this.leadsHere(shard) && !this.options.hasQuorum(shard)
+  }
+
+  private get isWide(): boolean {
+    return (this.options.register()?.level ?? 1) >= wideLevel
+  }
+
+  private attempt(
+    located: LocatedCall,
+    turn: Turn | null,
+    search: LeaderSearch,
+  ): Promise<CallResult> | CallResult {
+    const { shard, command, args, call } = located
+    const { host } = this.options
+    const isStale = command.access === 'read' && call.read === 'stale'
+    const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
+    if (isStale && replica !== null) {
+      const { reply, index, lagMs } = replica.readStale(command, args)
+      return { reply, revision: index, lagMs }
+    }
+    const batch = turn !== null && this.isWide ? batchOf(located, turn, each => this.isOver(each)) : [located]
+    if (replica?.isLeader) return this.beginAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
+    const leader = this.findLeader(located, search)
+    if (batch.length === 1) return this.forward(leader, located, command.name, args)
+    this.counters.forwarded += batch.length - 1
+    return this.forward(leader, located, batchCommand, [encodeBatch(batch)]).then(
+      ({ reply }) => shareOut(batch, decodeOutcomes(reply, batch.length)),
+      (error: Error) => {
+        if (hasCode(error, 'UNKNOWN_COMMAND')) return this.forward(leader, located, command.name, args)
+        return shareOut(
+          batch,
+          batch.map(() => error),
+        )
+      },
+    )
+  }
+
+  /** The node to forward it to. Throws where there is none, or it may not be forwarded. */
+  private findLeader({ shard, call }: LocatedCall, search: LeaderSearch): Leader {
+    if (call.hops > 0) throw new RoundhouseError('HOP_LIMIT', { shard })
+    const candidates = this.options.candidates(shard)
+    const likeliest = candidates[0] ?? null
+    const node = search.next(candidates, this.options.leaderTerm(shard))
+    if (!call.forward || node === null) {
+      const address = likeliest === null ? null : this.options.clientAddressOf(likeliest)
+      throw new RoundhouseError('NOT_LEADER', { shard, leader: likeliest, address })
+    }
+    if (this.isCutOff(shard)) throw new RoundhouseError('NO_LEADER', { shard })
+    return { node, likeliest, address: requireAddress(node, this.options.addressOf(node)) }
+  }
+
+  private forward(
+    leader: Leader,
+    located: LocatedCall,
+    command: string,
+    args: readonly Bytes[],
+  ): Promise<CallResult> {
+    const { shard, deadline } = located
+    const { session, read } = located.call
+    const timeoutMs = Math.max(1, deadline - this.options.clock.now())
+    this.counters.forwarded++
+    const call: Call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs }
+    const answer = this.options.peers.execute(leader.address, call)
+    if (located.command.access !== 'read' && session === null) return answer
+    return this.forwarded.waitFor(answer, shard, leader.node, leader.likeliest)
+  }
+
+  /** A batch that another node forwards. Nothing of it is tried again here: that node keeps the order. */
+  async answerBatch(call: Call): Promise<CallResult> {
+    const shard = call.shard ?? 0
+    const replica = this.options.host.group(shard)
+    if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
+      throw new RoundhouseError('HOP_LIMIT', { shard })
+    const batch = decodeBatch(call).map(each => {
+      const { command, args } = parseCall(each.command, each.args, this.options.commands)
+      return locate({ shard, command, args }, each, this.options)
+    })
+    if (!batch.every(mayBeBatched))
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'batch',
+        accepted: 'writes of keys, with sessions',
+      })
+    return encodeOutcomes(await this.beginAll(replica, batch))
+  }
+
+  /**
+   * They enter the log in their order, and none does behind one that was kept out of it: if the answer is lost, that one is
+   * tried again, and must not come after its successor.
+   */
+  private beginAll(replica: Replica, batch: readonly LocatedCall[]): Promise<Outcome[]> {
+    return new Promise(resolve => {
+      const outcomes = new Array<Outcome>(batch.length)
+      let left = batch.length
+      let firstRefused = batch.length
+      for (const [i, located] of batch.entries()) {
+        const settle = (outcome: Outcome) => {
+          if (outcome instanceof Error) firstRefused = Math.min(firstRefused, i)
+          outcomes[i] = outcome
+          if (--left === 0) resolve(outcomes)
+        }
+        this.begin(replica, located, settle, () => firstRefused < i)
+      }
+    })
+  }
+
+  /** Gives it to the shard's leader, which is here. */
+  private begin(
+    replica: Replica,
+    { command, args, call, deadline }: LocatedCall,
+    done: (outcome: Outcome) => void,
+    isWithdrawn?: () => boolean,
+  ): void {
+    const settle = (result: Settled) => {
+      if (!result.ok) this.countProposal(command, result.error)
+      done(result.ok ? resultOf(command, result) : result.error)
+    }
+    if (command.access === 'read') replica.enqueueRead({ command, args, deadline, settle })
+    else {
+      const operations = command.operations?.(args) ?? [{ command: command.name, args }]
+      try {
+        refuseAbove(this.options.register(), neededBy(command, operations), this.options.commands)
+      } catch (error) {
+        done(error as Error)
+        return
+      }
+      const { isWide } = this
+      const isIndependent = command.isIndependent === true
+      this.proposals.count++
+      replica.enqueueWrite({
+        operations,
+        session: call.session,
+        isWide,
+        isIndependent,
+        isWithdrawn,
+        deadline,
+        settle,
+      })
+    }
+    this.options.host.touch(replica)
+  }
+
+  /** One that failed. What the command itself refuses was no failure to commit it. */
+  private countProposal(command: Command, error: Error): void {
+    const { failures } = this.proposals
+    if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return
+    failures.set(error.kind, (failures.get(error.kind) ?? 0) + 1)
+  }
+}
+
+interface Leader {
+  readonly node: string
+  readonly address: string
+  /** The node that seems to lead: another one, where that has refused already. */
+  readonly likeliest: string | null
+}
+
+/** Answers for the first of a batch. The others find their outcome when their turn comes, or are tried again then. */
+function shareOut(batch: readonly LocatedCall[], outcomes: readonly Outcome[]): CallResult {
+  for (let i = 1; i < batch.length; i++) {
+    const outcome = outcomes[i]!
+    if (!(outcome instanceof Error && isTransient(outcome, true))) batch[i]!.outcome = outcome
+    else if (isUnknown(outcome)) batch[i]!.unknown ??= outcome
+  }
+  if (outcomes[0] instanceof Error) throw outcomes[0]
+  return outcomes[0]!
+}
+
+/** What a cluster must know to have the call in its log: the operations, and the call that stands for them. */
+function neededBy(command: Command, operations: readonly Operation[]): readonly Operation[] {
+  return command.operations === undefined ? operations : [{ command: command.name, args: [] }, ...operations]
+}
+
+function resultOf(command: Command, { replies, index }: Settled & { readonly ok: true }): CallResult {
+  const reply = command.operations === undefined ? (replies[0] as Reply) : atomicReply(replies)
+  return { reply, revision: index, lagMs: 0 }
+}

@@ -1,0 +1,114 @@
+/**
+ * Writes of one connection that wait behind each other for a shard go to its leader together: one at a time, a pipeline would
+ * take a round trip and a sync for each. Each is still an entry of its own, with its own answer.
+ *
+ * Only writes of one session are batched, so whatever becomes of a batch, each of them can be asked for again.
+ *
+ * ```
+ *  argument   the calls, one after another (packed-calls.ts)
+ *  answer     a value: their outcomes in the same order, as many as fit
+ * ```
+ */
+import type { Reply } from '../../commands/command.ts'
+import {
+  type Outcome,
+  readCall,
+  readOutcome,
+  writeCall,
+  writeOutcome,
+} from '../../commands/machine/packed-calls.ts'
+import { RoundhouseError } from '../../errors.ts'
+import { ByteReader, Malformed } from '../../lib/byte-reader.ts'
+import { ByteWriter } from '../../lib/byte-writer.ts'
+import { type Bytes, emptyBytes, equalBytes } from '../../lib/bytes.ts'
+import type { Call, CallResult } from '../ports.ts'
+import type { Turn } from './call-order.ts'
+import type { LocatedCall } from './located-call.ts'
+
+export const batchCommand = 'SHARD.WRITES'
+
+export const batchLimits = {
+  writesMax: 256,
+  argumentBytesMax: 1024 * 1024,
+  /** Beyond it no further outcome is added to an answer. */
+  answerBytes: 4 * 1024 * 1024,
+} as const
+
+export function mayBeBatched({ command, call }: LocatedCall): boolean {
+  if (command.access === 'read' || call.session === null || command.keys === 'catalogue') return false
+  // A reply that does not fit into the answer is fetched from the session, which must have all of it.
+  return command.operations === undefined && command.isReplyLong !== true
+}
+
+/** The call whose turn it is, and the writes right behind it that may go with it. */
+export function batchOf(
+  first: LocatedCall,
+  turn: Turn,
+  isOver: (call: LocatedCall) => boolean,
+): LocatedCall[] {
+  const batch = [first]
+  if (turn.next === null || !mayBeBatched(first)) return batch
+  let bytes = bytesOf(first)
+  for (
+    let next: Turn | null = turn.next;
+    next !== null && batch.length < batchLimits.writesMax;
+    next = next.next
+  ) {
+    const write = next.waiting
+    if (write === null || write.outcome !== null || !mayBeBatched(write) || isOver(write)) break
+    if (
+      write.call.forward !== first.call.forward ||
+      !equalBytes(write.call.session!.id, first.call.session!.id)
+    )
+      break
+    bytes += bytesOf(write)
+    if (bytes > batchLimits.argumentBytesMax) break
+    batch.push(write)
+  }
+  return batch
+}
+
+const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) => sum + length + 1, 0)
+
+export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
+  const writer = new ByteWriter()
+  for (const { command, args, call, shard } of batch)
+    writeCall(writer, { command: command.name, args, session: call.session, read: call.read, shard })
+  return writer.finish()
+}
+
+/** Throws INVALID_ARGUMENT. */
+export function decodeBatch({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs'>): Call[] {
+  const reader = new ByteReader(args[0] ?? emptyBytes)
+  const calls: Call[] = []
+  try {
+    do calls.push(readCall(reader, timeoutMs))
+    while (!reader.isAtEnd && calls.length < batchLimits.writesMax)
+    reader.end()
+    return calls
+  } catch (error) {
+    if (!(error instanceof Malformed)) throw error
+    const accepted = `1 to ${batchLimits.writesMax} packed calls`
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'batch', accepted })
+  }
+}
+
+export function encodeOutcomes(outcomes: readonly Outcome[]): CallResult {
+  const writer = new ByteWriter()
+  for (const outcome of outcomes) if (writer.written <= batchLimits.answerBytes) writeOutcome(writer, outcome)
+  return { reply: { kind: 'value', value: writer.finish() }, revision: 0, lagMs: 0 }
+}
+
+/** `count` of them: what the answer does not tell is unknown. */
+export function decodeOutcomes(reply: Reply, count: number): Outcome[] {
+  const reader = new ByteReader(reply.kind === 'value' ? reply.value : emptyBytes)
+  const outcomes: Outcome[] = []
+  try {
+    while (outcomes.length < count) outcomes.push(readOutcome(reader))
+  } catch (error) {
+    if (!(error instanceof Malformed)) throw error
+    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the answer to its batch ends before it' })
+    while (outcomes.length < count) outcomes.push(unknown)
+  }
+  return outcomes
+}

@@ -1,0 +1,118 @@
+import { RoundhouseError } from '../../errors.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { encodeRecords, sumAt } from '../../keyspace/streams/record.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { type Packed, PackedWalk, unpack } from '../../lib/packed.ts'
+import type { StreamRecord } from '../../metadata/metadata.ts'
+import type { Hash64 } from '../../ring/ring.ts'
+import type { ProducedRecord } from '../ports.ts'
+
+/** What producers meet. The errors that name these are TOO_LARGE and INVALID_ARGUMENT. */
+export const produceLimits = {
+  /** Of one batch. */
+  recordsMax: 10_000,
+  /** Of one batch of a copy: a time comes with each. */
+  copiedRecordsMax: 5_000,
+  /** With the lengths of its records: it is an argument of a call. */
+  batchBytesMax: limits.callBytesMax - 4096,
+  /** A record with its key and headers, as it is stored. */
+  recordBytesMax: limits.valueBytesMax,
+  headersMax: 64,
+  headerNameBytesMax: 255,
+} as const
+
+/** The records as they are stored, one by one. Throws INVALID_ARGUMENT, TOO_LARGE. */
+export function encodeBatch(
+  records: readonly ProducedRecord[],
+  recordsMax: number = produceLimits.recordsMax,
+): Bytes[] {
+  return unpack(packBatch(records, recordsMax).bytes)
+}
+
+/** The records as they are stored, if all of them may be. Throws INVALID_ARGUMENT, TOO_LARGE. */
+export function packBatch(
+  records: readonly ProducedRecord[],
+  recordsMax: number = produceLimits.recordsMax,
+): Packed {
+  const { batchBytesMax } = produceLimits
+  if (records.length < 1 || records.length > recordsMax)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `batch of ${records.length} records`,
+      accepted: `1 to ${recordsMax}`,
+    })
+  for (const record of records) checkRecord(record)
+  const packed = encodeRecords(records)
+  const walk = new PackedWalk(packed.bytes)
+  for (const record of records) {
+    walk.next()
+    checkEncoded(record, packed.bytes, walk.from, walk.to)
+  }
+  const { length } = packed.bytes
+  if (length > batchBytesMax) tooLarge('batch', length, batchBytesMax)
+  return packed
+}
+
+function checkRecord({ key, headers }: ProducedRecord): void {
+  const { headersMax, headerNameBytesMax } = produceLimits
+  if (key !== null && key.length > limits.keyBytesMax) tooLarge('key', key.length, limits.keyBytesMax)
+  if (headers.length > headersMax)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `${headers.length} headers of a record`,
+      accepted: `at most ${headersMax}`,
+    })
+  for (const { name } of headers) {
+    const bytes = fromUtf8(name).length
+    if (bytes > headerNameBytesMax) tooLarge("header's name", bytes, headerNameBytesMax)
+  }
+}
+
+function checkEncoded({ crc }: ProducedRecord, bytes: Bytes, from: number, to: number): void {
+  const { recordBytesMax } = produceLimits
+  if (to - from > recordBytesMax) tooLarge('record', to - from, recordBytesMax)
+  if (crc === undefined) return
+  const seen = sumAt(bytes, from)
+  if (crc !== seen)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `record's crc ${crc}`,
+      accepted: `${seen}, which is that of what came`,
+    })
+}
+
+function tooLarge(what: string, bytes: number, max: number): never {
+  throw new RoundhouseError('TOO_LARGE', { what, bytes, max })
+}
+
+/** xxHash64 of the key's text, seed 0, modulo the number of partitions. */
+export function partitionOfKey(hash64: Hash64, key: Bytes, partitions: number): number {
+  return Number(hash64(toUtf8(key)) % BigInt(partitions))
+}
+
+/** null: none of them has a key. Keys of several partitions are refused, for a batch is one entry. Throws INVALID_ARGUMENT. */
+export function partitionOfKeys(
+  hash64: Hash64,
+  records: readonly ProducedRecord[],
+  partitions: number,
+  stream: string,
+): number | null {
+  let found: number | null = null
+  for (const { key } of records) {
+    if (key === null) continue
+    const partition = partitionOfKey(hash64, key, partitions)
+    if (found !== null && found !== partition)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `batch: its keys are of partitions ${found} and ${partition} of ${stream}`,
+        accepted: 'records of one partition, or a partition by its number',
+      })
+    found = partition
+  }
+  return found
+}
+
+/** Throws INVALID_ARGUMENT: of records without a key a compacted stream would keep all, for ever. */
+export function checkKeys({ name, compactAfterMs }: StreamRecord, records: readonly ProducedRecord[]): void {
+  if (compactAfterMs === undefined || records.every(({ key }) => key !== null)) return
+  throw new RoundhouseError('INVALID_ARGUMENT', {
+    what: `record for ${name}`,
+    accepted: 'one with a key: the stream keeps the last record of each',
+  })
+}

@@ -1,0 +1,184 @@
+import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import type { Register, StreamRecord } from '../../metadata/metadata.ts'
+import { partitionKey } from '../../metadata/partition-slots.ts'
+import { type Call, type CallResult, type PartitionPlace, plainCall } from '../ports.ts'
+import type { NodeContext } from '../routing/context.ts'
+
+/**
+ * What the leader of a partition's shard does about its age: proposes to cut what retention gives up, compacts, and reports
+ * deleted streams to the shard. Both are entries like any other, so all replicas cut at the same offset; a leader that
+ * proposes what another one has proposed before changes nothing.
+ */
+export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'register'> {
+  /** Shards that this node leads. */
+  readonly led: () => readonly number[]
+  readonly shardOf: (key: Uint8Array) => number
+  readonly execute: (call: Call) => Promise<CallResult>
+}
+
+export const keeperLimits = {
+  /** Interval between checks of retention. */
+  retainMs: 10_000,
+  /** A record without value is there for so long; a reader that follows a compacted stream sees it within this time. */
+  deletionMs: 24 * 3_600_000,
+  /** Interval between searches for partitions of deleted streams; a deletion triggers one at once. */
+  sweepMs: 60_000,
+  callMs: 5_000,
+} as const
+
+/** All streams below `next` but for `alive`. An id from `next` on may be of a stream that this register has not heard of. */
+export interface GoneStreams {
+  readonly next: number
+  /** Rising. */
+  readonly alive: readonly number[]
+}
+
+/** In one form for one set: `next - 1` is gone, or nothing is. A stream that was made changes nothing. */
+export function goneOf({ streams, nextStream }: Pick<Register, 'streams' | 'nextStream'>): GoneStreams {
+  const alive = [...streams.values()].map(each => each.id).sort((a, b) => a - b)
+  let next = nextStream
+  while (alive.at(-1) === next - 1) next = alive.pop()!
+  return { next, alive }
+}
+
+function isGone({ next, alive }: GoneStreams, id: number): boolean {
+  return id < next && !alive.includes(id)
+}
+
+export class StreamKeeper {
+  private readonly options: KeeperOptions
+  private readonly busy = new Set<string>()
+  /** What each partition's last proposal was: the same one is not made again. */
+  private readonly cuts = new Map<string, number>()
+
+  constructor(options: KeeperOptions) {
+    this.options = options
+  }
+
+  /** Cuts the partitions led here to what their streams keep. */
+  retain(): Promise<void> {
+    return this.alone('retention', async register => {
+      const isLimited = (each: StreamRecord) => each.retentionMs !== null || each.retentionBytes !== null
+      for (const { stream, partition, key } of this.ledOf(register, isLimited))
+        await this.cut(stream, partition, key)
+    })
+  }
+
+  private *ledOf(register: Register, isWanted: (stream: StreamRecord) => boolean) {
+    const wanted = [...register.streams.values()].filter(isWanted)
+    if (wanted.length === 0) return
+    const led = new Set(this.options.led())
+    for (const stream of wanted)
+      for (let partition = 0; partition < stream.partitions; partition++) {
+        const key = partitionKey(stream, partition)
+        if (led.has(this.options.shardOf(key))) yield { stream, partition, key }
+      }
+  }
+
+  private async cut(stream: StreamRecord, partition: number, key: Uint8Array): Promise<void> {
+    const { id, name, retentionMs, retentionBytes } = stream
+    const before = retentionMs === null ? '-' : Math.max(0, this.options.timeMs() - retentionMs)
+    const args = [key, ...[id, partition].map(text)]
+    const start = await this.count(
+      'STREAM.RETAIN',
+      [...args, text(retentionBytes ?? '-'), text(before)],
+      'stale',
+    )
+    const place = `${id}/${partition}`
+    if (start <= (this.cuts.get(place) ?? 0)) return
+    await this.count('STREAM.TRIM', [...args, text(start)], 'linearizable')
+    this.cuts.set(place, start)
+    this.options.log.debug('retention cut a partition', { stream: name, partition, start })
+  }
+
+  /** Compacts the partitions led here, in turns: a large one holds up no other. */
+  compact(): Promise<void> {
+    return this.alone('compaction', async register => {
+      let left = [...this.ledOf(register, ({ compactAfterMs }) => compactAfterMs !== undefined)]
+      while (left.length > 0) {
+        const unfinished: typeof left = []
+        for (const each of left) {
+          const { stream, partition, key } = each
+          const beforeMs = Math.max(0, this.options.timeMs() - stream.compactAfterMs!)
+          if (await this.compactStep({ key, id: stream.id, partition }, beforeMs, 'stale'))
+            unfinished.push(each)
+        }
+        left = unfinished
+      }
+    })
+  }
+
+  /** All that can be compacted, on any leader; less where another compaction is under way. */
+  async compactWhole(place: PartitionPlace): Promise<void> {
+    while (await this.compactStep(place, Number.MAX_SAFE_INTEGER, 'linearizable'));
+  }
+
+  /** True: there may be more to do, and no other compaction is under way. */
+  private async compactStep(
+    { key, id, partition }: Pick<PartitionPlace, 'key' | 'id' | 'partition'>,
+    beforeMs: number,
+    read: Call['read'],
+  ): Promise<boolean> {
+    const place = [key, ...[id, partition].map(text)]
+    const deletedBeforeMs = text(Math.max(0, this.options.timeMs() - keeperLimits.deletionMs))
+    const asked = plainCall(
+      'STREAM.COMPACTABLE',
+      [...place, text(beforeMs), deletedBeforeMs],
+      keeperLimits.callMs,
+    )
+    const { reply } = await this.options.execute({ ...asked, read })
+    if (reply.kind !== 'list' || reply.cursor === undefined) return false
+    const [from = 0, to = 0, isSweepDue = 0] = toUtf8(reply.cursor).split(' ').map(Number)
+    if (from === to && isSweepDue === 0) return false
+    const kept = reply.items.flatMap(item => [item.key!, item.value!])
+    const args = [...place, text(from), text(to), deletedBeforeMs, ...kept]
+    return (await this.count('STREAM.COMPACT', args, 'linearizable')) === to
+  }
+
+  /** Tells the shards led here which streams are gone, those that do not know it: their partitions go. */
+  sweep(): Promise<void> {
+    return this.alone('sweep of streams', async register => {
+      const gone = goneOf(register)
+      for (const place of this.cuts.keys())
+        if (isGone(gone, Number(place.split('/')[0]))) this.cuts.delete(place)
+      for (const shard of this.options.led()) {
+        const call = plainCall('STREAM.GONE', [], keeperLimits.callMs)
+        const { reply } = await this.options.execute({ ...call, shard, read: 'stale' })
+        if (reply.kind !== 'list') continue
+        const [next = 1, ...alive] = reply.items.map(({ value }) => Number(toUtf8(value!)))
+        // What it knows already, perhaps from a node that knows more, is not sent again.
+        const isUpdate = gone.next > next || alive.some(id => isGone(gone, id))
+        if (isUpdate) await this.drop(shard, gone)
+      }
+    })
+  }
+
+  /** Resolves when the shard knows that these are gone, and takes nothing for them any more. */
+  async drop(shard: number, { next, alive }: GoneStreams): Promise<void> {
+    const call = plainCall('STREAM.DROP', [next, ...alive].map(text), keeperLimits.callMs)
+    await this.options.execute({ ...call, shard })
+  }
+
+  private async count(command: string, args: Uint8Array[], read: Call['read']): Promise<number> {
+    const { reply } = await this.options.execute({ ...plainCall(command, args, keeperLimits.callMs), read })
+    return reply.kind === 'count' ? Number(reply.count) : 0
+  }
+
+  /** One round at a time. What fails is tried again by the next. */
+  private async alone(name: string, work: (register: Register) => Promise<void>): Promise<void> {
+    const register = this.options.register()
+    if (register === null || this.busy.has(name)) return
+    this.busy.add(name)
+    try {
+      await work(register)
+    } catch (error) {
+      this.options.log.debug(`${name} interrupted`, { error: (error as Error).message })
+    } finally {
+      this.busy.delete(name)
+    }
+  }
+}
+
+function text(value: number | string): Uint8Array {
+  return fromUtf8(String(value))
+}

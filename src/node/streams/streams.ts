@@ -1,0 +1,494 @@
+import { shardOfSlot, slotOf } from '../../api/slot.ts'
+import type { Operation } from '../../commands/machine/envelope.ts'
+import { streamBatch } from '../../commands/streams/stream-batch.ts'
+import { hasCode, isError, RoundhouseError } from '../../errors.ts'
+import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
+import { type Packed, unpack } from '../../lib/packed.ts'
+import { refuseWhileRestoring } from '../../metadata/backups.ts'
+import { metaGroup, type Register, type StreamRecord } from '../../metadata/metadata.ts'
+import {
+  argsOf,
+  chooseSlots,
+  partitionIn,
+  partitionKey,
+  slotsByName,
+  slotsInAllShards,
+} from '../../metadata/partition-slots.ts'
+import {
+  type ChangeStreamRequest,
+  type CreateStreamRequest,
+  checkCompactAfter,
+  checkPartitions,
+  checkRetention,
+  checkStreamName,
+  type DeleteStreamRequest,
+  type ExtendStreamRequest,
+  type PlaceStreamRequest,
+  placedLevel,
+} from '../../metadata/streams.ts'
+import type { Replica } from '../../shard/replica.ts'
+import { isTransient } from '../cluster/controller.ts'
+import {
+  type Batch,
+  type Call,
+  type CallResult,
+  type CopiedRecord,
+  type LogServer,
+  type PartitionPlace,
+  type PartitionStatus,
+  type Produced,
+  type ProducedRecord,
+  plainCall,
+  type ReadOptions,
+  type ReadRecords,
+  type StreamDescription,
+  type StreamOptions,
+  type StreamService,
+} from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import type { Router } from '../routing/router.ts'
+import { AppendQueue } from './append-queue.ts'
+import { checkKeys, encodeBatch, packBatch, partitionOfKeys, produceLimits } from './batch.ts'
+import { goneOf, keeperLimits, StreamKeeper } from './keeper.ts'
+import { named, StreamNames } from './names.ts'
+import { readWaitRequest, StreamTails } from './tails.ts'
+
+/**
+ * Streams as wires see them: names become ids by the catalogue (the meta register, which every node follows), a record's
+ * partition becomes a key, and what is done to it a command of the key's shard, which takes the way of all commands.
+ *
+ * A batch goes to one partition and is one entry. Which one it is must not depend on the attempt: a session makes a retry
+ * harmless only on the shard that saw the first try.
+ */
+export interface StreamsOptions extends NodeContext {
+  readonly router: Pick<Router, 'execute'>
+}
+
+/** Partitions of one stream that are asked at the same time. */
+const describedAtOnceMax = 32
+/** How long this node's own copy of the register may take to show what was just changed. */
+const shownMsMax = 1_000
+
+export class Streams implements StreamService {
+  private readonly options: StreamsOptions
+  private readonly tails: StreamTails
+  private readonly keeper: StreamKeeper
+  private readonly appends: AppendQueue
+  private readonly names: StreamNames
+  private ids: ReadonlySet<number> = new Set()
+  /** Where the next batch without key or session goes. */
+  private turn: number
+  readonly counters = { batches: 0, records: 0, reads: 0 }
+
+  constructor(options: StreamsOptions) {
+    this.options = options
+    this.names = new StreamNames(options, name =>
+      this.create({ name, partitions: 1, retentionMs: null, retentionBytes: null, ifMissing: true }),
+    )
+    this.tails = new StreamTails(options)
+    this.keeper = new StreamKeeper({
+      timeMs: options.timeMs,
+      log: options.log,
+      register: options.register,
+      led: () =>
+        [...options.host.all()]
+          .filter(each => each.isLeader && each.group !== metaGroup)
+          .map(each => each.group),
+      shardOf: key => this.shardOf(key),
+      execute: call => options.router.execute(call),
+    })
+    this.appends = new AppendQueue({
+      clock: options.clock,
+      append: async (place, batches, timeoutMs) =>
+        countOf(await options.router.execute(this.appendCall(place, batches, timeoutMs))),
+    })
+    this.turn = Math.floor(options.random.next() * 2 ** 20)
+  }
+
+  /** How often the node is to call `retain` and `sweep`, ms. */
+  static readonly retainMs = keeperLimits.retainMs
+  static readonly sweepMs = keeperLimits.sweepMs
+
+  retain(): void {
+    void this.keeper.retain()
+    void this.keeper.compact()
+  }
+
+  sweep(): void {
+    void this.keeper.sweep()
+  }
+
+  /** Replicas of this node applied something. */
+  progressed(replica: Replica): void {
+    this.tails.progressed(replica)
+  }
+
+  registered({ streams, nextStream }: Register): void {
+    this.names.registered(nextStream)
+    const ids = new Set([...streams.values()].map(each => each.id))
+    const gone = [...this.ids].filter(id => !ids.has(id))
+    this.ids = ids
+    for (const id of gone) this.tails.dropped(id)
+    if (gone.length > 0) this.sweep()
+  }
+
+  stop(): void {
+    this.tails.stop()
+  }
+
+  /** Followers that wait, here and for other nodes. */
+  get waiting(): number {
+    return this.tails.size
+  }
+
+  // --- The catalogue ------------------------------------------------------------------------------------------------
+
+  async create(options: StreamOptions): Promise<StreamRecord> {
+    checkStreamName(options.name)
+    checkPartitions(options.partitions)
+    checkRetention(options)
+    checkCompactAfter(options.compactAfterMs)
+    const { name, partitions, retentionMs, retentionBytes, compactAfterMs, leastId, ifMissing } = options
+    const nonce = Math.floor(this.options.random.next() * 2 ** 48)
+    const request: CreateStreamRequest = { name, partitions, retentionMs, retentionBytes, nonce, ifMissing }
+    const create = async () => this.names.note(await this.options.meta('META.STREAM.CREATE', request))
+    const slots = this.slotsFor(name, partitions)
+    const hasMore = compactAfterMs !== undefined || leastId !== undefined
+    if (slots === null && !hasMore) return create()
+    const placed: PlaceStreamRequest = {
+      ...{ ...request, slots: slots ?? slotsByName(name, partitions) },
+      ...(compactAfterMs === undefined ? {} : { compactAfterMs }),
+      ...(leastId === undefined ? {} : { leastId }),
+    }
+    try {
+      return this.names.note(await this.options.meta('META.STREAM.PLACE', placed))
+    } catch (error) {
+      // Its leader has not heard of the level yet.
+      if (hasMore || !hasCode(error, 'LEVEL_TOO_LOW')) throw error
+      return create()
+    }
+  }
+
+  /**
+   * With a partition in each shard, for what shards write themselves. One of that name which has not gets more of them if it may;
+   * else throws INVALID_ARGUMENT.
+   */
+  async inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
+    checkStreamName(name)
+    const { register, random, meta } = this.options
+    const { shardCount } = requireJoined(register()).settings
+    checkPartitions(shardCount)
+    const stream = this.names.note(
+      await meta<StreamRecord>('META.STREAM.PLACE', {
+        ...{ name, partitions: shardCount, retentionMs: null, retentionBytes: null, ifMissing: true },
+        nonce: Math.floor(random.next() * 2 ** 48),
+        slots: slotsInAllShards(shardCount, random),
+      } satisfies PlaceStreamRequest),
+    )
+    const missing = range(0, shardCount).filter(shard => partitionIn(stream, shard, shardCount) === null)
+    if (missing.length === 0) return stream
+    if (maySpread) {
+      const all = slotsInAllShards(shardCount, random)
+      const { id, partitions } = stream
+      const slots = missing.map(shard => all[shard]!)
+      return meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
+    }
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `stream ${name}: it has no partition in some shards`,
+      accepted:
+        'the stream of another fence, or a name that no stream has: it is made then (SPREAD adds partitions to this one)',
+    })
+  }
+
+  /** null: its name decides, as it did before the catalogue could say it. */
+  private slotsFor(name: string, partitions: number): readonly number[] | null {
+    const { register, leaderOf, random } = this.options
+    const known = register()
+    if (known === null || known.level < placedLevel) return null
+    const { streams, settings } = known
+    const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
+    return chooseSlots(name, partitions, around)
+  }
+
+  async change(
+    name: string,
+    retention: { readonly retentionMs?: number | null; readonly retentionBytes?: number | null },
+  ): Promise<StreamRecord> {
+    checkRetention(retention)
+    const { id } = await this.names.find(name)
+    const request: ChangeStreamRequest = { name: named(name), id, ...retention }
+    return this.options.meta('META.STREAM.CHANGE', request)
+  }
+
+  async delete(name: string): Promise<void> {
+    checkStreamName(named(name))
+    const stream = this.names.known(named(name)) ?? (await this.names.lookUp(named(name)))
+    const { id, partitions } = stream
+    await this.options.meta('META.STREAM.DELETE', { name: named(name), id } satisfies DeleteStreamRequest)
+    this.names.forget(named(name))
+    const untilMs = this.options.clock.now() + shownMsMax
+    while (this.options.register()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
+      await sleep(this.options.clock, 5)
+    const register = this.options.register()
+    // This node's register does not yet show which earlier ids are gone. A node whose register does sweeps soon.
+    if (register === null || id >= register.nextStream) return
+    const streams = new Map([...register.streams].filter(([, each]) => each.id !== id))
+    const gone = goneOf({ streams, nextStream: register.nextStream })
+    const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
+    // A shard that can't be reached now is informed later, by the sweep of its leader.
+    await Promise.allSettled([...new Set(shards)].map(shard => this.keeper.drop(shard, gone)))
+  }
+
+  list(): readonly StreamRecord[] {
+    return this.names.all()
+  }
+
+  async describe(name: string): Promise<StreamDescription> {
+    const stream = await this.names.find(name)
+    const partitions: PartitionStatus[] = []
+    for (let from = 0; from < stream.partitions; from += describedAtOnceMax) {
+      const several = range(from, Math.min(stream.partitions, from + describedAtOnceMax))
+      partitions.push(...(await Promise.all(several.map(each => this.statusOf(stream, each)))))
+    }
+    return { stream, partitions }
+  }
+
+  private async statusOf(stream: StreamRecord, partition: number): Promise<PartitionStatus> {
+    const { register, leaderOf } = this.options
+    const place = this.placeOf(stream, partition)
+    const { shard } = place
+    const record = register()?.shards.get(shard)
+    const replicas = [...(record?.voters ?? []), ...(record?.learners ?? [])].map(member => member.node)
+    const where = { partition, shard, leader: leaderOf(shard), replicas }
+    try {
+      return { ...where, ...(await this.info(place)), error: null }
+    } catch (error) {
+      if (!isTransient(error)) throw error
+      return { ...where, ...nothing, error: (error as Error).message }
+    }
+  }
+
+  async truncate(name: string, partition: number, before: number): Promise<number> {
+    const place = await this.find(name, partition)
+    try {
+      return await this.count('STREAM.TRIM', place, [String(before)])
+    } catch (error) {
+      throw await this.withRange(error, place, before)
+    }
+  }
+
+  servers(name: string, partition: number): readonly LogServer[] {
+    const stream = this.names.known(named(name)) ?? { name: named(name) }
+    const leader = this.options.leaderOf(this.shardOf(partitionKey(stream, partition)))
+    const nodes = this.options.register()?.nodes.filter(node => node.state !== 'left') ?? []
+    return nodes.map(({ nodeId, clientAddress }) => ({
+      nodeId,
+      clientAddress: this.options.clientAddressOf(nodeId) ?? clientAddress,
+      isLeader: nodeId === leader,
+    }))
+  }
+
+  // --- From a name to a place ---------------------------------------------------------------------------------------
+
+  async find(name: string, partition: number, id = 0): Promise<PartitionPlace> {
+    let stream = await this.names.find(name)
+    // They only grow: this node has not heard of that one yet.
+    if (stream.id < id) stream = await this.names.refresh(stream.name)
+    if (id !== 0 && stream.id !== id)
+      throw new RoundhouseError('STREAM_REMADE', { stream: stream.name, asked: id, id: stream.id })
+    return this.placeOf(stream, partition)
+  }
+
+  private placeOf(stream: StreamRecord, partition: number): PartitionPlace {
+    const { name, id, partitions } = stream
+    if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
+      throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
+    const key = partitionKey(stream, partition)
+    return { stream: name, id, partition, shard: this.shardOf(key), key }
+  }
+
+  private shardOf(key: Bytes): number {
+    return shardOfSlot(slotOf(key), requireJoined(this.options.register()).settings.shardCount)
+  }
+
+  // --- Records ------------------------------------------------------------------------------------------------------
+
+  async produce(batch: Batch): Promise<Produced> {
+    const { session, timeoutMs, signal, order } = batch
+    refuseWhileRestoring(this.options.register(), 'PRODUCE')
+    const packed = packBatch(batch.records)
+    const found = this.names.find(batch.stream)
+    const stream = found instanceof Promise ? await found : found
+    checkKeys(stream, batch.records)
+    const place = this.placeOf(stream, batch.partition ?? this.partitionOf(batch, stream.partitions))
+    let offset: number
+    try {
+      if (session === null) {
+        const isCalledOff = batch.isCalledOff ?? (() => signal?.aborted === true)
+        offset = await this.appends.append(place, packed, timeoutMs, isCalledOff)
+      } else {
+        const result = await this.options.router.execute({
+          ...this.appendCall(place, [packed], timeoutMs),
+          session,
+          ...(signal === undefined ? {} : { signal }),
+          ...(order === undefined ? {} : { order }),
+        })
+        offset = countOf(result)
+      }
+    } catch (error) {
+      // The shard knows its key alone.
+      throw hasCode(error, 'NO_SUCH_STREAM')
+        ? new RoundhouseError('NO_SUCH_STREAM', { stream: stream.name })
+        : error
+    }
+    this.counters.batches++
+    this.counters.records += packed.count
+    return { partition: place.partition, offset, count: packed.count }
+  }
+
+  /** While a member of the cluster can't read packed records, one by one. */
+  private appendCall(place: PartitionPlace, batches: readonly Packed[], timeoutMs: number): Call {
+    const bytes = batches.map(batch => batch.bytes)
+    const isKnown = (this.options.register()?.level ?? 1) >= streamBatch.since!
+    if (isKnown)
+      return { ...plainCall(streamBatch.name, [...argsOf(place), ...bytes], timeoutMs), isChecked: true }
+    return plainCall('STREAM.APPEND', [...argsOf(place), ...bytes.flatMap(unpack)], timeoutMs)
+  }
+
+  async copy(
+    name: string,
+    partition: number,
+    offset: number,
+    records: readonly CopiedRecord[],
+    offsets: readonly number[] | null,
+  ): Promise<number> {
+    const encoded = encodeBatch(records, produceLimits.copiedRecordsMax)
+    const place = await this.find(name, partition)
+    const parts = encoded.flatMap((record, i) => {
+      const timed = [text(records[i]!.timestampMs), record]
+      return offsets === null ? timed : [text(offsets[i]!), ...timed]
+    })
+    const command = offsets === null ? 'STREAM.COPY' : 'STREAM.PLACE'
+    const call = plainCall(command, [...argsOf(place), text(offset), ...parts], this.options.timeoutMsMax)
+    for (;;) {
+      try {
+        return countOf(await this.options.router.execute(call))
+      } catch (error) {
+        if (!hasCode(error, 'NOT_COMPACTED')) throw await this.withRange(error, place, offset)
+        await this.keeper.compactWhole(place)
+      }
+    }
+  }
+
+  async operationOf(name: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation> {
+    const encoded = encodeBatch(records)
+    checkKeys(await this.names.find(name), records)
+    return { command: 'STREAM.APPEND', args: [...argsOf(await this.find(name, partition)), ...encoded] }
+  }
+
+  private partitionOf({ stream, records, session }: Batch, partitions: number): number {
+    if (partitions === 1) return 0
+    const found = partitionOfKeys(this.options.hash64, records, partitions, named(stream))
+    if (found !== null) return found
+    if (session === null) return this.turn++ % partitions
+    const id = Buffer.from(session.id.buffer, session.id.byteOffset, session.id.length).toString('hex')
+    return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
+  }
+
+  async read(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords> {
+    this.counters.reads++
+    refuseWhileRestoring(this.options.register(), 'CONSUME')
+    this.checkPlace(place)
+    const { isLinearizable } = options
+    try {
+      return await this.readOnce(place, from, options)
+    } catch (error) {
+      if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
+      // A replica that lags does not know yet what its leader has served.
+      if (!isLinearizable) return this.read(place, from, { ...options, isLinearizable: true })
+      throw await this.withRange(error, place, from)
+    }
+  }
+
+  private async readOnce(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords> {
+    const { bytesMax, isLinearizable, timeoutMs, signal } = options
+    const args = [...argsOf(place), text(from), text(bytesMax)]
+    const { reply, lagMs } = await this.options.router.execute({
+      ...plainCall('STREAM.READ', args, timeoutMs),
+      read: isLinearizable ? 'linearizable' : 'stale',
+      ...(signal === undefined ? {} : { signal }),
+    })
+    if (reply.kind !== 'list' || reply.cursor === undefined)
+      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the answer of another node' })
+    const [start = 0, end = 0] = toUtf8(reply.cursor).split(' ').map(Number)
+    const offsets =
+      reply.items[0]?.key === undefined ? null : reply.items.map(({ key }) => Number(toUtf8(key!)))
+    return { kept: reply.items.map(item => item.value!), offsets, start, end, lagMs }
+  }
+
+  async seek(place: PartitionPlace, timestampMs: number): Promise<number> {
+    this.checkPlace(place)
+    return this.count('STREAM.SEEK', place, [String(timestampMs)])
+  }
+
+  async rangeOf(place: PartitionPlace): Promise<{ readonly start: number; readonly end: number }> {
+    this.checkPlace(place)
+    const { start, end } = await this.info(place)
+    return { start, end }
+  }
+
+  wait(place: PartitionPlace, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+    this.checkPlace(place)
+    return this.tails.wait(place, offset, timeoutMs, signal)
+  }
+
+  /** What other nodes ask; null: nothing of streams. */
+  answer(method: string, request: unknown): Promise<unknown> | null {
+    return method === 'STREAM.WAIT' ? this.tails.answer(readWaitRequest(request)) : null
+  }
+
+  /** Throws NO_SUCH_STREAM where the stream is gone, though another may have its name. */
+  private checkPlace({ stream, id }: PartitionPlace): void {
+    const register = this.options.register()
+    if (register === null || id >= register.nextStream || register.streams.get(stream)?.id === id) return
+    throw new RoundhouseError('NO_SUCH_STREAM', { stream })
+  }
+
+  private async info(place: PartitionPlace): Promise<typeof nothing> {
+    const call = plainCall('STREAM.INFO', argsOf(place), this.options.timeoutMsMax)
+    const { reply } = await this.options.router.execute(call)
+    const values = reply.kind === 'list' ? reply.items.map(item => Number(toUtf8(item.value!))) : []
+    // A node of an earlier release does not count records.
+    const [start = 0, end = 0, timestampMs = 0, bytes = 0, records = end - start] = values
+    return { start, end, timestampMs, bytes, records }
+  }
+
+  private async count(command: string, place: PartitionPlace, more: readonly string[]): Promise<number> {
+    const call = plainCall(command, [...argsOf(place), ...more.map(text)], this.options.timeoutMsMax)
+    return countOf(await this.options.router.execute(call))
+  }
+
+  /** The error with the stream's name and the range that there is: facts do not travel between nodes. */
+  private async withRange(error: unknown, place: PartitionPlace, offset: number): Promise<unknown> {
+    if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) return error
+    const what = `${place.stream}/${place.partition}`
+    if (isError(error, 'OFFSET_OUT_OF_RANGE'))
+      return new RoundhouseError('OFFSET_OUT_OF_RANGE', { ...error.facts, what })
+    const { start, end } = await this.info(place)
+    return new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset, start, end })
+  }
+}
+
+const nothing = { start: 0, end: 0, timestampMs: 0, bytes: 0, records: 0 }
+
+const text = (value: number | string) => fromUtf8(String(value))
+
+function range(from: number, to: number): number[] {
+  return Array.from({ length: to - from }, (_, i) => from + i)
+}
+
+function countOf({ reply }: CallResult): number {
+  return reply.kind === 'count' ? Number(reply.count) : 0
+}

@@ -1,0 +1,472 @@
+import { RoundhouseError } from '../../errors.ts'
+import { ChangeRing, type Target } from '../../keyspace/watch/changes.ts'
+import { emptyBytes } from '../../lib/bytes.ts'
+import { type Clock, sleep } from '../../lib/clock.ts'
+import type { Host } from '../../shard/host.ts'
+import type { Replica } from '../../shard/replica.ts'
+import { plainCall } from '../ports.ts'
+import { requireJoined } from '../require.ts'
+import type { NodeContext } from '../routing/context.ts'
+import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
+import type { Router } from '../routing/router.ts'
+import {
+  type ChangesAnswer,
+  type ChangesRequest,
+  readAnswer,
+  readChangesRequest,
+  writeAnswer,
+} from './changes-request.ts'
+import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
+import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
+import { placesFrom, shardsOf, targetOf } from './target.ts'
+import { Watch, type WatchOwner } from './watch.ts'
+import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
+
+/**
+ * Watches: changes of a key or of all keys with a prefix, in the order of each shard, from a cursor on.
+ *
+ * A shard's changes come from the ring of this node's replica. Where it has none, one for all who watch here follows
+ * another node's (a *mirror*): one long question is open at a time. What a ring does not reach back to any more is asked
+ * of the other replicas, whose rings are of other lengths; what none of them has is COMPACTED.
+ *
+ * A watch costs its subscriptions and what of it is on its way to the client. One that is slow reads from the ring when it
+ * is ready for more, and is compacted when the ring has moved past it.
+ */
+export interface WatchesOptions
+  extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'>,
+    LongPollsOptions {
+  readonly host: Pick<Host, 'readable' | 'all'>
+  readonly router: Pick<Router, 'execute'>
+}
+
+export const watchLimits = {
+  /** Of this node, those of other nodes that wait here among them. */
+  watchesMax: 10_000,
+  /** A watch has one for each shard that its keys may be in. */
+  subscriptionsMax: 200_000,
+  /** What the rings of all replicas of a node may take, as far as each can be given its least. */
+  nodeBytesMax: 64 * 1024 * 1024,
+  /** Of one answer of another node. */
+  answerBytesMax: 512 * 1024,
+  /** Questions about the past under way. */
+  recallsMax: 16,
+  recallMs: 3_000,
+  /** How often all are asked while one of them can't tell. */
+  recallRounds: 4,
+  /** Length of a long poll, and the time that the network may add. */
+  askMs: 20_000,
+  askSlackMs: 5_000,
+  retryMs: { min: 20, max: 1_000 },
+  /** A replica may come or go without anything being applied: as often as that, while somebody watches. */
+  lookMs: 1_000,
+  /** Shards asked concurrently for their position. */
+  placesAtOnce: 32,
+  /** How long a lenient watch asks. */
+  lenientMs: 1_000,
+} as const
+
+const everything: Target = { kind: 'prefix', prefix: '' }
+
+interface Mirror {
+  readonly ring: ChangeRing
+  end: number
+}
+
+interface Shard {
+  readonly feed: WatchFeed
+  mirror: Mirror | null
+  isFollowing: boolean
+  /** Behind, and there is no source to read from. */
+  readonly parked: Set<Subscription>
+}
+
+export class Watches implements WatchService, WatchOwner {
+  private readonly options: WatchesOptions
+  private readonly watched: WatchedChanges
+  private readonly questions: LongPolls
+  private readonly shards = new Map<number, Shard>()
+  private readonly watches = new Set<Watch>()
+  private subscriptions = 0
+  private opening = 0
+  private recalls = 0
+  private readonly recallQueue: (() => void)[] = []
+  private cancelLook: (() => void) | null = null
+  private isStopped = false
+
+  /** How often the node is to call `fit`, ms. */
+  static readonly fitMs = 5_000
+
+  constructor(options: WatchesOptions, watched: WatchedChanges = changesOfKeys) {
+    this.options = options
+    this.watched = watched
+    this.questions = new LongPolls(options)
+  }
+
+  /** Open now, here and for other nodes. */
+  get size(): number {
+    return this.watches.size
+  }
+
+  // --- Opening ------------------------------------------------------------------------------------------------------
+
+  async open({ key, prefix, from, isSpread, isLenient, signal }: WatchOptions): Promise<OpenWatch> {
+    if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+    const shardCount = requireJoined(this.options.shardCount())
+    const target = targetOf(key, prefix)
+    const shards = shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
+    const given = from === null ? null : placesFrom(from, shards, shardCount)
+    this.reserve(shards.length)
+    this.opening++
+    try {
+      const places =
+        given === null ? await this.placesNow(shards, signal, isLenient) : await this.checked(given, signal)
+      if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
+      return this.begin(target, places)
+    } finally {
+      this.opening--
+      this.subscriptions -= shards.length
+    }
+  }
+
+  private reserve(count: number): void {
+    const { watchesMax, subscriptionsMax } = watchLimits
+    if (this.watches.size + this.opening >= watchesMax)
+      throw new RoundhouseError('OVERLOADED', { what: 'watches at this node', max: watchesMax })
+    if (this.subscriptions + count > subscriptionsMax)
+      throw new RoundhouseError('OVERLOADED', {
+        what: 'watches at this node, counted by shard',
+        max: subscriptionsMax,
+      })
+    this.subscriptions += count
+  }
+
+  private begin(target: Target, places: ReadonlyMap<number, number>): Watch {
+    const watch = new Watch(this, target, places)
+    this.watches.add(watch)
+    this.subscriptions += places.size
+    for (const subscription of watch.subscriptions) this.shard(subscription.shard).feed.add(subscription)
+    this.lookLater()
+    return watch
+  }
+
+  /** Called once by each watch. */
+  closed(watch: Watch): void {
+    if (!this.watches.delete(watch)) return
+    this.subscriptions -= watch.subscriptions.length
+    for (const subscription of watch.subscriptions) {
+      const shard = this.shards.get(subscription.shard)
+      if (shard === undefined) continue
+      shard.feed.remove(subscription)
+      shard.parked.delete(subscription)
+      this.drop(shard)
+    }
+  }
+
+  /** Forgets a shard that nobody watches. While a request for it is in flight it stays: a new watch can use the answer. */
+  private drop(shard: Shard): void {
+    if (shard.feed.size === 0 && !shard.isFollowing) this.shards.delete(shard.feed.shard)
+  }
+
+  /**
+   * Where the shards stand: past all that was acknowledged before this call. Lenient: in place of a refusal where the replica
+   * here stands, or -1.
+   */
+  private async placesNow(
+    shards: readonly number[],
+    signal?: AbortSignal,
+    isLenient = false,
+  ): Promise<Map<number, number>> {
+    const timeoutMs = isLenient ? watchLimits.lenientMs : this.options.timeoutMsMax
+    const places = new Map<number, number>()
+    const left = [...shards]
+    const ask = async () => {
+      for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
+        // Any read that the leader confirms tells it: this one costs a row.
+        const asked = this.options.router.execute({
+          ...plainCall('DBSIZE', [], timeoutMs),
+          shard,
+          ...(signal === undefined ? {} : { signal }),
+        })
+        const { revision } = await (isLenient
+          ? asked.catch(() => ({ revision: this.options.host.readable(shard)?.revision ?? -1 }))
+          : asked)
+        places.set(shard, revision)
+      }
+    }
+    await Promise.all(Array.from({ length: Math.min(left.length, watchLimits.placesAtOnce) }, ask))
+    return places
+  }
+
+  /** A place that the shard has not come to is of another cluster, or of what was lost: waiting for it would miss all before. */
+  private async checked(places: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
+    const unknown = [...places].filter(([shard, place]) => {
+      const replica = this.options.host.readable(shard)
+      return replica === null || replica.revision < place
+    })
+    const now = await this.placesNow(
+      unknown.map(([shard]) => shard),
+      signal,
+    )
+    for (const [shard, place] of unknown) {
+      const end = now.get(shard)!
+      if (place > end)
+        throw new RoundhouseError('INVALID_ARGUMENT', {
+          what: `cursor: ${place} of shard ${shard}`,
+          accepted: `at most ${end}, where it stands; a later one is of another cluster`,
+        })
+    }
+    return places
+  }
+
+  // --- What comes ---------------------------------------------------------------------------------------------------
+
+  /** A replica of this node has applied something. */
+  progressed(replica: Replica): void {
+    const shard = this.shards.get(replica.group)
+    if (shard !== undefined) this.advance(shard)
+  }
+
+  /** Shares the room between the rings of all replicas. */
+  fit(): void {
+    const replicas = [...this.options.host.all()]
+    for (const replica of replicas)
+      this.watched.ringOf(replica).limit(watchLimits.nodeBytesMax / replicas.length)
+  }
+
+  /** What other nodes ask; null: nothing of watches. */
+  answer(method: string, request: unknown): Promise<unknown> | null {
+    return method === this.watched.method
+      ? this.answerRead(readChangesRequest(request)).then(writeAnswer)
+      : null
+  }
+
+  stop(): void {
+    this.isStopped = true
+    this.cancelLook?.()
+    for (const watch of [...this.watches]) watch.fail(new RoundhouseError('SHUTTING_DOWN', {}))
+    for (const resolve of this.recallQueue.splice(0)) resolve()
+  }
+
+  private shard(number: number): Shard {
+    const found = this.shards.get(number)
+    if (found !== undefined) return found
+    const made: Shard = { feed: new WatchFeed(number), mirror: null, isFollowing: false, parked: new Set() }
+    this.shards.set(number, made)
+    const source = this.sourceOf(made)
+    if (source !== null) made.feed.seen = source.end
+    return made
+  }
+
+  private advance(shard: Shard): void {
+    const source = this.sourceOf(shard)
+    if (source === null) {
+      void this.follow(shard)
+      return
+    }
+    shard.feed.progressed(source)
+    for (const each of [...shard.parked]) {
+      shard.parked.delete(each)
+      each.onBehind(each)
+    }
+  }
+
+  /** What is behind what was seen already can't be read on from: it has to catch up first. */
+  private sourceOf({ feed, mirror }: Shard): Source | null {
+    return this.localOf(feed) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
+  }
+
+  private localOf({ shard, seen }: WatchFeed): Source | null {
+    const replica = this.options.host.readable(shard)
+    if (replica === null || replica.revision < seen) return null
+    return { ring: this.watched.ringOf(replica), end: replica.revision }
+  }
+
+  private lookLater(): void {
+    if (this.cancelLook !== null || this.isStopped) return
+    this.cancelLook = this.options.clock.after(watchLimits.lookMs, () => {
+      this.cancelLook = null
+      this.questions.review()
+      for (const shard of this.shards.values()) this.advance(shard)
+      if (this.shards.size > 0) this.lookLater()
+    })
+  }
+
+  placeOf(subscription: Subscription): number {
+    return this.shards.get(subscription.shard)?.feed.placeOf(subscription) ?? subscription.place
+  }
+
+  /** Where the shard stands as far as is known here. */
+  endOf(number: number): number {
+    const shard = this.shards.get(number)
+    return (shard === undefined ? null : this.sourceOf(shard))?.end ?? -1
+  }
+
+  /** What comes after the place of a subscription that is behind; null: it waits now. */
+  async read(subscription: Subscription, bytesMax: number): Promise<FeedRead | null> {
+    const shard = this.shards.get(subscription.shard)
+    if (shard === undefined) return null
+    const source = this.sourceOf(shard)
+    if (source === null) {
+      shard.parked.add(subscription)
+      void this.follow(shard)
+      return null
+    }
+    // It was opened when nobody knew where the shard stood.
+    if (subscription.place < 0) subscription.place = source.end
+    const { place, target } = subscription
+    if (place < source.ring.start) return this.recall(subscription, source.ring.start, bytesMax)
+    const { changes, upTo } = source.ring.read(place, source.end, target, bytesMax)
+    if (upTo >= source.end) shard.feed.wait(subscription, upTo)
+    else subscription.place = upTo
+    return { kind: 'changes', changes, place: upTo }
+  }
+
+  // --- Other nodes --------------------------------------------------------------------------------------------------
+
+  /** From the ring of another replica; compacted where none has it any more. */
+  private async recall(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
+    const { recallsMax, recallRounds, retryMs } = watchLimits
+    if (this.recalls >= recallsMax) await new Promise<void>(resolve => void this.recallQueue.push(resolve))
+    this.recalls++
+    try {
+      // A node that does not answer may have it, and one that lags may not have come so far.
+      for (let round = 1, isCertain = false; round <= recallRounds && !isCertain; round++) {
+        if (round > 1) await sleep(this.options.clock, retryMs.min * 4 ** round)
+        isCertain = true
+        for (const node of this.options.candidates(subscription.shard)) {
+          if (this.isStopped) break
+          const answer = await this.ask(node, recallOf(subscription, bytesMax), watchLimits.recallMs)
+          if (answer === null || (answer.start <= subscription.place && answer.upTo <= subscription.place))
+            isCertain = false
+          else if (answer.start <= subscription.place) {
+            subscription.place = answer.upTo
+            return { kind: 'changes', changes: answer.changes, place: answer.upTo }
+          }
+        }
+      }
+      return { kind: 'compacted', start }
+    } finally {
+      this.recalls--
+      this.recallQueue.shift()?.()
+    }
+  }
+
+  /** Follows another node's ring for as long as somebody here watches and no replica is here. */
+  private async follow(shard: Shard): Promise<void> {
+    if (shard.isFollowing) return
+    shard.isFollowing = true
+    const { feed } = shard
+    const isWanted = () => !this.isStopped && feed.size > 0
+    const hasLocal = () => this.localOf(feed) !== null
+    for (let attempt = 0, gaps = 0; isWanted() && !hasLocal(); ) {
+      const after = shard.mirror?.end ?? feed.seen
+      const { answerBytesMax, askMs, askSlackMs, retryMs } = watchLimits
+      const question: ChangesRequest = {
+        shard: feed.shard,
+        after,
+        target: everything,
+        bytesMax: answerBytesMax,
+        waitMs: askMs,
+      }
+      const timeoutMs = askMs + askSlackMs
+      const answer = readOrNull(
+        await this.questions.ask(
+          feed.shard,
+          attempt,
+          this.watched.method,
+          JSON.stringify(question),
+          timeoutMs,
+        ),
+      )
+      if (!isWanted()) break
+      if (answer === null) {
+        const pauseMs = Math.min(retryMs.max, retryMs.min * 2 ** attempt++)
+        await sleep(this.options.clock, pauseMs)
+      } else if (answer.start > after && after >= 0 && ++gaps < this.options.candidates(feed.shard).length) {
+        // Its ring begins later; another's may not.
+        attempt++
+      } else {
+        this.take(shard, after, answer)
+        attempt = gaps = 0
+      }
+    }
+    shard.isFollowing = false
+    if (hasLocal()) shard.mirror = null
+    if (isWanted()) this.advance(shard)
+    else this.drop(shard)
+  }
+
+  private take(shard: Shard, after: number, answer: ChangesAnswer): void {
+    const isWhole = after >= 0 && answer.start <= after
+    const mirror = shard.mirror ?? { ring: new ChangeRing(), end: after }
+    if (shard.mirror === null || !isWhole) mirror.ring.reset(isWhole ? after : answer.end)
+    shard.mirror = mirror
+    if (isWhole) mirror.ring.append(answer.changes)
+    mirror.end = isWhole ? Math.max(mirror.end, answer.upTo) : answer.end
+    mirror.ring.limit(watchLimits.nodeBytesMax / Math.max(1, this.shards.size))
+    this.advance(shard)
+  }
+
+  private async ask(
+    node: string,
+    question: ChangesRequest,
+    timeoutMs: number,
+  ): Promise<ChangesAnswer | null> {
+    const address = this.options.addressOf(node)
+    if (address === null) return null
+    const answer = this.options.peers.ask(address, this.watched.method, JSON.stringify(question), timeoutMs)
+    return readOrNull(await answer.catch(() => null))
+  }
+
+  private async answerRead({
+    shard,
+    after,
+    target,
+    bytesMax,
+    waitMs,
+  }: ChangesRequest): Promise<ChangesAnswer> {
+    const find = (): Replica => {
+      const replica = this.isStopped ? null : this.options.host.readable(shard)
+      if (replica === null)
+        throw new RoundhouseError('NOT_READY', { why: `it has no replica of shard ${shard}` })
+      return replica
+    }
+    const now = (): ChangesAnswer => {
+      const replica = find()
+      const { revision: end } = replica
+      const ring = this.watched.ringOf(replica)
+      if (after < 0) return { start: end, end, changes: [], upTo: end }
+      if (after < ring.start) return { start: ring.start, end, changes: [], upTo: after }
+      const { changes, upTo } = ring.read(after, end, target, Math.min(bytesMax, watchLimits.answerBytesMax))
+      return { start: ring.start, end, changes, upTo }
+    }
+    const found = now()
+    if (waitMs === 0 || after < found.start || found.changes.length > 0) return found
+    this.reserve(1)
+    this.subscriptions--
+    const watch = this.begin(target, new Map([[shard, found.upTo]]))
+    try {
+      await watch.changed(Math.min(waitMs, watchLimits.askMs))
+    } finally {
+      watch.close()
+    }
+    return now()
+  }
+
+  get clock(): Clock {
+    return this.options.clock
+  }
+}
+
+/** null: nobody answered, or not in a way that this release reads. */
+function readOrNull(answer: string | null): ChangesAnswer | null {
+  try {
+    return answer === null ? null : readAnswer(answer)
+  } catch {
+    return null
+  }
+}
+
+function recallOf({ shard, place, target }: Subscription, bytesMax: number): ChangesRequest {
+  return { shard, after: place, target, bytesMax: Math.min(bytesMax, watchLimits.answerBytesMax), waitMs: 0 }
+}

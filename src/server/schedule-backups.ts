@@ -1,0 +1,56 @@
+/** Binds the backups that nodes make by themselves (backup/schedule.ts) to a node. */
+import { join } from 'node:path'
+import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
+import { BackupSchedule } from '../backup/dump/schedule.ts'
+import type { Settings } from '../config/table.ts'
+import { fromUtf8 } from '../lib/bytes.ts'
+import { systemClock } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
+import type { Node } from '../node/node.ts'
+import { plainCall } from '../node/ports.ts'
+import { LmdbStateStore } from '../storage/lmdb-state.ts'
+
+export function scheduleBackups(
+  settings: Settings,
+  node: Node,
+  log: Logger,
+  dataPath: string,
+): BackupSchedule {
+  const { copies, streams } = node
+  return new BackupSchedule({
+    directory: settings.backupDir,
+    work: join(dataPath, 'backup'),
+    intervalMs: settings.backupIntervalMs,
+    keep: settings.backupKeep,
+    reserveBytes: settings.diskReserveBytes,
+    clock: systemClock,
+    log,
+    openState: async path => new LmdbStateStore({ directory: path, isTemporary: true }),
+    isResponsible: () => {
+      const { meta, isRestoring } = node.status()
+      return meta.leader === node.nodeId && !isRestoring && node.isServing()
+    },
+    latest: () => node.status().backups[0] ?? null,
+    note: made => copies.note(made),
+    source: () => {
+      const { clusterId, shardCount } = node.status()
+      return {
+        ...{ clusterId, shardCount },
+        cut: () => copies.cut(),
+        copy: (shard, cut) => copies.make(shard, cut),
+        read: ({ node: at, id }, part, position, length) =>
+          copies.read(at, { snapshot: id, part, position, length }),
+        drop: ({ node: at, id }) => copies.drop(at, id),
+        streams: async () =>
+          streams.list().map(({ name, id, partitions, retentionMs, retentionBytes, compactAfterMs }) => ({
+            ...{ name, id, partitions, retention_ms: retentionMs, retention_bytes: retentionBytes },
+            compact_after_ms: compactAfterMs ?? null,
+          })),
+        revisionOf: async shard => {
+          const key = fromUtf8(`{${tagOfSlot(slotsOfShard(shard, shardCount).from)}}`)
+          return (await node.execute(plainCall('GET', [key], settings.messageTimeoutMs))).revision
+        },
+      }
+    },
+  })
+}

@@ -1,0 +1,490 @@
+import { lookup } from 'node:dns/promises'
+import { statSync } from 'node:fs'
+import { availableParallelism } from 'node:os'
+import { join } from 'node:path'
+import xxhash from 'xxhash-wasm'
+import { openAccess } from '../auth/files.ts'
+import type { NodeExit, RunningNode, StartNode } from '../cli/server/serve.ts'
+import { commands } from '../commands/table.ts'
+import { joinAddress, splitAddress } from '../config/forms.ts'
+import type { Settings } from '../config/table.ts'
+import { tlsFilesOf } from '../config.ts'
+import { hasCode, RoundhouseError } from '../errors.ts'
+import { BrokenInvariant } from '../lib/assert.ts'
+import { systemClock } from '../lib/clock.ts'
+import { deferred } from '../lib/deferred.ts'
+import type { Logger } from '../lib/logger.ts'
+import { openFilesMax } from '../lib/open-files.ts'
+import { systemRandom } from '../lib/prng.ts'
+import { programVersion } from '../lib/version.ts'
+import { FileDisk } from '../log/file-disk.ts'
+import { isBtrfs, totalBytes } from '../log/free-bytes.ts'
+import type { ClusterSettings } from '../metadata/metadata.ts'
+import { CertificateWatch } from '../net/tls/certificate-watch.ts'
+import { namesHost } from '../net/tls/certificates.ts'
+import { loadNodeCertificates, pathsOf } from '../net/tls/node-certificates.ts'
+import { tlsProblem } from '../net/tls/problem.ts'
+import { Node } from '../node/node.ts'
+import { ClusterName } from '../peer/cluster-name.ts'
+import { type NodeCredentials, nodeCredentials } from '../peer/tls.ts'
+import { GrpcPeers } from '../peer/transport.ts'
+import { ClockFile } from '../storage/clock-file.ts'
+import { examineCrash } from '../storage/crash-examination.ts'
+import { type DataDirectory, openDataDirectory } from '../storage/data-directory.ts'
+import { DiskSpace } from '../storage/disk-space.ts'
+import { Journal, type JournalOptions, type OpenedJournal } from '../storage/journal.ts'
+import { LmdbStateStore } from '../storage/lmdb-state.ts'
+import { isNoSpace } from '../storage/no-space.ts'
+import { Scrubber } from '../storage/scrubber.ts'
+import { createServer } from '../wire/server.ts'
+import { connectionLimits } from '../wire/shared/options.ts'
+import { openStartupPort } from '../wire/shared/startup.ts'
+import { scheduleBackups } from './schedule-backups.ts'
+
+/**
+ * A node on the real world: disk, network, clock. With main.ts, which it is a part of, the one place where ports meet
+ * their adapters; `test/sim` is the other.
+ */
+
+/** What a stopping server grants calls that are under way, ms. */
+const graceMs = 2_000
+/** Between two looks at what is behind the name of the cluster; a start does not wait longer for the first than this. */
+const clusterNameLookMs = 10_000
+const firstLookMsMax = 2_000
+
+export const startNode: StartNode = async (settings, log) => {
+  const directory = await openDataDirectory({
+    path: settings.dataDir,
+    nodeId: settings.nodeId,
+    random: systemRandom,
+  })
+  // What an unclean stop left is suspect until a scrub was through, however this process ends.
+  const trust = { isVerified: directory.wasClean, hadErrors: false }
+  const opened: (() => Promise<void> | void)[] = [() => directory.close(trust.isVerified && !trust.hadErrors)]
+  /** Closes what was opened, the last first. */
+  const close = async () => {
+    for (const each of opened.reverse()) {
+      try {
+        await each()
+      } catch (error) {
+        trust.hadErrors = true
+        log.error('not closed cleanly', { error: error as Error })
+      }
+    }
+  }
+  try {
+    return await bind(settings, log, directory, trust, opened, close)
+  } catch (error) {
+    const refusal = isNoSpace(error) ? directory.noRoomToStart(error as Error) : error
+    await close()
+    throw refusal
+  }
+}
+
+async function bind(
+  settings: Settings,
+  log: Logger,
+  directory: DataDirectory,
+  trust: { isVerified: boolean },
+  opened: (() => Promise<void> | void)[],
+  close: () => Promise<void>,
+): Promise<RunningNode> {
+  const { h64 } = await xxhash()
+  const { path } = directory
+  if (isBtrfs(path))
+    log.warn(
+      'the data directory is on btrfs: a damaged block or a full disk can end the node, unless the directory was made with chattr +C',
+      { path },
+    )
+  const dns = splitAddress(settings.clusterDns)
+  // The system's resolver is asked: it knows search domains and the hosts file.
+  const clusterName =
+    dns === undefined ? null : new ClusterName(dns.host, name => lookup(name, { all: true }))
+  const addressesBehind = async (name: ClusterName) =>
+    (await name.look()).map(address => joinAddress(address, dns?.port ?? settings.port))
+  const tls = await openTls(settings, log, opened, clusterName)
+  const haveCertificates = tls?.areCallersChecked === true
+  const access = await openAccess({
+    ...{ paths: settings, haveCertificates, nodeId: settings.nodeId },
+    ...{ clock: systemClock, random: systemRandom, log },
+  })
+  opened.push(() => access.close())
+  const closeStartupPort = openStartupPort({
+    ...{ host: settings.host, port: settings.port },
+    ...{ clock: systemClock, certificates: tls?.server ?? null },
+  })
+  opened.push(closeStartupPort)
+  const disk = new FileDisk(path)
+  const storedBytes = () => statSync(join(path, 'state', 'data.mdb'), { throwIfNoEntry: false })?.size ?? 0
+  const diskBytes = totalBytes(path)
+  let journalBytes = () => 0
+  // Before all that writes: on a full disk it gives the reserve up.
+  const space = new DiskSpace({
+    disk,
+    clock: systemClock,
+    log,
+    reserveBytes: settings.diskReserveBytes,
+    dataBytes: () => storedBytes() + journalBytes(),
+  })
+  opened.push(() => space.close())
+  const { journal, recovered, damage, torn } = await openJournal({
+    disk,
+    directory: 'journal',
+    clock: systemClock,
+    random: systemRandom,
+    budgetBytes: settings.journalBudgetBytes,
+    onNoSpace: () => space.refused(),
+  })
+  opened.push(
+    () =>
+      new Promise<void>((resolve, reject) =>
+        journal.close(error => (error === null ? resolve() : reject(error))),
+      ),
+  )
+  journalBytes = () => journal.stats().usedBytes
+  if (torn !== null)
+    log.warn('journal: a torn last frame was cut', { path: torn.path, position: torn.position })
+  for (const each of damage) log.error('journal: damaged', { ...each })
+  const lost = await examineCrash(path)
+  for (const { replica, trouble } of lost)
+    log.error('the last process ended while it read a replica whose state is damaged', { replica, trouble })
+  const state = new LmdbStateStore({ directory: path, lost: lost.map(({ replica }) => replica) })
+  opened.push(() => state.close())
+
+  const identity = () => ({
+    clusterId: directory.identity.clusterId ?? '',
+    nodeId: directory.identity.nodeId,
+    storeId: directory.identity.storeId,
+  })
+  let node: Node | null = null
+  /** A node without the rules that the others have would be an open door to what it holds. */
+  const refusing = new Set<string>()
+  const outcast = deferred<void>()
+  const onRecognized = (address: string, isRecognized: boolean) => {
+    if (isRecognized) {
+      refusing.delete(address)
+      return
+    }
+    refusing.add(address)
+    // While rules are introduced node by node, the first ones are no majority.
+    if (2 * refusing.size > (node?.status().nodes.length ?? 1) - 1) outcast.resolve()
+  }
+  /** What was last said of the address of a peer or seed. */
+  const tlsProblems = new Map<string, string>()
+  const peers = new GrpcPeers({
+    identity,
+    addressOf: id => node?.addressOf(id) ?? null,
+    clock: systemClock,
+    random: systemRandom,
+    ...(tls === null ? {} : { credentials: tls.channel }),
+    proof: access.peerProof,
+    ...(access.control === null ? { onRecognized } : {}),
+    explain: async address => {
+      const { host, port = settings.port } = splitAddress(address)!
+      const why = await tlsProblem(host, port, tls?.certificates() ?? null)
+      // It is asked again and again, and no retry mends what is configured wrong.
+      if (why !== null && tlsProblems.get(address) !== why)
+        log.warn('TLS keeps nodes apart', { address, why })
+      if (why !== null) tlsProblems.set(address, why)
+      return why
+    },
+    onLost: (peer, address, why) => log.info('no link to a peer', { peer, address, why }),
+  })
+  opened.push(() => peers.close())
+  node = new Node({
+    // Zone, intervals and limits have the names of their settings.
+    ...settings,
+    ...directory.identity,
+    peerAddress: settings.advertiseAddr,
+    clientAddress: settings.advertiseClientAddr,
+    rules: () => access.digest(),
+    seeds: settings.seed,
+    ...(clusterName === null ? {} : { discoverSeeds: () => addressesBehind(clusterName) }),
+    isBootstrap: settings.bootstrap === true || settings.bootstrap === settings.nodeId,
+    cluster: {
+      shardCount: settings.shardCount,
+      replicationFactor: settings.replicationFactor,
+      vNodeCount: settings.vNodeCount,
+    },
+    expected: expectedOf(settings),
+    raft: {
+      electionTicks: settings.raftElectionTicks,
+      heartbeatTicks: settings.raftHeartbeatTicks,
+    },
+    tickMs: settings.raftTickMs,
+    journal,
+    recovered,
+    state,
+    peers,
+    clock: systemClock,
+    random: systemRandom,
+    hash64: text => h64(text),
+    log,
+    schedule: run => void setImmediate(run),
+    setClusterId: id => directory.setClusterId(id),
+    disk: space,
+    clockMemory: new ClockFile(path),
+    storedBytes,
+    processStats: () => ({
+      ...processStats(),
+      ...journalStats(journal),
+      disk_free_bytes: space.freeBytes,
+      disk_total_bytes: diskBytes,
+      disk_reserved_bytes: space.reservedBytes,
+      scrub_rounds: scrubber.counters.rounds,
+      scrub_broken: scrubber.counters.statesBroken + scrubber.counters.entriesBroken,
+    }),
+  })
+  const { host } = node
+  const scrubber = new Scrubber({
+    directory: path,
+    clock: systemClock,
+    log,
+    intervalMs: settings.scrubIntervalMs,
+    bytesPerSecond: settings.scrubBytesPerSecond,
+    isSuspect: !directory.wasClean,
+    replicas: () => state.replicas().filter(replica => !host.quarantined.has(replica)),
+    journal,
+    onBrokenState: (replica, why) => {
+      state.declareLost(replica)
+      host.declareLost(replica, why)
+    },
+    onBrokenEntry: (replica, index, why) => host.entryLost(replica, index, why),
+    onReaderGone: () => state.forgetDeadReaders(),
+  })
+  opened.push(async () => {
+    await scrubber.close()
+    trust.isVerified ||= scrubber.counters.rounds > 0
+  })
+  const openFiles = openFilesMax()
+  const server = createServer({
+    service: node,
+    peerService: node,
+    isKeyed: name =>
+      ['first', 'all', 'alternate', 'pair'].includes(commands.get(name.toUpperCase())?.keys ?? ''),
+    messageTimeoutMs: settings.messageTimeoutMs,
+    clock: systemClock,
+    openFilesMax: openFiles,
+    allowedHosts: settings.httpAllowedHost,
+    loggerhead: {
+      connectionsMax: settings.loggerheadConnectionsMax,
+      eofWaitMs: settings.loggerheadEofWaitMs,
+    },
+    measured: {
+      commands: node.router.durations,
+      failures: node.router.failures,
+      proposalFailures: node.router.shards.proposals.failures,
+      syncs: journal.syncDurations,
+      applies: host.applier.durations,
+      checkpoints: host.checkpointer.durations,
+      snapshots: host.snapshotDurations,
+      release: programVersion(),
+    },
+    ...(tls === null ? {} : { certificates: tls.server }),
+    ...(access.control === null ? {} : { access: access.control }),
+    onRefused: refusal => log.warn('a call was refused', { ...refusal }),
+    onUnexpected: error => {
+      log.error('a call failed with an unexpected error', { error })
+      // A broken invariant is not the caller's: going on could lose data, so it ends the process like anywhere else.
+      if (error instanceof BrokenInvariant)
+        setImmediate(() => {
+          throw error
+        })
+    },
+  })
+  opened.push(() => server.close(graceMs))
+  const limits = { connections: server.connectionsMax, open_files: openFiles ?? 'no limit' }
+  if (server.connectionsMax < connectionLimits.connectionsMax)
+    log.warn(
+      'fewer connections are accepted than could be: the limit of open files (ulimit -n) is low',
+      limits,
+    )
+  else log.info('connections that are accepted at one time', limits)
+  await closeStartupPort()
+  await server.listen(settings.host, settings.port)
+  if (settings.secondPort !== null) await server.listen(settings.host, settings.secondPort)
+  if (settings.httpPort !== 0) await server.listen(settings.host, settings.httpPort, 'http')
+  if (settings.redisPort !== 0) await server.listen(settings.host, settings.redisPort, 'redis')
+  if (settings.redisClusterPort !== 0)
+    await server.listen(settings.host, settings.redisClusterPort, 'redis-cluster')
+  if (settings.loggerheadReadPort !== 0)
+    await server.listen(settings.host, settings.loggerheadReadPort, 'loggerhead-read')
+  if (settings.loggerheadSubPort !== 0)
+    await server.listen(settings.host, settings.loggerheadSubPort, 'loggerhead-read')
+  if (settings.loggerheadWritePort !== 0)
+    await server.listen(settings.host, settings.loggerheadWritePort, 'loggerhead-write')
+  if (access.control === null && !haveCertificates) warnOfOpenPorts(settings, log)
+  const backups = settings.backupDir === '' ? null : scheduleBackups(settings, node, log, path)
+  if (backups !== null) opened.push(() => backups.close())
+  // Not before: what the node reads to start, and its callers, go first.
+  const stop = async () => {
+    // The clock's timers keep no process alive, and without its port nothing else does.
+    const alive = setInterval(() => {}, graceMs)
+    try {
+      await node.stop(() => server.drain(graceMs))
+      await close()
+    } finally {
+      clearInterval(alive)
+    }
+  }
+  return run(node, log, stop, outcast.promise, () => {
+    log.info('ready', { address: settings.advertiseClientAddr })
+    access.open(node.streams)
+    scrubber.start()
+    backups?.start()
+  })
+}
+
+/** Callers are not authenticated. On ports that only this machine reaches that is usual, and still worth a line. */
+function warnOfOpenPorts(settings: Settings, log: Logger): void {
+  const { host, port, secondPort, httpPort, redisPort, redisClusterPort } = settings
+  const ports = {
+    ...{ 'gRPC, HTTP and Redis': [port, secondPort], HTTP: [httpPort], Redis: [redisPort, redisClusterPort] },
+    Loggerhead: [settings.loggerheadReadPort, settings.loggerheadWritePort, settings.loggerheadSubPort],
+  }
+  const open = Object.entries(ports).flatMap(([wire, numbers]) =>
+    numbers.filter(Boolean).map(number => `${joinAddress(host, number!)} (${wire})`),
+  )
+  const text = 'callers are not authenticated: anyone who reaches these ports can read and write everything'
+  const isLocal = host === 'localhost' || host === '::1' || host.startsWith('127.')
+  log[isLocal ? 'info' : 'warn'](text, { ports: open.join(', ') })
+}
+
+/**
+ * A journal that the disk does not give back stops the start: taken for damage, its end could be cut off, and with it what the
+ * node has promised. Rejects with STORAGE_FAILED.
+ */
+async function openJournal(options: JournalOptions): Promise<OpenedJournal> {
+  try {
+    return await Journal.openInSteps(options)
+  } catch (error) {
+    const { code, message } = error as NodeJS.ErrnoException
+    if (code !== 'EIO') throw error
+    const why = `${message}; look at the disk, or replace this node`
+    throw new RoundhouseError('STORAGE_FAILED', { what: 'the journal', why })
+  }
+}
+
+/** null: TLS is off. */
+async function openTls(
+  settings: Settings,
+  log: Logger,
+  opened: (() => Promise<void> | void)[],
+  clusterName: ClusterName | null,
+): Promise<NodeCredentials | null> {
+  const files = tlsFilesOf(settings)
+  if (files === null) return null
+  const watch = await CertificateWatch.start(
+    {
+      paths: pathsOf(files),
+      load: () => loadNodeCertificates(files, systemClock.wall()),
+      clock: systemClock,
+      log,
+    },
+    mistakes => new RoundhouseError('CONFIG', { mistakes: mistakes.map(each => `TLS: ${each}`) }),
+  )
+  opened.push(() => watch.close())
+  if (clusterName !== null) opened.push(await keepLooking(clusterName, log))
+  const tls = nodeCredentials(watch, host => clusterName?.nameOf(host) ?? null)
+  const [own] = watch.current.server.chain
+  for (const address of new Set([settings.advertiseAddr, settings.advertiseClientAddr])) {
+    const { host } = splitAddress(address)!
+    if (own === undefined || namesHost(own, host)) continue
+    log.warn('the certificate does not name the advertised address: other nodes will refuse it', {
+      address,
+      certificate: files.server.cert,
+      names: own.subjectAltName ?? 'none',
+    })
+  }
+  log.info('TLS is on', {
+    certificate: files.server.cert,
+    valid_to: own && new Date(own.validTo).toISOString(),
+    callers: tls.areCallersChecked ? `with a certificate of ${files.server.ca}` : 'anyone',
+  })
+  return tls
+}
+
+/** Addresses behind the name come and go while the node runs: those of the last look may prove themselves by it. */
+async function keepLooking(name: ClusterName, log: Logger): Promise<() => void> {
+  const look = () =>
+    name.look().then(
+      () => {},
+      (error: Error) => log.debug('the name of the cluster is not known', { error: error.message }),
+    )
+  const timer = setInterval(() => void look(), clusterNameLookMs).unref()
+  await Promise.race([look(), new Promise<void>(resolve => void systemClock.after(firstLookMsMax, resolve))])
+  return () => clearInterval(timer)
+}
+
+/** What a person gave, of the settings that the cluster has as a whole. */
+function expectedOf({ given, ...settings }: Settings): Partial<ClusterSettings> {
+  const { shardCount, replicationFactor, vNodeCount } = settings
+  return {
+    ...(given.has('shardCount') ? { shardCount } : {}),
+    ...(given.has('replicationFactor') ? { replicationFactor } : {}),
+    ...(given.has('vNodeCount') ? { vNodeCount } : {}),
+  }
+}
+
+function run(
+  node: Node,
+  log: Logger,
+  end: () => Promise<void>,
+  outcast: Promise<void>,
+  onReady: () => void,
+): RunningNode {
+  let isStopping = false
+  const stop = () => {
+    isStopping = true
+    return end()
+  }
+  const finished = new Promise<NodeExit>(resolve => {
+    node.start().then(
+      () => {
+        if (!isStopping) onReady()
+      },
+      (error: Error) => {
+        if (isStopping) return
+        log.error(error.message, hasCode(error) ? { code: error.code } : { error })
+        void stop().finally(() => resolve({ code: 1 }))
+      },
+    )
+    void outcast.then(() => {
+      if (isStopping) return
+      log.error(
+        'most nodes of this cluster have rules for users, and this one has none: it serves nobody. Start it with the same --users-file, --acl-policy-file and --peer-secret-file',
+      )
+      void stop().finally(() => resolve({ code: 1 }))
+    })
+    void node.ended.then(async end => {
+      if (isStopping) return
+      // After a failed write nothing more is written: the process ends as it is, and the next start recovers.
+      if (end.kind === 'failed') resolve({ code: 1 })
+      else await stop().finally(() => resolve({ code: 0, hadLeft: end.hadLeft }))
+    })
+  })
+  return { stop, finished }
+}
+
+const cpus = availableParallelism()
+
+function processStats(): Record<string, number> {
+  const { user, system } = process.cpuUsage()
+  const { rss, heapUsed, heapTotal } = process.memoryUsage()
+  return {
+    ...{ uptime_s: process.uptime(), cpu_s: (user + system) / 1e6, cpus },
+    ...{ rss_bytes: rss, heap_used_bytes: heapUsed, heap_bytes: heapTotal },
+  }
+}
+
+function journalStats(journal: Journal): Record<string, number> {
+  const { frames, seals, bytesWritten, slowestSyncMs, segments, usedBytes } = journal.stats()
+  return {
+    journal_fsyncs: frames,
+    journal_seals: seals,
+    journal_bytes_written: bytesWritten,
+    journal_slowest_sync_ms: slowestSyncMs,
+    journal_segments: segments,
+    journal_used_bytes: usedBytes,
+  }
+}

@@ -1,0 +1,64 @@
+/**
+ * The wire of HTTP/2, which several services share: each takes the requests that are its own, by their headers. Requests that
+ * no service takes are answered with 415.
+ */
+
+import { errorCodes } from '../../net/http2/frame.ts'
+import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
+import { ServerConnection } from '../../net/http2/server-connection.ts'
+import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
+import { grpcLimits } from '../grpc/limits.ts'
+import type { Connection } from './connections.ts'
+import type { Session, Wire } from './listener.ts'
+
+/** Serves requests of HTTP/2. */
+export interface RequestService {
+  /** Who takes the request; null: it is not ours, and nothing was done with `stream`. */
+  take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null
+}
+
+const firstLine = Buffer.from('PRI * HTTP/2.0\r\n')
+const unsupported = encodeHeaders([':status', '415'])
+
+export class Http2Wire implements Wire {
+  readonly name = 'http2'
+  readonly alpn = ['h2']
+  private readonly services: readonly RequestService[]
+
+  constructor(services: readonly RequestService[]) {
+    this.services = services
+  }
+
+  recognizes(head: Buffer): boolean | null {
+    const length = Math.min(head.length, firstLine.length)
+    if (firstLine.compare(head, 0, length, 0, length) !== 0) return false
+    return length === firstLine.length || null
+  }
+
+  accept(held: Connection): Session {
+    const connection = new ServerConnection(held.socket, {
+      receiveWindowBytes: grpcLimits.receiveWindowBytes,
+      streamsMax: grpcLimits.concurrentStreamsMax,
+      open: (stream, headers) => {
+        for (const service of this.services) {
+          const receiver = service.take(stream, headers, held)
+          if (receiver !== null) return receiver
+        }
+        const memory = held.begin()
+        stream.respond(unsupported, true)
+        const close = () => memory.close()
+        return { data: () => {}, complete: () => {}, closed: close }
+      },
+      lingeringMax: grpcLimits.lingeringMax,
+      lingering: () => held.lingering,
+      onHeld: bytes => held.hold(bytes),
+      onSettings: () => held.spoke(),
+      onClosed: () => {},
+    })
+    return {
+      drain: () => connection.drain(),
+      tick: () => connection.tick(),
+      cut: why => connection.destroy(why === 'overload' ? errorCodes.enhanceYourCalm : errorCodes.cancel),
+    }
+  }
+}

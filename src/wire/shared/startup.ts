@@ -1,0 +1,74 @@
+/**
+ * The node's port while the node opens its data, which may take minutes: it answers liveness probes, and sends all other
+ * callers to other nodes.
+ *
+ * It opens late. Peers take a refused connection as proof that the process is down, and elect at once; a port that answers
+ * would make them wait for a time-out after each quick restart.
+ */
+import { RoundhouseError } from '../../errors.ts'
+import type { Clock } from '../../lib/clock.ts'
+import { statusOf } from '../../net/grpc/status.ts'
+import { Refusals } from '../../net/refusals.ts'
+import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
+import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
+import { statusAlone } from '../grpc/answer.ts'
+import { isGrpc } from '../grpc/calls.ts'
+import { text } from '../http/exchange.ts'
+import { failure } from '../http/failure.ts'
+import { Http1Wire } from '../http/http1.ts'
+import { Http2Requests } from '../http/http2.ts'
+import type { Answering } from '../http/service.ts'
+import { Connections } from './connections.ts'
+import { Http2Wire, type RequestService } from './http2.ts'
+import { Listener } from './listener.ts'
+import { connectionLimits } from './options.ts'
+
+/** Since the start. */
+const quietMs = 1_000
+const answerMsMax = 1_000
+
+interface StartupPortOptions {
+  readonly host: string
+  readonly port: number
+  readonly clock: Clock
+  readonly certificates: CertificateWatch<NodeCertificates> | null
+  readonly afterMs?: number
+}
+
+/** The answer closes it; when that resolves, the port is free for the node itself. */
+export function openStartupPort(options: StartupPortOptions): () => Promise<void> {
+  const { host, port, clock, certificates, afterMs = quietMs } = options
+  const connections = new Connections(connectionLimits, clock, new Refusals(clock, () => {}))
+  const listener = new Listener(connections, clock, certificates)
+  const http1 = new Http1Wire(answers, answerMsMax)
+  const wires = [new Http2Wire([grpc, new Http2Requests(answers, answerMsMax)]), http1]
+  let listening: Promise<unknown> = Promise.resolve()
+  const cancel = clock.after(afterMs, () => {
+    // A port that is in use is reported when the node itself opens it.
+    listening = listener.listen(host, port, wires).catch(() => {})
+  })
+  return async () => {
+    cancel()
+    await listening
+    listener.close()
+    http1.close()
+  }
+}
+
+const notReady = () => new RoundhouseError('NOT_READY', { why: 'it is opening its data' })
+
+const answers: Answering = {
+  async answer({ path }) {
+    if (path === '/livez') return text('ok\n')
+    if (path === '/readyz') return text('[-] opened failed: it is opening its data\nnot ready\n', 503)
+    return failure(notReady())
+  },
+}
+
+const grpc: RequestService = {
+  take(stream, headers) {
+    if (!isGrpc(headers)) return null
+    stream.respond(statusAlone(statusOf(notReady())), true)
+    return { data: () => {}, complete: () => {}, closed: () => {} }
+  },
+}

@@ -1,0 +1,94 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { AuditTrail, auditLimits } from '../../src/auth/audit.ts'
+import { accessEvents } from '../../src/auth/events.ts'
+import { RoundhouseError } from '../../src/errors.ts'
+import type { Clock } from '../../src/lib/clock.ts'
+import { silentLogger } from '../../src/lib/logger.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import type { Batch, StreamService } from '../../src/node/ports.ts'
+import { until } from '../wire/grpc/harness.ts'
+
+/** Waiting takes no time. */
+const clock: Clock = {
+  now: () => 0,
+  wall: () => Date.UTC(2026, 0, 1),
+  after(_, run) {
+    const timer = setImmediate(run)
+    return () => clearImmediate(timer)
+  },
+}
+
+/** A stream that is missing at first, and takes nothing while `failure` is set. */
+class Target {
+  failure: Error | null = null
+  isMade = false
+  readonly tries: Batch[] = []
+  readonly records: Record<string, unknown>[] = []
+  readonly streams = {
+    create: async () => {
+      this.isMade = true
+    },
+    produce: async (batch: Batch) => {
+      this.tries.push(batch)
+      if (!this.isMade) throw new RoundhouseError('NO_SUCH_STREAM', { stream: batch.stream })
+      if (this.failure !== null) throw this.failure
+      this.records.push(...batch.records.map(({ value }) => JSON.parse(Buffer.from(value).toString())))
+    },
+  } as unknown as StreamService
+}
+
+const trail = () =>
+  new AuditTrail({ stream: 'audit', nodeId: 'n1', clock, random: new Prng(1), log: silentLogger })
+const event = (what: string) => ({ event: 'administration', who: 'ops', what }) as const
+
+describe('the audit trail', () => {
+  it('keeps what happens before the node is there, makes the stream, and writes in order', async () => {
+    const target = new Target()
+    const audit = trail()
+    audit.note(event('one'))
+    audit.note(event('two'))
+    audit.open(target.streams)
+    await until('it is written', () => target.records.length === 2)
+    const at = '2026-01-01T00:00:00.000Z'
+    assert.deepEqual(target.records[0], { at, node: 'n1', event: 'administration', who: 'ops', what: 'one' })
+    assert.equal(target.records[1]!.what, 'two')
+  })
+
+  it('writes once what it tries again, and says how many events a full queue has lost', async () => {
+    const target = new Target()
+    const audit = trail()
+    target.isMade = true
+    target.failure = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'for the test' })
+    audit.open(target.streams)
+    for (let i = 0; i < auditLimits.queueMax + 5; i++) audit.note(event(`${i}`))
+    await until('it is tried again', () => target.tries.length > 2)
+    const ids = new Set(target.tries.map(({ session }) => Buffer.from(session!.id).toString('hex')))
+    assert.equal(ids.size, 1)
+    target.failure = null
+    await until('all is written', () => target.records.length === auditLimits.queueMax)
+    audit.note(event('last'))
+    await until('the last is written', () => target.records.at(-1)!.what === 'last')
+    assert.equal(target.records.at(-1)!.lost_before, 5)
+  })
+})
+
+describe('what happens at the doors', () => {
+  it('is told of a flood of one caller in a few lines, and of others all the same', async () => {
+    const target = new Target()
+    const audit = trail()
+    audit.open(target.streams)
+    const onEvent = accessEvents(clock, silentLogger, audit)
+    const refuse = (who: string, from: string) => onEvent({ event: 'refusal', who, from, what: 'no' })
+    for (let i = 0; i < 1_000; i++) refuse('an unknown user', `10.0.0.1:${i}`)
+    refuse('an unknown user', '10.0.0.2:1')
+    refuse('rita', '10.0.0.1:1')
+    for (let i = 0; i < 100; i++)
+      onEvent({ event: 'login', who: 'bob', what: 'password', from: `10.0.0.3:${i}` })
+    await until('it is written', () => target.records.length === 13)
+    assert.deepEqual(
+      target.records.slice(-3).map(({ who, from }) => `${who} ${from}`),
+      ['an unknown user 10.0.0.2:1', 'rita 10.0.0.1:1', 'bob 10.0.0.3:0'],
+    )
+  })
+})

@@ -1,0 +1,174 @@
+/** Users and rules as people have them: files that a node reads, clients with passwords, and changes while all goes on. */
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { Agent, type ClientRequest, request } from 'node:http'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { Redis } from 'ioredis'
+import { lineFor } from '../../src/cli/server/user-add.ts'
+import { type Client, connect } from '../../src/client/entry.ts'
+import { startCluster } from '../../src/testing.ts'
+import { until } from '../wire/grpc/harness.ts'
+
+const rules = `
+p, anonymous, cluster, read
+p, ops, stream:*, admin
+p, ops, stream:*, produce
+p, alice, stream:orders, consume
+p, bob, stream:orders, produce
+p, auditor, stream:audit, consume
+p, bob, key:*, write
+p, rita, channel:__key*, read
+`
+const rita = 'p, rita, key:a*, read\n'
+const password = 'correct horse'
+const names = ['ops', 'alice', 'bob', 'auditor', 'rita']
+/** "Within seconds": two looks at the files, and a busy machine. */
+const changeMsMax = 15_000
+
+describe('a real node with users and rules', () => {
+  const home = mkdtempSync(join(tmpdir(), 'roundhouse-access-'))
+  const file = (name: string) => join(home, name)
+  const clients = new Map<string, Client>()
+  let cluster: Awaited<ReturnType<typeof startCluster>>
+  const as = (name: string) => clients.get(name)!
+  const change = (text: string) => writeFileSync(file('policy.csv'), text)
+
+  before(async () => {
+    // One hash for all: each takes a while, as it should.
+    const hash = lineFor('', password)
+    writeFileSync(file('users'), names.map(name => `${name}${hash}`).join('\n'))
+    writeFileSync(file('secret'), 'a secret that only nodes know')
+    change(rules + rita)
+    const settings = {
+      ...{ users_file: file('users'), acl_policy_file: file('policy.csv') },
+      ...{ peer_secret_file: file('secret'), audit_stream: 'audit' },
+    }
+    cluster = await startCluster({ settings, nodes: 1 })
+    for (const user of names)
+      clients.set(user, await connect({ addresses: cluster.addresses, user, password, timeout: '20s' }))
+    await as('ops').streams.create('orders')
+  })
+  after(async () => {
+    for (const client of clients.values()) await client.close()
+    await cluster.stop()
+    rmSync(home, { recursive: true, force: true })
+  })
+
+  const isDenied = { code: 'DENIED' }
+
+  it('lets bob only produce and alice only consume', async () => {
+    await as('bob').produce('orders', 'bread')
+    await assert.rejects(as('alice').produce('orders', 'milk'), isDenied)
+    for await (const { value } of as('alice').consume('orders')) {
+      assert.equal(value, 'bread')
+      break
+    }
+    await assert.rejects(first(as('bob').consume('orders')), isDenied)
+  })
+
+  it('notifies rita of keys that she may read, and of no other', async () => {
+    const [host, port] = cluster.addresses[0]!.split(':')
+    const listener = new Redis({ host: host!, port: Number(port), username: 'rita', password })
+    const heard: string[] = []
+    listener.on('message', (_, key) => heard.push(key))
+    await listener.subscribe('__keyevent@0__:set')
+    await assert.rejects(listener.psubscribe('*'), /NOPERM/)
+    for (const key of ['c8', 'a8', 'c9', 'a9']) await as('bob').set(key, '1')
+    await until('she hears of both', () => heard.length >= 2)
+    assert.deepEqual(heard.sort(), ['a8', 'a9'])
+    listener.disconnect()
+  })
+
+  it('takes a changed file within seconds, and connections stay', async () => {
+    const open = cluster.addresses.map(address => new Connection(address, 'rita'))
+    const areAll = async (status: number) =>
+      (await Promise.all(open.map(each => each.get('/kv/a1')))).every(found => found === status)
+    assert.ok(await areAll(404))
+    change(rules)
+    await until('it is refused at each node', () => areAll(403), changeMsMax)
+    change('p, rita, key:a*, raed\n')
+    change(rules + rita)
+    await until('it is allowed at each node', () => areAll(404), changeMsMax)
+    assert.deepEqual(
+      open.map(each => each.connections),
+      open.map(() => 1),
+    )
+    for (const each of open) each.close()
+  })
+
+  it('ends what is watched or followed when the right to it goes, and only that', async () => {
+    const watcher = as('rita').watch({ key: 'a1' })[Symbol.asyncIterator]()
+    const consumer = as('alice').consume('orders', { follow: true })[Symbol.asyncIterator]()
+    assert.equal((await consumer.next()).done, false)
+    const ended = Promise.all([
+      assert.rejects(watcher.next(), isDenied),
+      assert.rejects(consumer.next(), isDenied),
+    ])
+    change(
+      `${rules.replace('p, alice, stream:orders, consume', 'p, alice, key:a*, read')}p, rita, key:b*, read\n`,
+    )
+    await ended
+    assert.equal(await as('rita').get('b1'), null)
+    change(rules + rita)
+    await until(
+      'it is as before',
+      () =>
+        as('rita')
+          .get('a1')
+          .then(
+            () => true,
+            () => false,
+          ),
+      changeMsMax,
+    )
+  })
+
+  it('writes to the audit stream who did what, and nobody else writes there', async () => {
+    await assert.rejects(as('ops').produce('audit', 'a lie'), isDenied)
+    const found: Record<string, string>[] = []
+    const has = (event: string, who: string, what: RegExp) =>
+      found.some(each => each.event === event && each.who === who && what.test(each.what!))
+    const isThere = () =>
+      has('login', 'bob', /^password$/) &&
+      has('refusal', 'alice', /may not produce stream:orders/) &&
+      has('refusal', 'ops', /may not produce stream:audit/) &&
+      has('administration', 'ops', /^create stream orders$/) &&
+      cluster.nodes.every(({ id }) => has('rules', id, /^took/))
+    for await (const { value } of as('auditor').consume('audit', { from: 'earliest', follow: true })) {
+      found.push(JSON.parse(value) as Record<string, string>)
+      if (isThere()) break
+    }
+  })
+})
+
+const first = (from: AsyncIterable<unknown>) => from[Symbol.asyncIterator]().next()
+
+/** One connection, kept. */
+class Connection {
+  connections = 0
+  private readonly agent = new Agent({ keepAlive: true, maxSockets: 1 })
+  private readonly address: string
+  private readonly headers: Readonly<Record<string, string>>
+
+  constructor(address: string, user: string) {
+    this.address = address
+    this.headers = { authorization: `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}` }
+  }
+
+  get(path: string): Promise<number> {
+    const { agent, headers } = this
+    return new Promise((resolve, reject) => {
+      const sent: ClientRequest = request(`http://${this.address}${path}`, { agent, headers }, answer => {
+        if (!sent.reusedSocket) this.connections++
+        answer.resume().on('end', () => resolve(answer.statusCode!))
+      })
+      sent.on('error', reject).end()
+    })
+  }
+
+  close(): void {
+    this.agent.destroy()
+  }
+}

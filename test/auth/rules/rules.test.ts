@@ -1,0 +1,154 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { loadRules } from '../../../src/auth/casbin.ts'
+import { firstKeyActions, needsOf } from '../../../src/auth/rules/needs.ts'
+import { matcherOf } from '../../../src/auth/rules/pattern.ts'
+import { readPolicy } from '../../../src/auth/rules/policy.ts'
+import { objectOf, rightsFrom } from '../../../src/auth/rules/rights.ts'
+import { readUsers } from '../../../src/auth/rules/users.ts'
+import { commands } from '../../../src/commands/table.ts'
+import { fromLatin1, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+
+describe('a pattern', () => {
+  it('matches the whole name, and nothing but * is special', () => {
+    const table: readonly (readonly [string, string, boolean])[] = [
+      ['key:*:mail', 'key:u1:mail', true],
+      ['key:*:mail', 'key:u1:password', false],
+      ['key:*', 'key:a/b', true],
+      ['key:{u}?', 'key:{u}?', true],
+      ['key:{u}?', 'key:u1', false],
+      ['a*a', 'a', false],
+      ['a*b*b', 'ab', false],
+      ['a*b*b', 'abb', true],
+      ['key:a*', 'key:*', false],
+    ]
+    for (const [pattern, name, isMatch] of table)
+      assert.equal(matcherOf(pattern)(name), isMatch, `${pattern} ${name}`)
+  })
+})
+
+describe('rights', () => {
+  it('say of a key what they say of its name', () => {
+    const objects = [
+      '*',
+      'key:*',
+      'key:or*',
+      'key:*er',
+      'key:o*r*',
+      'key:order',
+      'key:größe*',
+      'stream:*',
+      'key:**',
+    ]
+    const keys = ['', 'o', 'order', 'or', 'größe 5', 'grö', '*', 'other'].map(fromUtf8)
+    let allowed = 0
+    for (const object of objects) {
+      const rights = rightsFrom([{ action: 'read', object }])
+      for (const key of keys) {
+        const isAllowed = rights.may('read', objectOf('key', key))
+        assert.equal(rights.mayOnKey('read', key), isAllowed, `${object} ${toUtf8(key)}`)
+        assert.equal(rights.mayOnKey('write', key), false)
+        if (isAllowed) allowed++
+      }
+    }
+    assert.equal(allowed, 8 + 8 + 2 + 2 + 3 + 1 + 1 + 8)
+  })
+})
+
+describe('what a command needs', () => {
+  const table: Readonly<Record<string, string>> = {
+    'GET k': 'read key:k',
+    'SET k v': 'write key:k',
+    'SET k v GET': 'read key:k, write key:k',
+    'GETDEL k': 'read key:k, write key:k',
+    'LPOP k': 'read key:k, write key:k',
+    'INCR k': 'read key:k, write key:k',
+    'MSET a 1 b 2': 'write key:a, write key:b',
+    'COPY a b': 'read key:a, write key:b',
+    'RENAME a b': 'read key:a, write key:a, write key:b',
+    'SUNIONSTORE d a b': 'write key:d, read key:a, read key:b',
+    'PFMERGE d a': 'read key:d, write key:d, read key:a',
+    'SORT k STORE d': 'read key:k, write key:d',
+    'GEO.SAVE fleet car 1 2': 'write geo:fleet',
+    'GEO.COUNT fleet': 'read geo:fleet',
+    DBSIZE: 'read key:*',
+    RANDOMKEY: 'read key:*',
+    FLUSHALL: 'write key:*',
+    'KEY.GUARD k 1': 'read key:k',
+    PING: '',
+  }
+  for (const [line, wanted] of Object.entries(table))
+    it(`is ${wanted || 'nothing'} for ${line}`, () => {
+      const [name, ...args] = line.split(' ')
+      const found = needsOf(name!, args.map(fromLatin1))
+      assert.ok(found?.kind === 'objects')
+      const texts = found.needs.map(({ action, object }) => `${action} ${object}`)
+      assert.deepEqual(texts.toSorted(), wanted.split(', ').filter(Boolean).toSorted())
+    })
+
+  it('is looked up for simple commands as it is worked out', () => {
+    let count = 0
+    for (const { name } of commands.values()) {
+      const args = ['k', 'v'].map(fromLatin1)
+      const actions = firstKeyActions(name, args)
+      const found = actions === undefined ? null : needsOf(name, args)
+      if (actions === undefined || found === null) continue
+      count++
+      assert.deepEqual(
+        found,
+        { kind: 'objects', needs: actions.map(action => ({ action, object: 'key:k' })) },
+        name,
+      )
+    }
+    assert.ok(count > 60)
+  })
+
+  it('is known of every command that clients may call', () => {
+    for (const { name, isInternal, arity, operations, keys } of commands.values()) {
+      if (isInternal === true || operations !== undefined || keys === 'stored') continue
+      const args = Array.from({ length: Math.max(arity.min, 1) }, () => fromLatin1('1'))
+      const found = needsOf(name, args)
+      assert.ok(found !== null, name)
+      if (keys !== 'none' && found.kind === 'objects') assert.ok(found.needs.length > 0, name)
+    }
+  })
+})
+
+describe('the files', () => {
+  it('are refused with the line that is wrong', () => {
+    for (const [text, why] of [
+      ['', /no rules/],
+      ['p, a, key:x, raed', /line 1: the action/],
+      ['p, a, kye:x, read', /line 1: the object/],
+      ['p; a; key:x; read', /line 1: a line begins/],
+      ['p, a, key:x, read\np, b, key:x', /line 2: a rule is/],
+    ] as const) {
+      const read = readPolicy(text, null)
+      assert.ok(!read.ok)
+      assert.match(read.mistakes.join(), why)
+    }
+    const users = readUsers('alice:secret')
+    assert.ok(!users.ok && !users.mistakes.join().includes('secret'))
+  })
+
+  it('of Proglog mean what they meant, with its model and without', async () => {
+    const model = `[request_definition]
+r = sub, obj, act
+[policy_definition]
+p = sub, obj, act
+[policy_effect]
+e = some(where (p.eft == allow))
+[matchers]
+m = r.sub == p.sub && r.obj == p.obj && r.act == p.act
+`
+    for (const own of [model, null]) {
+      const loaded = await loadRules(own, 'p, root, *, produce\np, root, *, consume')
+      assert.ok(loaded.ok, JSON.stringify(loaded))
+      assert.deepEqual([...loaded.value.names], ['root'])
+      const root = loaded.value.rightsOf('root')
+      assert.equal(root?.may('produce', 'stream:orders'), true)
+      assert.equal(root?.may('write', 'key:a'), false)
+      assert.equal(loaded.value.rightsOf('nobody')?.may('produce', 'stream:orders') ?? false, false)
+    }
+  })
+})

@@ -1,0 +1,303 @@
+import assert from 'node:assert/strict'
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtemp, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { after, before, describe, it } from 'node:test'
+import { readManifest, writeManifest } from '../../../src/backup/format/manifest.ts'
+import { readLines } from '../../../src/backup/format/shard-file.ts'
+import { endOfArchive, packFile, unpack } from '../../../src/backup/format/tar.ts'
+import { backupVerb } from '../../../src/cli/backup/backup.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { type Client, connect } from '../../../src/client/entry.ts'
+import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+import { compiledMain } from '../../lib/program.ts'
+
+const verbs = [backupVerb(async directory => new LmdbStateStore({ directory, isTemporary: true }))]
+
+describe('a backup', () => {
+  let cluster: Cluster
+  let client: Client
+  let home: string
+  before(async () => {
+    home = await mkdtemp(join(tmpdir(), 'roundhouse-backup-'))
+    cluster = await startCluster({ nodes: 1, shardCount: 4 })
+    client = await connect(cluster.addresses)
+  })
+  after(async () => {
+    await client?.close()
+    await cluster?.stop()
+    await rm(home, { recursive: true, force: true })
+  })
+
+  const run = async (...args: string[]) => {
+    const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+    const exit = await runCli([...args, '--full-speed'], shell, verbs)
+    return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
+  }
+  const linesOf = async (directory: string) => {
+    const lines: Record<string, unknown>[] = []
+    const manifest = await readManifest(directory, 'manifest.json')
+    for (const { file } of manifest!.shards)
+      for await (const line of readLines(directory, file)) lines.push(JSON.parse(line))
+    return lines
+  }
+
+  it('has what was acknowledged before it began, whole and checked', async () => {
+    const directory = join(home, 'first')
+    for (let i = 0; i < 200; i++) await client.set(`key:${i}`, `value ${i}`)
+    await client.run('HSET', 'hash', 'a\u2028b', '1')
+    await client.run('ZADD', 'scores', 'inf', 'top', '0.1', 'tenth')
+    await client.streams.create('orders', { partitions: 2 })
+    await client.produce('orders', ['one', 'two', 'three'], { partition: 1 })
+    const { exit, out, err } = await run('backup', directory)
+    assert.equal(exit, 0, err)
+    assert.match(out, /^backed up: 202 keys, 3 records of 1 stream, 0 groups; 4 shards/)
+    assert.deepEqual((await readdir(directory)).sort(), [
+      'manifest.json',
+      ...[0, 1, 2, 3].map(shard => `shard-000${shard}.jsonl.gz`),
+    ])
+    const lines = await linesOf(directory)
+    const find = (key: string) => lines.find(line => line.key === key)
+    assert.deepEqual(find('key:7'), { key: 'key:7', type: 'string', value: 'value 7' })
+    assert.deepEqual(find('hash')?.value, [['a\u2028b', '1']])
+    assert.deepEqual(find('scores')?.value, [
+      ['tenth', '0.1'],
+      ['top', 'inf'],
+    ])
+    assert.deepEqual(
+      lines.filter(line => line.offset !== undefined).map(({ offset, value }) => [offset, value]),
+      [
+        [0, 'one'],
+        [1, 'two'],
+        [2, 'three'],
+      ],
+    )
+    assert.equal((await run('backup', 'verify', directory)).exit, 0)
+  })
+
+  it('has of each shard one moment, while people write', async () => {
+    const directory = join(home, 'busy')
+    let isWriting = true
+    let written = 0
+    const writing = (async () => {
+      for (let i = 1; isWriting; i++) {
+        const value = String(i)
+        await client.atomic([
+          ['SET', '{pair}a', value],
+          ['SET', '{pair}b', value],
+        ])
+        written = i
+      }
+    })()
+    const before = written
+    const { exit, err } = await run('backup', directory)
+    isWriting = false
+    await writing
+    assert.equal(exit, 0, err)
+    const [one, other] = (await linesOf(directory)).filter(({ key }) => /^\{pair\}/.test(String(key)))
+    assert.equal(one?.value, other?.value)
+    assert.ok(Number(one?.value) >= before && written > Number(one?.value))
+  })
+
+  it('is made by a process that has nothing else to do', { skip: compiledMain === null }, async () => {
+    const args = [compiledMain!, 'backup', join(home, 'process'), '--node', cluster.addresses[0]!]
+    const child = spawn(process.execPath, args, { stdio: 'ignore' })
+    assert.deepEqual(await once(child, 'exit'), [0, null])
+  })
+
+  it('has one moment for all shards where it is told to, and says for how long writes were held', async () => {
+    const directory = join(home, 'cut')
+    let isWriting = true
+    // Each begins when the one before it was acknowledged: a cut has no later one without all earlier ones.
+    const writing = (async () => {
+      for (let i = 0; isWriting; i++) await client.set(`chain:${i}`, String(i))
+    })()
+    const { exit, out, err } = await run('backup', directory, '--barrier')
+    isWriting = false
+    await writing
+    assert.equal(exit, 0, err)
+    assert.match(out, /writes were held for \d+ ms/)
+    const chain = (await linesOf(directory)).flatMap(({ key, value }) =>
+      /^chain:/.test(String(key)) ? [Number(value)] : [],
+    )
+    assert.ok(chain.length > 0)
+    assert.equal(Math.max(...chain), chain.length - 1)
+  })
+
+  it('takes from an earlier one what has not changed since', async () => {
+    const [old, directory] = [join(home, 'monday'), join(home, 'tuesday')]
+    assert.equal((await run('backup', old)).exit, 0)
+    await client.set('changed', '1')
+    assert.equal((await run('backup', directory, '--since', old)).exit, 0)
+    const of = async (name: string) => (await readManifest(name, 'manifest.json'))!.shards
+    const [before, after] = [await of(old), await of(directory)]
+    const changed = after.filter(({ index }, i) => index !== before[i]!.index)
+    assert.equal(changed.length, 1)
+    const { ino } = await stat(join(directory, after.find(each => !changed.includes(each))!.file))
+    assert.ok(
+      (await Promise.all(before.map(({ file }) => stat(join(old, file))))).some(each => each.ino === ino),
+    )
+    await rm(old, { recursive: true })
+    assert.equal((await run('backup', 'verify', directory)).exit, 0)
+    assert.ok((await linesOf(directory)).some(({ key }) => key === 'changed'))
+  })
+
+  it('goes through a pipe, and no part of it passes for the whole', async () => {
+    const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+    assert.equal(await runCli(['backup', '-'], shell, verbs), 0)
+    assert.match(shell.stderr.text(), /^backed up: /)
+    const archive = shell.stdout.bytes()
+    const verify = async (bytes: Buffer) => {
+      const reader = fakeShell({}, false, Readable.from([bytes]))
+      const exit = await runCli(['backup', 'verify', '-'], reader, verbs)
+      return { exit, text: reader.stdout.text() + reader.stderr.text() }
+    }
+    assert.deepEqual([(await verify(archive)).exit, archive.length % 512], [0, 0])
+    for (let i = 0; i < 20; i++) {
+      const { exit, text } = await verify(archive.subarray(0, Math.floor((archive.length * i) / 20)))
+      assert.equal(exit, 1, `${i} of 20 parts`)
+      assert.match(text, /it ends/)
+    }
+    assert.equal((await verify(archive.subarray(0, -1))).exit, 1)
+    // A tar's second half KiB is where its first file begins.
+    const damaged = Buffer.from(archive)
+    damaged[600]! ^= 4
+    assert.match((await verify(damaged)).text, /(^|\s)-\/shard-000\d\.jsonl\.gz/)
+    const tar = spawn('tar', ['t'], { stdio: ['pipe', 'pipe', 'inherit'] })
+    tar.stdin.end(archive)
+    const names = await text(tar.stdout)
+    assert.match(names, /^(shard-000\d\.jsonl\.gz\n){4}manifest\.json\n$/)
+  })
+
+  it('is refused with the name of the file in which a bit has flipped', async () => {
+    const directory = join(home, 'flipped')
+    assert.equal((await run('backup', directory)).exit, 0)
+    for (const name of await readdir(directory)) {
+      const path = join(directory, name)
+      const whole = await readFile(path)
+      const damaged = Buffer.from(whole)
+      damaged[damaged.length >> 1]! ^= 4
+      await writeFile(path, damaged)
+      const { exit, out, err } = await run('backup', 'verify', directory)
+      assert.equal(exit, 1, name)
+      assert.match(out + err, new RegExp(name.replaceAll('.', '\\.')))
+      await writeFile(path, whole)
+    }
+    assert.equal((await run('backup', 'verify', directory)).exit, 0)
+  })
+
+  it('goes on with the shards that an interrupted one has not written, and is none before', async () => {
+    const directory = join(home, 'interrupted')
+    assert.equal((await run('backup', directory)).exit, 0)
+    const manifest = (await readManifest(directory, 'manifest.json'))!
+    await writeManifest(directory, 'unfinished.json', {
+      ...{ ...manifest, finished: null, streams: [] },
+      shards: manifest.shards.slice(0, 2),
+    })
+    await rm(join(directory, 'manifest.json'))
+    await rm(join(directory, manifest.shards[3]!.file))
+    assert.match((await run('backup', 'verify', directory)).err, /interrupted with 2 of 4 shards done/)
+    const written = () =>
+      Promise.all(manifest.shards.slice(0, 3).map(each => stat(join(directory, each.file))))
+    const before = await written()
+    assert.equal((await run('backup', directory)).exit, 0)
+    const resumed = (await readManifest(directory, 'manifest.json'))!
+    assert.deepEqual(resumed.shards.slice(0, 2), manifest.shards.slice(0, 2))
+    const isSame = (await written()).map(({ ino }, i) => ino === before[i]!.ino)
+    assert.deepEqual(isSame, [true, true, false])
+    assert.equal((await run('backup', 'verify', directory)).exit, 0)
+  })
+
+  it('is refused as an archive wherever that is cut off', async () => {
+    const pieces: Uint8Array[] = []
+    const directory = join(home, 'first')
+    for (const name of await readdir(directory))
+      for await (const piece of packFile(directory, name)) pieces.push(piece)
+    const archive = Buffer.concat([...pieces, endOfArchive])
+    async function* upTo(length: number) {
+      yield archive.subarray(0, length)
+    }
+    await unpack(upTo(archive.length), home, () => false)
+    for (let length = 0; length < archive.length; length++)
+      await assert.rejects(
+        unpack(upTo(length), home, () => false),
+        { code: 'CORRUPT' },
+      )
+  })
+
+  it('is refused, and then completed, after whichever file it broke off', async () => {
+    const directory = join(home, 'cut-off')
+    assert.equal((await run('backup', directory)).exit, 0)
+    const whole = await linesOf(directory)
+    for (let done = 0; done <= 4; done++) {
+      const manifest = (await readManifest(directory, 'manifest.json'))!
+      await rename(join(directory, 'manifest.json'), join(directory, 'manifest.json.new'))
+      if (done > 0)
+        await writeManifest(directory, 'unfinished.json', {
+          ...manifest,
+          finished: null,
+          shards: manifest.shards.slice(0, done),
+        })
+      for (const { file } of manifest.shards.slice(done)) {
+        await rm(join(directory, file))
+        await writeFile(join(directory, `${file}.new`), 'the beginning')
+      }
+      assert.equal((await run('backup', 'verify', directory)).exit, 1)
+      assert.equal((await run('backup', directory)).exit, 0)
+      assert.deepEqual([await linesOf(directory), (await readdir(directory)).length], [whole, 5])
+    }
+  })
+
+  it('writes only the records that came since an earlier one, and none that were trimmed', async () => {
+    await client.streams.create('long', { partitions: 1 })
+    const produce = (count: number) => client.produce('long', Array(count).fill('x'.repeat(10_000)))
+    let day = 0
+    const dayOf = (number: number) => join(home, `day-${number}`)
+    /** Its files of records, and whether each is shared with the day before. */
+    const next = async (start: number, end: number) => {
+      const since = day === 0 ? [] : ['--since', dayOf(day)]
+      const directory = dayOf(++day)
+      assert.equal((await run('backup', directory, ...since)).exit, 0)
+      assert.equal((await run('backup', 'verify', directory)).exit, 0)
+      const offsets = (await linesOf(directory)).flatMap(({ stream, offset }) =>
+        stream === 'long' ? (offset ?? []) : [],
+      )
+      assert.deepEqual(
+        offsets,
+        Array.from({ length: end - start }, (_, i) => start + i),
+      )
+      const ranges = (await readManifest(directory, 'manifest.json'))!.shards.flatMap(
+        each => each.ranges ?? [],
+      )
+      const links = await Promise.all(ranges.map(({ file }) => stat(join(directory, file))))
+      return ranges.map(({ from, to }, i) => `${from}-${to} ${links[i]!.nlink > 1 ? 'shared' : 'new'}`)
+    }
+    await produce(40)
+    assert.deepEqual(await next(0, 40), ['0-40 new'])
+    await produce(40)
+    assert.deepEqual(await next(0, 80), ['0-40 shared', '40-80 new'])
+    await produce(2)
+    await client.streams.truncate('long', { partition: 0, before: 35 })
+    assert.deepEqual(await next(35, 82), ['40-80 shared'])
+    const file = (await readdir(dayOf(day))).find(name => name.startsWith('records-'))!
+    await writeFile(join(dayOf(day), file), 'rotten')
+    assert.ok((await run('backup', 'verify', dayOf(day))).out.includes(file))
+    assert.deepEqual(await next(35, 82), ['35-82 new'])
+    await client.streams.delete('long')
+  })
+
+  it('does not touch a directory with a whole backup or with other files', async () => {
+    const other = join(home, 'other')
+    assert.match((await run('backup', join(home, 'first'))).err, /has a whole backup already/)
+    assert.equal((await run('backup', other)).exit, 0)
+    await rm(join(other, 'manifest.json'))
+    await writeFile(join(other, 'notes.txt'), 'mine')
+    assert.match((await run('backup', other)).err, /has other files/)
+  })
+})

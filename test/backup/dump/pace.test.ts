@@ -1,0 +1,67 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import {
+  type Machine,
+  type Pace,
+  processorShare,
+  sharingMachine,
+  sharingThread,
+} from '../../../src/backup/dump/pace.ts'
+
+class FakeMachine implements Machine {
+  readonly processors: number
+  /** Processors that others keep busy. */
+  taken: number
+  private nowMs = 0
+  private workedMs = 0
+  private unusedMs = 0
+
+  constructor(processors: number, taken: number) {
+    this.processors = processors
+    this.taken = taken
+  }
+
+  now = () => this.nowMs
+  ownMs = () => this.workedMs
+  idleMs = () => this.unusedMs
+
+  async pause(ms: number): Promise<void> {
+    this.nowMs += ms
+    this.unusedMs += ms * (this.processors - this.taken)
+  }
+
+  /** The part of the time in which a backup of 500 steps works. */
+  async shareOf(pace: Pace): Promise<number> {
+    const [beganMs, stepMs] = [this.nowMs, 40]
+    for (let step = 0; step < 500; step++) {
+      void this.pause(stepMs)
+      this.workedMs += stepMs
+      this.unusedMs -= stepMs
+      await pace(stepMs)
+    }
+    return (500 * stepMs) / (this.nowMs - beganMs)
+  }
+}
+
+const assertNear = (share: number, wanted: number) =>
+  assert.ok(Math.abs(share / wanted - 1) < 0.05, `${share}`)
+
+describe('the pace of a backup', () => {
+  it('is a small share of a processor while others keep the machine busy, and full speed once they stop', async () => {
+    const machine = new FakeMachine(2, 1)
+    const pace = sharingMachine(machine)
+    assertNear(await machine.shareOf(pace), processorShare)
+    machine.taken = 0.1
+    assertNear(await machine.shareOf(pace), 1)
+  })
+
+  it('is full speed where a large machine has processors to spare, and on an idle one with a single processor', async () => {
+    for (const machine of [new FakeMachine(16, 12), new FakeMachine(1, 0)])
+      assertNear(await machine.shareOf(sharingMachine(machine)), 1)
+  })
+
+  it('is that share at all times on a thread that serves clients', async () => {
+    const machine = new FakeMachine(16, 0)
+    assertNear(await machine.shareOf(sharingThread(machine)), processorShare)
+  })
+})

@@ -1,0 +1,93 @@
+import assert from 'node:assert/strict'
+import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { BackupSchedule, type ScheduleOptions } from '../../../src/backup/dump/schedule.ts'
+import { sourceOf } from '../../../src/cli/backup/backup.ts'
+import { Nodes } from '../../../src/cli/core/connection.ts'
+import { type Client, connect } from '../../../src/client/entry.ts'
+import { silentLogger } from '../../../src/lib/logger.ts'
+import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+
+describe('backups that nodes make by themselves', () => {
+  let cluster: Cluster
+  let client: Client
+  let home: string
+  before(async () => {
+    home = await mkdtemp(join(tmpdir(), 'roundhouse-schedule-'))
+    cluster = await startCluster({ nodes: 1, shardCount: 2 })
+    client = await connect(cluster.addresses)
+  })
+  after(async () => {
+    await client?.close()
+    await cluster?.stop()
+    await rm(home, { recursive: true, force: true })
+  })
+
+  it('are made when they are due, kept as many as were wished, and failures are told', async () => {
+    const input = { options: { timeout: '60s' }, positionals: [], mistakes: [] }
+    const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
+    const source = await sourceOf(nodes)
+    let look: (() => void) | null = null
+    let wallMs = Date.now()
+    let reserveBytes = 0
+    const made: Parameters<ScheduleOptions['note']>[0][] = []
+    const clock = {
+      now: () => performance.now(),
+      wall: () => wallMs,
+      after: (_: number, run: () => void) => {
+        look = run
+        return () => {}
+      },
+    }
+    const schedule = () =>
+      new BackupSchedule({
+        ...{
+          directory: join(home, 'backups'),
+          work: join(home, 'work'),
+          intervalMs: 3_600_000,
+          keep: 2,
+          clock,
+          log: silentLogger,
+        },
+        openState: async directory => new LmdbStateStore({ directory, isTemporary: true }),
+        reserveBytes,
+        isResponsible: () => true,
+        latest: () => made.at(-1) ?? null,
+        source: () => source,
+        note: async backup => void made.push(backup),
+      })
+    const next = async (count: number) => {
+      const one = schedule()
+      one.start()
+      look!()
+      const untilMs = performance.now() + 30_000
+      while (made.length < count && performance.now() < untilMs)
+        await new Promise(resolve => setTimeout(resolve, 20))
+      assert.equal(made.length, count)
+      await one.close()
+    }
+    await client.set('a', '1')
+    for (let i = 1; i <= 3; i++) {
+      await next(i)
+      wallMs += 3_600_000
+    }
+    assert.deepEqual(
+      made.map(({ keys, error }) => [keys, error]),
+      [
+        [1, ''],
+        [1, ''],
+        [1, ''],
+      ],
+    )
+    assert.equal((await readdir(join(home, 'backups'))).length, 2)
+    reserveBytes = 2 ** 60
+    await next(4)
+    assert.match(made[3]!.error, /has room for/)
+    assert.equal((await readdir(join(home, 'backups'))).length, 2)
+    nodes.close()
+  })
+})

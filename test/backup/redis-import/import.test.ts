@@ -1,0 +1,363 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { after, before, describe, it, type TestContext } from 'node:test'
+import { importVerb } from '../../../src/cli/backup/import.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+import { freePort, RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
+import { CertificateDirectory } from '../../tls/certificates.ts'
+
+const laterMs = 4_000_000_000_123
+const long = Array.from({ length: 2_500 }, (_, i) => `${i}`)
+const pairs = (values: readonly string[]) => values.flatMap(each => [each, `v${each}`])
+
+/** What a key holds, read the same way on both sides. */
+const reads: Readonly<Record<string, (key: string) => string[]>> = {
+  string: key => ['GET', key],
+  list: key => ['LRANGE', key, '0', '-1'],
+  set: key => ['SMEMBERS', key],
+  hash: key => ['HGETALL', key],
+  zset: key => ['ZRANGE', key, '0', '-1', 'WITHSCORES'],
+}
+
+type Contents = readonly (readonly [key: string, type: string, value: unknown, expiresAtMs: unknown])[]
+
+async function contentsOf(redis: RedisConnection): Promise<Contents> {
+  const keys = ((await redis.call(['KEYS', '*'])) as string[]).sort()
+  return await Promise.all(
+    keys.map(async key => {
+      const type = String(await redis.call(['TYPE', key]))
+      const value = await redis.call(reads[type]!(key))
+      return [key, type, comparable(type, value as string[]), await redis.call(['PEXPIRETIME', key])] as const
+    }),
+  )
+}
+
+/** Sets and hashes have no order; a score may be written in several ways. */
+function comparable(type: string, value: string[]): unknown {
+  if (type === 'set') return [...value].sort()
+  if (type !== 'hash' && type !== 'zset') return value
+  const found = value.flatMap((each, i) => (i % 2 === 0 ? [[each, value[i + 1]!] as const] : []))
+  return type === 'hash'
+    ? found.sort()
+    : found.map(([member, score]) => [member, Number(score.replace('inf', 'Infinity'))])
+}
+
+describe('an import from a Redis', () => {
+  let redis: RealRedis | null
+  let cluster: Cluster
+  let source: RedisConnection
+  let target: RedisConnection
+  before(async () => {
+    redis = await RealRedis.start()
+    if (redis === null) return
+    cluster = await startCluster({ nodes: 1, shardCount: 4 })
+    source = await RedisConnection.open(redis.port)
+    target = await RedisConnection.open(Number(cluster.addresses[0]!.split(':')[1]))
+  })
+  after(async () => {
+    source?.close()
+    target?.close()
+    await Promise.all([redis?.stop(), cluster?.stop()])
+  })
+
+  const withRedis = (test: (t: TestContext) => Promise<void>) => async (t: TestContext) => {
+    if (redis === null) return t.skip('redis-server is not installed')
+    await clear()
+    await test(t)
+  }
+  const clear = async () => {
+    await source.call(['FLUSHALL'])
+    await target.call(['FLUSHALL'])
+  }
+  const all = (commands: readonly string[][]) => Promise.all(commands.map(words => source.call(words)))
+  const attempt = async (args: readonly string[], env: Record<string, string> = {}) => {
+    const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]!, ...env })
+    const exit = await runCli(['import', ...args], shell, [importVerb])
+    return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
+  }
+  const url = () => `redis://127.0.0.1:${redis!.port}`
+  const run = async (...args: string[]) => {
+    const { exit, out, err } = await attempt([url(), ...args])
+    assert.equal(exit, 0, err)
+    return out
+  }
+
+  it(
+    'has every key with type, value and expiry, binary ones and long ones too',
+    withRedis(async () => {
+      const bytes = Array.from({ length: 256 }, (_, i) => String.fromCharCode(i)).join('')
+      await all([
+        ['SET', 'empty', ''],
+        ['SET', bytes, bytes],
+        ['SET', 'large', 'x'.repeat(3_000_000)],
+        ['SET', 'leaves', 'later', 'PXAT', `${laterMs}`],
+        ['PFADD', 'visitors', 'a', 'b'],
+        ['RPUSH', 'list', 'b', 'a', '', bytes],
+        ['RPUSH', 'long list', ...long],
+        ['RPUSH', 'wide list', ...Array.from({ length: 9 }, (_, i) => `${i}`.repeat(200_000))],
+        ['SADD', 'set', 'b', 'a', bytes],
+        ['SADD', 'numbers', '1', '2'],
+        ['SADD', 'long {set}', ...long],
+        ['HSET', 'hash', 'f', '1', '', bytes],
+        ['HSET', 'long hash', ...pairs(long)],
+        [
+          'ZADD',
+          'scores',
+          '0.1',
+          'tenth',
+          '-inf',
+          'low',
+          'inf',
+          'top',
+          '1e300',
+          bytes,
+          '12345678901234567',
+          'n',
+        ],
+        ['ZADD', 'long {}scores', ...long.flatMap(each => [`${Number(each) / 7}`, each])],
+        ['PEXPIREAT', 'long list', `${laterMs}`],
+        ['PEXPIREAT', 'hash', `${laterMs}`],
+      ])
+      const many = long.slice(0, 1_200)
+      await all(many.map(each => ['SET', `key:${each}`, each]))
+      assert.equal(await run(), `imported: ${15 + many.length} keys\n`)
+      assert.deepEqual(await contentsOf(target), await contentsOf(source))
+      assert.equal(await target.call(['PFCOUNT', 'visitors']), 2)
+    }),
+  )
+
+  it(
+    'keeps keys that are there, and replaces them when told to',
+    withRedis(async () => {
+      await all([
+        ['SET', 'a', 'new'],
+        ['RPUSH', 'l', ...long],
+        ['SET', 'b', '1'],
+      ])
+      await target.call(['SET', 'a', 'old'])
+      await target.call(['SET', 'l', 'old'])
+      assert.equal(await run(), 'imported: 1 key; 2 keys were there and stay\n')
+      assert.equal(await target.call(['GET', 'l']), 'old')
+      assert.equal(await run(), 'imported: 0 keys; 3 keys were there and stay\n')
+      assert.equal(await run('--overwrite'), 'imported: 3 keys\n')
+      assert.deepEqual(await contentsOf(target), await contentsOf(source))
+    }),
+  )
+
+  it(
+    'names what can’t be stored, and what is in other databases',
+    withRedis(async () => {
+      await all([
+        ['XADD', 'events', '*', 'a', '1'],
+        ['XADD', 'events2', '*', 'a', '1'],
+        ['SET', '', 'nameless'],
+        ['SET', 'n'.repeat(1_025), 'long name'],
+        ['SET', 'too large', 'x'.repeat(8 * 1024 * 1024 + 1)],
+        ['HSET', 'too wide', 'f', 'x'.repeat(8 * 1024 * 1024)],
+        ['SET', 'a', '1'],
+        ['SELECT', '3'],
+        ['SET', 'elsewhere', '1'],
+        ['SELECT', '0'],
+      ])
+      const { exit, out, err } = await attempt([url()])
+      assert.equal(exit, 1)
+      assert.equal(out, 'imported: 1 key\n')
+      assert.match(err, /^not imported: 2 keys of type stream, such as "events2?"$/m)
+      assert.match(err, /^not imported: 1 key with an empty name, such as ""$/m)
+      assert.match(err, /^not imported: 1 key with a name over 1024 bytes, such as "nnn/m)
+      assert.match(err, /^not imported: 2 keys with more than 8 MiB in one value, such as "too /m)
+      assert.match(err, /^database 3 has 1 key: redis:\/\/127\.0\.0\.1:\d+\/3$/m)
+      const other = await attempt([`${url()}/3`, '-o', 'json'])
+      assert.deepEqual(
+        [other.exit, JSON.parse(other.out)],
+        [
+          0,
+          { ...{ keys: 1, kept: 0, expired: 0, left_out: [] }, other_databases: [{ database: 0, keys: 7 }] },
+        ],
+      )
+      assert.equal(await target.call(['GET', 'elsewhere']), '1')
+    }),
+  )
+
+  it(
+    'goes on where it was cut off, or skips what is there',
+    withRedis(async () => {
+      const names = Array.from({ length: 6_000 }, (_, i) => `key:${i}`)
+      await source.call(['MSET', ...names.flatMap(name => [name, name.padEnd(300)])])
+      const relay = await Relay.start(redis!.port, 1_200_000)
+      const { exit, err } = await attempt([`redis://127.0.0.1:${relay.port}`])
+      assert.equal(exit, 75)
+      assert.match(err, /^error: cannot reach 127\.0\.0\.1:\d+: (it closed the connection|ECONNRESET.*)$/m)
+      const cursor = /^All before cursor (\S+) is written: --from-cursor \1 goes on there\.$/m.exec(err)![1]!
+      const there = Number(await target.call(['DBSIZE']))
+      assert.ok(there > 1_000 && there < names.length, `${there} keys`)
+
+      const rest = JSON.parse(await run('--overwrite', '--from-cursor', cursor, '-o', 'json'))
+      assert.ok(
+        rest.keys < names.length - 1_000 && rest.keys + there >= names.length,
+        `${rest.keys} keys after ${there}`,
+      )
+      assert.deepEqual(await target.call(['MGET', ...names]), await source.call(['MGET', ...names]))
+
+      await target.call(['DEL', ...names.slice(0, 100)])
+      assert.equal(await run(), `imported: 100 keys; ${names.length - 100} keys were there and stay\n`)
+      assert.match(
+        (await attempt([url(), '--from-cursor', `a${cursor}`])).err,
+        /no cursor of it, or it was started again/,
+      )
+    }),
+  )
+
+  it(
+    'ends when it is interrupted, with the place to go on from',
+    withRedis(async () => {
+      await all(Array.from({ length: 5_000 }, (_, i) => ['SET', `key:${i}`, 'x']))
+      const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }, true)
+      shell.stderr.write = text => {
+        // The bar has been drawn.
+        if (String(text).includes('import')) shell.controller.abort()
+      }
+      assert.equal(await runCli(['import', url()], shell, [importVerb]), 130)
+      assert.ok(Number(await target.call(['DBSIZE'])) < 5_000)
+    }),
+  )
+
+  it(
+    'says why the source lets nobody in',
+    withRedis(async () => {
+      const errorOf = async (source: string, env = {}) => {
+        const { exit, err } = await attempt([source], env)
+        return `${exit} ${err}`
+      }
+      const at = `127.0.0.1:${redis!.port}`
+      await all([
+        ['SET', 'a', '1'],
+        ['CONFIG', 'SET', 'requirepass', Buffer.from('p@ss ü').toString('latin1')],
+      ])
+      assert.match(await errorOf(url()), /^1 error: .* wants a password: in ROUNDHOUSE_FROM_PASSWORD/)
+      assert.match(
+        await errorOf(`redis://:wrong@${at}`),
+        /^1 error: .* refuses the user or the password: WRONGPASS/,
+      )
+      assert.match(await errorOf(`redis://${at}`, { ROUNDHOUSE_FROM_PASSWORD: 'p@ss ü' }), /^0 $/)
+      assert.match(await errorOf(`redis://:p%40ss%20%C3%BC@${at}`), /^0 $/)
+      assert.match(await errorOf(`redis://p%40ss%20%C3%BC@${at}`), /^0 $/)
+      await all([
+        ['CONFIG', 'SET', 'requirepass', ''],
+        ['ACL', 'SETUSER', 'reader', 'on', '>secret', '~*', '+@read'],
+        ['ACL', 'SETUSER', 'writer', 'on', '>secret', '~*', '+@write'],
+      ])
+      assert.match(await errorOf(`redis://reader:secret@${at}`), /^0 $/)
+      assert.match(await errorOf(`redis://reader@${at}`, { REDISCLI_AUTH: 'secret' }), /^0 $/)
+      assert.match(await errorOf(`redis://writer:secret@${at}`), /^1 error: .* refuses: NOPERM/)
+      assert.match(await errorOf(`redis://:needless@${at}`), /^0 $/)
+
+      assert.match(
+        await errorOf('redis://127.0.0.1:1'),
+        /^75 error: cannot reach 127\.0\.0\.1:1: ECONNREFUSED/,
+      )
+      for (const wrong of ['redis://', 'redis://a/b', 'redis://a/1?x=secret', 'redis://:sec/ret@a'])
+        assert.match(await errorOf(wrong), /^2 error: the URL of a Redis is (?!.*secret)/, wrong)
+    }),
+  )
+
+  it(
+    'says what is wrong with a source that is not ready, or no Redis',
+    withRedis(async t => {
+      const answers: readonly (readonly [answer: string, scheme: string, expected: RegExp])[] = [
+        [
+          '-LOADING Redis is loading the dataset in memory\r\n',
+          'redis',
+          /^75 error: .* is not ready: LOADING/,
+        ],
+        ['-DENIED Redis is running in protected mode. In this\r\n', 'redis', /^1 error: .*protected mode\n$/],
+        ['HTTP/1.1 400 Bad Request\r\n', 'redis', /^1 error: .*it is no Redis: its answer begins with "HTTP/],
+        ['\x15\x03\x01\0\x02\x02\x46', 'redis', /^1 error: .*it wants TLS: rediss:/],
+        ['-ERR Protocol error\r\n', 'rediss', /^1 error: no TLS with .*: it speaks none: redis:/],
+        ['', 'redis', /^75 error: cannot reach .*perhaps it is no Redis, or wants TLS/],
+      ]
+      for (const [answer, scheme, expected] of answers) {
+        const server = createServer(client => {
+          client.on('error', () => {})
+          client.once('data', () => client.end(answer, 'latin1'))
+        }).listen(0, '127.0.0.1')
+        t.after(() => server.close())
+        await once(server, 'listening')
+        const { port } = server.address() as AddressInfo
+        const { exit, err } = await attempt([`${scheme}://127.0.0.1:${port}`])
+        assert.match(`${exit} ${err}`, expected)
+      }
+    }),
+  )
+
+  it(
+    'speaks TLS',
+    withRedis(async t => {
+      const certificates = new CertificateDirectory('node1')
+      const { cert, key, ca } = certificates.of('node1')
+      const port = await freePort()
+      const flags = ['--tls-port', `${port}`, '--tls-cert-file', cert, '--tls-key-file', key]
+      const secure = await RealRedis.start(...flags, '--tls-ca-cert-file', ca, '--tls-auth-clients', 'no')
+      if (secure === null) return t.skip('this redis-server has no TLS')
+      t.after(() => secure.stop())
+      const unknown = await attempt([`rediss://127.0.0.1:${port}`])
+      assert.match(unknown.err, /no authority that is known here .*; --from-tls-ca-path names its CA/)
+      const { exit, out, err } = await attempt([`rediss://127.0.0.1:${port}`, '--from-tls-ca-path', ca])
+      assert.deepEqual([exit, out], [0, 'imported: 0 keys\n'], err)
+    }),
+  )
+
+  it(
+    'asks all masters of a Redis Cluster, whichever node is named',
+    withRedis(async t => {
+      const nodes = await RealRedis.cluster()
+      const connections = await Promise.all(nodes.map(node => RedisConnection.open(node.port)))
+      t.after(async () => {
+        for (const connection of connections) connection.close()
+        await Promise.all(nodes.map(node => node.stop()))
+      })
+      const names = Array.from({ length: 300 }, (_, i) => `key:${i}`)
+      for (const connection of connections)
+        await Promise.all(names.map(name => connection.call(['SET', name, name])))
+      const { exit, out, err } = await attempt([`redis://127.0.0.1:${nodes[1]!.port}`])
+      assert.deepEqual([exit, out], [0, 'imported: 300 keys\n'], err)
+      assert.deepEqual(await target.call(['MGET', ...names]), names)
+
+      await connections[1]!.call(['ACL', 'SETUSER', 'reader', 'on', '>secret', '~*', '+@read'])
+      const refused = await attempt([`redis://reader:secret@127.0.0.1:${nodes[1]!.port}`])
+      assert.match(refused.err, /refuses: NOPERM .*cluster\|slots/)
+    }),
+  )
+})
+
+/** Passes on what a Redis answers, so many bytes of it. */
+class Relay {
+  readonly port: number
+
+  private constructor(port: number) {
+    this.port = port
+  }
+
+  static async start(to: number, bytesMax: number): Promise<Relay> {
+    let left = bytesMax
+    const server = createServer(client => {
+      const source = connect(to, '127.0.0.1')
+      client.pipe(source)
+      source.on('data', bytes => {
+        left -= bytes.byteLength
+        if (left > 0) return void client.write(bytes)
+        client.destroy()
+        server.close()
+      })
+      for (const socket of [client, source]) {
+        socket.on('error', () => {})
+        socket.on('close', () => [client, source].map(each => each.destroy()))
+      }
+    }).listen(0, '127.0.0.1')
+    await once(server, 'listening')
+    return new Relay((server.address() as AddressInfo).port)
+  }
+}

@@ -1,0 +1,355 @@
+import assert from 'node:assert/strict'
+import { createHash } from 'node:crypto'
+import { appendFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Readable } from 'node:stream'
+import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
+import { credentials } from '@grpc/grpc-js'
+import { readManifest } from '../../../src/backup/format/manifest.ts'
+import { readLines } from '../../../src/backup/format/shard-file.ts'
+import { backupVerb } from '../../../src/cli/backup/backup.ts'
+import { exportVerb } from '../../../src/cli/backup/export.ts'
+import { importVerb } from '../../../src/cli/backup/import.ts'
+import { restoreVerb } from '../../../src/cli/backup/restore.ts'
+import { statusVerb } from '../../../src/cli/cluster/status.ts'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { type Client, connect } from '../../../src/client/entry.ts'
+import { RoundhouseError } from '../../../src/errors.ts'
+import { AdminClient, type RestoreRequest } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
+
+const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
+const verbs = [backupVerb(openState), restoreVerb, exportVerb(openState), importVerb, statusVerb]
+
+describe('a restore', () => {
+  let from: Cluster
+  let to: Cluster
+  let source: Client
+  let target: Client
+  let home: string
+  let directory: string
+  before(async () => {
+    home = await mkdtemp(join(tmpdir(), 'roundhouse-restore-'))
+    directory = join(home, 'backup')
+    from = await startCluster({ nodes: 1, shardCount: 4 })
+    to = await startCluster({ nodes: 1, shardCount: 8 })
+    source = await connect(from.addresses)
+    target = await connect(to.addresses)
+    await fill(source)
+    await run(from, 'backup', directory, '--full-speed')
+  })
+  after(async () => {
+    await Promise.all([source?.close(), target?.close()])
+    await Promise.all([from?.stop(), to?.stop()])
+    await rm(home, { recursive: true, force: true })
+  })
+
+  const attempt = async (cluster: Cluster, ...args: string[]) => {
+    const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
+    const exit = await runCli(args, shell, verbs)
+    return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
+  }
+  const run = async (cluster: Cluster, ...args: string[]) => {
+    const { exit, out, err } = await attempt(cluster, ...args)
+    assert.equal(exit, 0, err)
+    return out
+  }
+
+  it('refuses a damaged backup before it writes anything, and takes the rest of it when told', async () => {
+    const path = join(directory, 'shard-0002.jsonl.gz')
+    const whole = await readFile(path)
+    await writeFile(path, whole.subarray(0, whole.length - 1))
+    const { exit, err } = await attempt(to, 'restore', directory)
+    assert.equal(exit, 1)
+    assert.match(err, /shard-0002\.jsonl\.gz/)
+    assert.equal(await target.run('DBSIZE'), 0)
+    const rest = await attempt(to, 'restore', directory, '--skip-damaged', '--prefix', 'key:')
+    assert.match(rest.err, /^left out: .*shard-0002\.jsonl\.gz/)
+    const lost = (await readManifest(directory, 'manifest.json'))!.shards[2]!
+    const count = Number(await target.run('DBSIZE'))
+    assert.ok(count < 50 && count >= 50 - lost.keys, `${count} keys`)
+    await target.run('FLUSHALL')
+    await writeFile(path, whole)
+  })
+
+  it('does not take a cluster for empty that has only things with a position; `import` keeps them', async () => {
+    const [here, lines] = [{ latitude: 1, longitude: 2 }, join(home, 'places.jsonl')]
+    await target.geo.save('own', 'a', here)
+    assert.match((await attempt(to, 'restore', directory)).err, /has things with a position/)
+    const line = (place: string) =>
+      `${JSON.stringify({ namespace: 'own', place, latitude: 5, longitude: 6, expires_at_ms: 4e12 })}\n`
+    await writeFile(lines, line('a') + line('b'))
+    assert.match(await run(to, 'import', lines), /1 place, 0 records; 1 /)
+    assert.deepEqual(await target.geo.get('own', 'a'), here)
+    await run(to, 'import', lines, '--overwrite')
+    assert.deepEqual(await target.geo.get('own', 'a'), { latitude: 5, longitude: 6 })
+    await target.geo.drop('own')
+  })
+
+  it('has an export into a file that goes on behind its last whole shard', async () => {
+    const path = join(home, 'export.jsonl')
+    const opened: number[] = []
+    const failing = async (directory: string) => {
+      const store = await openState(directory)
+      const open = store.open.bind(store)
+      store.open = replica => {
+        if (opened.push(replica - 1) === 3)
+          throw new RoundhouseError('NO_SPACE', { what: 'state', why: 'for the test' })
+        return open(replica)
+      }
+      return store
+    }
+    const exported = () =>
+      runCli(['export', '--file', path], fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! }), [
+        exportVerb(failing),
+      ])
+    assert.notEqual(await exported(), 0)
+    await assert.rejects(readFile(path), { code: 'ENOENT' })
+    await appendFile(`${path}.part`, '{"key":"half a li')
+    assert.equal(await exported(), 0)
+    assert.deepEqual(opened, [0, 1, 2, 2, 3])
+    assert.equal(await readFile(path, 'utf8'), await run(from, 'export'))
+    assert.match((await attempt(from, 'export', '--file', path)).err, /it exists/)
+  })
+
+  it('gives a cluster with other shards every key, expiry, record, place and offset that was there', async () => {
+    const out = await run(to, 'restore', directory)
+    assert.match(out, /^restored: 58 keys, 1 place, 55 records\n/)
+    assert.match(out, /stream change orders --retention 168h\n/)
+    const copied = join(home, 'copied')
+    await run(to, 'backup', copied, '--full-speed')
+    assert.deepEqual(await linesOf(copied), await linesOf(directory))
+    assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
+    assert.equal((await target.streams.describe('yard')).parts.length, 8, 'one in each shard')
+  })
+
+  it('gives out no revision and no id of a stream again that was known before', async () => {
+    const { shards, streams } = (await readManifest(directory, 'manifest.json'))!
+    // With what the old cluster may have written after its backup.
+    const before = Math.max(...shards.map(({ revision }) => revision)) + 2 ** 32
+    for (const key of ['key:1', 'key:2', 'hash'])
+      assert.ok(Number(await target.run('KEY.REVISION', key)) > before, key)
+    const oldIds = streams.map(({ id }) => id)
+    for (const { name, id } of await target.streams.list()) assert.ok(id > Math.max(...oldIds), name)
+  })
+
+  it('writes over nothing that is there, unless it is told to', async () => {
+    await target.set('key:1', 'changed')
+    assert.match((await attempt(to, 'restore', directory)).err, /the cluster has 58 keys and 3 streams/)
+    assert.match(
+      (await attempt(to, 'restore', directory, '--prefix', 'key:')).err,
+      /there are keys with "key:"/,
+    )
+    assert.match(
+      (await attempt(to, 'restore', directory, '--stream', 'orders')).err,
+      /there is a stream orders/,
+    )
+    assert.equal(await target.get('key:1'), 'changed')
+    await run(to, 'restore', directory, '--overwrite', '--prefix', 'key:')
+    assert.equal(await target.get('key:1'), 'value 1')
+  })
+
+  it('replaces no stream that a fence writes to, and changes nothing before it is deleted', async () => {
+    await target.set('key:1', 'changed')
+    for (const chosen of [[], ['--stream', 'yard']]) {
+      const { exit, err } = await attempt(to, 'restore', directory, '--overwrite', ...chosen)
+      assert.equal(exit, 1)
+      assert.match(err, /fence yard writes to yard; delete the fence first/)
+    }
+    assert.equal(await target.get('key:1'), 'changed')
+    await target.geo.deleteFence('bikes', 'yard')
+    const area = { circle: { latitude: 1, longitude: 1, meters: 5 } }
+    await target.geo.createFence('bikes', 'yard', { area, stream: 'another' })
+    await run(to, 'restore', directory, '--overwrite')
+    assert.equal(await target.get('key:1'), 'value 1')
+    assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
+  })
+
+  it('puts chosen keys and streams beside those that are there', async () => {
+    assert.equal(
+      await run(to, 'restore', directory, '--prefix', 'key:', '--as', 'old:'),
+      'restored: 50 keys, 0 records\n',
+    )
+    assert.equal(await target.get('old:49'), 'value 49')
+    await run(to, 'restore', directory, '--stream', 'orders', '--as', 'orders-then')
+    const { parts } = await target.streams.describe('orders-then')
+    assert.deepEqual(
+      parts.map(({ start, end }) => [start, end]),
+      [
+        [1, 5],
+        [0, 50],
+      ],
+    )
+  })
+
+  it('has a sibling: what `export` prints, `import` writes, and keeps what is there', async () => {
+    await clear(target)
+    const file = join(home, 'all.jsonl')
+    await writeFile(file, await run(from, 'export'))
+    assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 place, 55 records\n/)
+    const copied = join(home, 'imported')
+    await run(to, 'backup', copied, '--full-speed')
+    assert.deepEqual(await linesOf(copied), await linesOf(directory))
+
+    const chosen = (await run(from, 'export', '--prefix', 'key:1')).trim().split('\n')
+    assert.equal(chosen.length, 11)
+    assert.ok(chosen.every(line => line.startsWith('{"key":"key:1')))
+    const lines = [
+      { key: 'key:1', value: 'another' },
+      { key: 'new', type: 'list', value: ['a', { base64: '/w==' }] },
+      { stream: 'orders', value: 'one more', partition: 0 },
+    ]
+    await writeFile(file, lines.map(line => `${JSON.stringify(line)}\n`).join(''))
+    assert.match(await run(to, 'import', file), /^imported: 1 key, 0 places, 1 record; 1 were there and stay/)
+    assert.equal(await target.get('key:1'), 'value 1')
+    assert.equal((await target.streams.describe('orders')).parts[0]!.end, 6)
+    const good = [
+      { key: 'a', value: '1' },
+      { stream: 'orders', value: 'once', partition: 0 },
+    ]
+    const text = good.map(line => `${JSON.stringify(line)}\n`).join('')
+    await writeFile(file, `${text}{"key": "b", "value": 1}\n`)
+    const { err } = await attempt(to, 'import', file)
+    assert.match(err, /line 3: accepted is a key with another value/)
+    assert.match(err, /--from-line 3 goes on there/)
+    await writeFile(file, `${text}{"key": "b", "value": "2"}\n`)
+    assert.match(await run(to, 'import', file, '--from-line', '3'), /^imported: 1 key, 0 places, 0 records/)
+    assert.equal((await target.streams.describe('orders')).parts[0]!.end, 7)
+  })
+
+  it('`import` shows a long key when it is whole, and nothing of it where its lines are cut off', async () => {
+    await clear(target)
+    const file = join(home, 'long.jsonl')
+    const part = (value: string[], more: object) => JSON.stringify({ key: 'l', type: 'list', value, ...more })
+    const expiry = { expires_at_ms: 4000000000123 }
+    const first = part(['a', 'b'], { ...expiry, more: true })
+    const next = part(['c'], { ...expiry, more: true })
+    const other = '{"key":"another","value":"1"}'
+    for (const lines of [[first], [first, other], [first, next, '{}']]) {
+      await writeFile(file, [other, ...lines].join('\n'))
+      const { exit, err } = await attempt(to, 'import', file)
+      assert.equal(exit, 1)
+      assert.match(err, /--from-line 2 goes on there/)
+      assert.match(err, /line [34]: accepted is/)
+      assert.equal(await target.run('DBSIZE'), 1)
+    }
+    await writeFile(file, [first, next, part(['d'], expiry)].join('\n'))
+    assert.match(await run(to, 'import', file), /^imported: 1 key,/)
+    assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['a', 'b', 'c', 'd'])
+    assert.equal(await target.run('PEXPIRETIME', 'l'), 4000000000123)
+    assert.match(await run(to, 'import', file), /^imported: 0 keys.*; 1 were there and stay/)
+    await writeFile(file, [part(['e'], { more: true }), part(['f'], {})].join('\n'))
+    assert.match(await run(to, 'import', file, '--overwrite'), /^imported: 1 key,/)
+    assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['e', 'f'])
+    assert.equal(await target.run('PEXPIRETIME', 'l'), -1)
+    const over = { expires_at_ms: 1 }
+    await writeFile(file, [part(['e'], { ...over, more: true }), part(['f'], over)].join('\n'))
+    assert.match(await run(to, 'import', file, '--overwrite'), /^imported: 0 keys.*; 1 had expired/)
+    assert.equal(await target.run('DBSIZE'), 1)
+  })
+
+  it('comes through a pipe, and no part of it is written where that is cut off', async () => {
+    await clear(target)
+    const written = fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! })
+    assert.equal(await runCli(['backup', '-'], written, verbs), 0)
+    const archive = written.stdout.bytes()
+    const piped = async (bytes: Buffer) => {
+      const shell = fakeShell({ ROUNDHOUSE_NODE: to.addresses[0]! }, false, Readable.from([bytes]))
+      const exit = await runCli(['restore', '-'], shell, verbs)
+      return { exit, text: shell.stdout.text() + shell.stderr.text() }
+    }
+    const cut = await piped(archive.subarray(0, -2_000))
+    assert.equal(cut.exit, 1)
+    assert.match(cut.text, /it ends/)
+    assert.equal(await target.run('DBSIZE'), 0)
+    const whole = await piped(archive)
+    assert.equal(whole.exit, 0, whole.text)
+    const copied = join(home, 'piped')
+    await run(to, 'backup', copied, '--full-speed')
+    assert.deepEqual(await linesOf(copied), await linesOf(directory))
+  })
+
+  it('that broke off is gone on with, and comes to the same', async () => {
+    await clear(target)
+    const manifest = (await readManifest(directory, 'manifest.json'))!
+    // As it stands when the process dies in the middle of a list, and of a partition.
+    await target.run('RPUSH', 'list', '0', '1', '2')
+    await target.streams.create('orders', { partitions: 2 })
+    const choice = createHash('sha256').update('[[],[],null]').digest('hex').slice(0, 16)
+    const backup = `${manifest.cluster_id} ${manifest.started}`
+    const note = JSON.stringify({ backup, choice, shards: '', hasStreams: true })
+    const admin = new AdminClient(to.addresses[0]!, credentials.createInsecure())
+    const call = promisify(admin.restore.bind(admin) as (request: RestoreRequest, done: () => void) => void)
+    await call({ note, holdsClients: true, replacedStreams: [] })
+    admin.close()
+    await assert.rejects(target.with({ timeout: 300 }).get('key:1'), /a backup is being restored/)
+    assert.match(await run(to, 'status'), /restore +under way/)
+    assert.match((await attempt(to, 'restore', directory, '--prefix', 'x')).err, /was not finished here/)
+    await run(to, 'restore', directory)
+    assert.equal(await target.get('key:1'), 'value 1')
+    const copied = join(home, 'resumed')
+    await run(to, 'backup', copied, '--full-speed')
+    assert.deepEqual(await linesOf(copied), await linesOf(directory))
+  })
+})
+
+async function fill(client: Client): Promise<void> {
+  for (let i = 0; i < 50; i++) await client.set(`key:${i}`, `value ${i}`)
+  await client.buffers.set('binary', Buffer.from([0, 255, 10, 13]))
+  await client.run('SET', 'leaves', 'later', 'PXAT', '4000000000123')
+  await client.run('RPUSH', 'list', ...Array.from({ length: 2_500 }, (_, i) => String(i)))
+  await client.run('HSET', 'hash', 'b', '2', 'a', '1', '', 'empty')
+  await client.run('PEXPIREAT', 'hash', '4000000000456')
+  await client.run('HSET', 'hash', 'leaves', 'sooner', '1000000')
+  await client.run('SADD', 'set', 'x', 'y', 'm'.repeat(600))
+  await client.run('ZADD', 'scores', 'inf', 'top', '0.1', 'tenth', '-1e300', 'low', '7', 'n'.repeat(600))
+  await client.run('SET', '\u2028', 'a line separator')
+  await client.run('SET', 'empty', '')
+  await client.run('GEO.SAVE', 'bikes', '7', '52.500000000000014', '13.4')
+  const circle = { latitude: 52.5, longitude: 13.4, meters: 1_000 }
+  await client.geo.createFence('bikes', 'yard', {
+    area: { circle },
+    stream: 'yard',
+    detect: ['exit', 'inside'],
+  })
+  await client.run('GEO.SAVE', 'bikes', '7', '52.500000000000014', '13.4')
+  await client.streams.create('orders', { partitions: 2, retentionMs: 7 * 24 * 3_600_000 })
+  await client.streams.create('gone', { partitions: 1 })
+  await client.produce('gone', ['a', 'b'], { partition: 0 })
+  await client.streams.truncate('gone', { before: 2 })
+  const headers = [
+    ['b', '1'],
+    ['1', '2'],
+    ['b', '3'],
+  ] as const
+  for (let i = 0; i < 5; i++)
+    await client.produce('orders', { value: `${i}`, key: 'k', headers, type: 7 }, { partition: 0 })
+  await client.streams.truncate('orders', { before: 1, partition: 0 })
+  await client.produce(
+    'orders',
+    Array.from({ length: 50 }, (_, i) => `${i}`),
+    { partition: 1 },
+  )
+  const orders = (await client.streams.list()).find(({ name }) => name === 'orders')!
+  await client.run('GROUP.RESET', 'billing', String(orders.id), '1', '20')
+}
+
+async function clear(client: Client): Promise<void> {
+  await client.geo.deleteFence('bikes', 'yard')
+  await client.run('FLUSHALL')
+  await client.geo.drop('bikes')
+  for (const { name } of await client.streams.list()) await client.streams.delete(name)
+  await client.run('GROUP.DELETE', 'billing')
+}
+
+/** Of all files, each once, in an order of their own, without what a cluster gives out anew. */
+async function linesOf(directory: string): Promise<string[]> {
+  const lines: string[] = []
+  for (const { file } of (await readManifest(directory, 'manifest.json'))!.shards)
+    for await (const line of readLines(directory, file)) lines.push(line.replace(/"stream_id":\d+,/, ''))
+  return [...new Set(lines)].sort()
+}

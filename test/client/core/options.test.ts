@@ -1,0 +1,73 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { commands } from '../../../src/client/commands/table.ts'
+import { connect } from '../../../src/client/entry.ts'
+
+/** As a program without types may call it. */
+const words = (name: keyof typeof commands, ...args: unknown[]) =>
+  (commands[name].args as (...args: unknown[]) => unknown[])(...args)
+
+describe('options of a command', () => {
+  it('are taken whatever their case, as Redis has them, and with units', () => {
+    for (const options of [
+      [{ nx: true, ex: 10 }],
+      [{ NX: true, EX: 10 }],
+      ['EX', 10, 'NX'],
+      ['nx', 'ex', '10s'],
+    ])
+      assert.deepEqual(words('set', 'lock', 'me', ...options), ['lock', 'me', 'EX', 10, 'NX'], `${options}`)
+    assert.deepEqual(words('set', 'k', 'v', { px: '1.5s' }), ['k', 'v', 'PX', 1_500])
+    assert.deepEqual(words('set', 'k', 'v', { ifEqual: 'a' }), words('set', 'k', 'v', { IFEQ: 'a' }))
+    assert.deepEqual(words('expire', 'k', '7d', 'NX'), ['k', 604_800, 'NX'])
+    assert.deepEqual(words('zrange', 'z', 0, -1, { REV: true }), ['z', 0, -1, 'REV'])
+  })
+
+  it('that are undefined are as if not given', () => {
+    assert.deepEqual(words('set', 'k', 'v', undefined), ['k', 'v'])
+    assert.deepEqual(words('set', 'k', 'v', { ex: undefined, nx: false }), ['k', 'v'])
+  })
+
+  it('are refused by name where they are not known, with those that are', () => {
+    const known = /^SET: options are ex, px, exAt, pxAt, keepTtl, nx, xx, ifEqual; not ttl$/
+    assert.throws(() => words('set', 'k', 'v', { ttl: 10 }), { name: 'TypeError', message: known })
+    for (const [name, args, message] of [
+      ['set', ['k', 'v', 10], /^SET: options are .*, in an object; not 10$/],
+      ['set', ['k', 'v', 'GET'], /not GET$/],
+      ['set', ['k', 'v', { nx: 1 }], /^SET: nx: true or false is accepted, not 1$/],
+      ['set', ['k', 'v', { ex: 'soon' }], /such as 90s or 7d, is accepted, not "soon"/],
+      ['zadd', ['z', 1], /^ZADD: an object or a Map is accepted, not 1$/],
+      ['hset', ['h', 'field'], /^HSET: an object or a Map is accepted, not "field"$/],
+      ['hset', ['h', 'a', '1', 'b'], /^HSET: a value for each field is needed/],
+    ] as const)
+      assert.throws(() => words(name, ...args), { name: 'TypeError', message }, `${name} ${args}`)
+  })
+
+  it('may be fields and values one after another', () =>
+    assert.deepEqual(words('hset', 'h', 'a', '1', 'b', '2'), ['h', 'a', '1', 'b', '2']))
+})
+
+describe('what connect is given', () => {
+  it('is refused at once where it can’t be', async () => {
+    for (const [given, message] of [
+      ['127.0.0.1:80800', /"127\.0\.0\.1:80800" is not host:port/],
+      ['127.0.0.1;8081', /is not host:port/],
+      ['256.0.0.1:8081', /is not host:port/],
+      [{ host: 'a', prot: 8081 }, /^connect: options are addresses, host, port, .*; not prot$/],
+      [{ host: 'a', addresses: 'b' }, /one of them is accepted/],
+      [{ host: 'a', port: 'x' }, /is not host:port/],
+      [{ addresses: 'a', retry: { tries: 3 } }, /^connect: retry: options are attempts, .*; not tries$/],
+      [{ addresses: 'a', timeout: '6m' }, /^connect: timeout: an integer from 1 to 300000/],
+    ] as const) {
+      const beganMs = performance.now()
+      await assert.rejects(connect(given as never), { name: 'TypeError', message })
+      assert.ok(performance.now() - beganMs < 1_000)
+    }
+  })
+
+  it('may be a host and a port', async () => {
+    await assert.rejects(connect({ host: '127.0.0.1', port: 1, timeout: '50ms' }), {
+      code: 'UNREACHABLE',
+      message: /127\.0\.0\.1:1: connection refused/,
+    })
+  })
+})

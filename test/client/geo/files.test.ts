@@ -1,0 +1,50 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { geoFormats } from '../../../src/client/geo/export.ts'
+import { Geo } from '../../../src/client/geo/geo.ts'
+
+/** Over one namespace in memory. */
+function open() {
+  const saved = new Map<string, string>()
+  const geo = new Geo<string>(
+    async (command, _, id, latitude, longitude) => {
+      if (command === 'GEO.WITHIN') return { cursor: '0', items: [...saved] }
+      saved.set(String(id), `${latitude} ${longitude}`)
+      return true
+    },
+    () => assert.fail('nothing is watched'),
+  )
+  return { geo, saved }
+}
+
+async function joined(pieces: AsyncIterable<string>): Promise<string> {
+  let text = ''
+  for await (const piece of pieces) text += piece
+  return text
+}
+
+describe('files of things in the client', () => {
+  const ids = ['007', '-5', "'-5", 'a,"b"\n', 'Köln', '=1+1', "'=1+1", '@SUM(A1)', '-1+A1', "'tis"]
+
+  for (const format of geoFormats)
+    it(`come back as they were from ${format}`, async () => {
+      const [from, to] = [open(), open()]
+      await from.geo.saveAll(
+        'n',
+        ids.map((id, i) => ({ id, latitude: i / 3, longitude: -180 })),
+      )
+      const text = await joined(from.geo.export('n', { format }))
+      assert.deepEqual(await to.geo.import('n', text), { things: ids.length, mistakes: [] })
+      assert.deepEqual(to.saved, from.saved)
+      assert.doesNotMatch(text, /^(=|@|-1\+)/m, 'a spreadsheet finds no formula')
+    })
+
+  it('are read as a spreadsheet saves them, and not saved where a line is bad, unless that is asked for', async () => {
+    const { geo, saved } = open()
+    const file = Buffer.from('\ufeffTrucks\r\nPlate;LAT;Lng\r\na;33,5;-112,2\r\nb;north;1\r\n', 'utf16le')
+    await assert.rejects(geo.import('n', file, { id: 'plate' }), /nothing was saved: line 4: "north"/)
+    assert.equal(saved.size, 0)
+    const { mistakes } = await geo.import('n', file, { id: 'plate', skipBad: true })
+    assert.deepEqual([[...saved], mistakes.length], [[['a', '33.5 -112.2']], 1])
+  })
+})

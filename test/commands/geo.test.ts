@@ -1,0 +1,229 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
+import type { Plan, Reply } from '../../src/commands/command.ts'
+import { commands, parseCall } from '../../src/commands/table.ts'
+import { fromUtf8 } from '../../src/lib/bytes.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import { plain, refusal, Shard, toBytes } from './shard.ts'
+
+/** Several shards, and calls that find their way among them as the router sends them. */
+class Cluster {
+  readonly shards: readonly Shard[]
+  /** Run before each round of a call that goes from shard to shard. */
+  between = () => {}
+
+  constructor(shards = 4) {
+    this.shards = Array.from({ length: shards }, () => new Shard())
+  }
+
+  call(name: string, ...args: string[]): Reply {
+    const { command, args: parsed } = parseCall(name, args.map(toBytes))
+    if (command.plan !== undefined) {
+      let step: Plan | Reply = command.plan(parsed, this.shards.length, new Prng(1))
+      while ('ask' in step) {
+        this.between()
+        step = step.next(step.ask.map(({ shard, args }) => this.run(shard, name, args)))
+      }
+      return step
+    }
+    if (command.keys === 'every-shard') {
+      const parts = this.shards.map((_, shard) => ({ positions: [], reply: this.run(shard, name, parsed) }))
+      return command.gather!(parts, parsed)
+    }
+    return this.run(shardOfSlot(slotOf(parsed[1]!), this.shards.length), name, parsed)
+  }
+
+  private run(shard: number, name: string, args: readonly Uint8Array[]): Reply {
+    const { machine, nowMs } = this.shards[shard]!
+    const command = commands.get(name)!
+    if (command.access === 'read') {
+      const result = machine.read(command, args, { wallNowMs: null, nowMs })
+      assert.ok(result.kind === 'reply')
+      return result.reply
+    }
+    const applied = this.shards[shard]!.applyOperations([this.shards[shard]!.operation(name, ...args)])
+    assert.ok(applied.kind === 'replies')
+    return applied.replies[0]!
+  }
+
+  /** All pages of an area. */
+  within(...args: string[]): string[] {
+    const ids: string[] = []
+    for (let cursor = '0'; ; ) {
+      const reply = this.call('GEO.WITHIN', ...args, 'CURSOR', cursor)
+      assert.ok(reply.kind === 'list')
+      ids.push(...reply.items.map(({ key }) => Buffer.from(key!).toString()))
+      cursor = Buffer.from(reply.cursor!).toString()
+      if (cursor === '0') return ids
+    }
+  }
+}
+
+describe('located things', () => {
+  it('are in namespaces, which are listed by name with how many things each has', () => {
+    const cluster = new Cluster()
+    for (const id of ['a', 'b', 'c', 'd', 'e']) cluster.call('GEO.SAVE', 'trucks', id, '1', '2')
+    cluster.call('GEO.SAVE', 'ships', 'a', '1', '2')
+    cluster.call('GEO.SAVE', 'gone', 'a', '1', '2')
+    cluster.call('GEO.DELETE', 'gone', 'a')
+    assert.deepEqual(plain(cluster.call('GEO.LIST')), [
+      ['ships', '1'],
+      ['trucks', '5'],
+    ])
+  })
+
+  it('are where they were saved last, to the last bit', () => {
+    const shard = new Shard()
+    assert.equal(shard.call('GEO.SAVE', 'fleet', 'truck', '33.5', '-112.2'), true)
+    shard.call('GEO.SAVE', 'fleet', 'truck', '0.1', '-0.30000000000000004')
+    assert.equal(shard.call('GEO.GET', 'fleet', 'truck'), '0.1 -0.30000000000000004')
+    shard.call('GEO.SAVE', 'fleet', 'truck', '-0', '5e-324')
+    assert.equal(shard.call('GEO.GET', 'fleet', 'truck'), '-0 5e-324')
+    assert.deepEqual([shard.call('GEO.COUNT', 'fleet'), shard.call('GEO.COUNT', 'flee')], [1, 0])
+  })
+
+  it('leave no row behind, and questions make none', () => {
+    const shard = new Shard()
+    shard.call('GEO.SAVE', 'a', 'x', '1', '1', 'EX', '10')
+    shard.call('GEO.SAVE', 'a', 'x', '2', '2')
+    shard.call('GEO.SAVE', 'a', 'y', '2', '2', 'PX', '500')
+    assert.equal(shard.call('GEO.DELETE', 'a', 'x', 'z', 'y'), 2)
+    for (let i = 0; i < 100; i++) shard.call('GEO.GET', `n${i}`, 'x')
+    assert.deepEqual(Object.keys(shard.dump()), ['cclock'])
+  })
+
+  it('are gone when their time is over, and then swept', () => {
+    const shard = new Shard()
+    shard.call('GEO.SAVE', 'a', 'x', '1', '1', 'EX', '10')
+    shard.call('GEO.SAVE', 'a', 'y', '1', '1')
+    shard.nowMs += 9_999
+    assert.equal(shard.call('GEO.COUNT', 'a'), 2)
+    shard.nowMs += 1
+    assert.equal(shard.call('GEO.GET', 'a', 'x'), null)
+    assert.equal(shard.call('GEO.COUNT', 'a'), 1)
+    assert.deepEqual(shard.call('GEO.NEAREST', 'a', '1', '1'), [['y', '1 1 0']])
+    shard.sweep()
+    assert.equal(Object.keys(shard.dump()).length, 4)
+    assert.equal(shard.machine.nextExpiry(), null)
+  })
+
+  it('refuse what is no position', () => {
+    const shard = new Shard()
+    for (const [latitude, longitude] of [
+      ['NaN', '0'],
+      ['0', 'inf'],
+      ['0x10', '0'],
+      ['90.0000001', '0'],
+      ['0', '-180.1'],
+      ['', '0'],
+    ] as const)
+      assert.throws(() => shard.call('GEO.SAVE', 'a', 'x', latitude, longitude), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('GEO.SAVE', '', 'x', '0', '0'), refusal('INVALID_ARGUMENT'))
+    assert.throws(() => shard.call('GEO.SAVE', 'a', '', '0', '0'), refusal('EMPTY_KEY'))
+    assert.throws(() => shard.call('GEO.WITHIN', 'a', 'BOX', '0', '0', '1'), refusal('SYNTAX'))
+    assert.throws(() => shard.call('GEO.WITHIN', 'a', 'CIRCLE', '0', '0', '-1'), refusal('INVALID_ARGUMENT'))
+  })
+
+  it('are found as a list of all would find them', () => {
+    const cluster = new Cluster()
+    const random = new Prng(7)
+    const model = new Map<string, readonly [latitude: number, longitude: number]>()
+    // Half of them on the lines where cells meet.
+    const draw = (max: number) =>
+      random.below(2) === 0
+        ? (random.below(17) - 8) * (max / 8)
+        : Math.round((random.next() * 2 - 1) * max * 64) / 64
+    const pick = () => [draw(90), draw(180)] as const
+    for (let i = 0; i < 3_000; i++) {
+      const id = `t${random.below(300)}`
+      if (random.below(4) === 0) {
+        cluster.call('GEO.DELETE', 'a', id)
+        model.delete(id)
+      } else {
+        const position = pick()
+        cluster.call('GEO.SAVE', 'a', id, ...position.map(String))
+        model.set(id, position)
+      }
+      if (i % 10 !== 0) continue
+      const [[lat1, west], [lat2, east]] = [pick(), pick()]
+      const wanted = [...model].filter(([, [latitude, longitude]]) => {
+        const turn = (degrees: number) => (degrees + 720) % 360
+        const isBeside = east - west === 360 || turn(longitude - west) <= turn(east - west)
+        const isBetween = latitude >= Math.min(lat1, lat2) && latitude <= Math.max(lat1, lat2)
+        return isBetween && (isBeside || Math.abs(latitude) === 90)
+      })
+      const limit = random.below(2) === 0 ? [] : ['LIMIT', String(1 + random.below(20))]
+      const found = cluster.within('a', 'BOX', ...[lat1, west, lat2, east].map(String), ...limit)
+      assert.deepEqual(found.sort(), wanted.map(([id]) => id).sort(), `${lat1} ${west} ${lat2} ${east}`)
+    }
+    assert.equal(plain(cluster.call('GEO.COUNT', 'a')), model.size)
+  })
+
+  it('come exactly once over all pages, while they move within the area', () => {
+    const cluster = new Cluster()
+    const random = new Prng(3)
+    const ids = Array.from({ length: 100 }, (_, i) => `t${i}`)
+    const move = (id: string) =>
+      cluster.call('GEO.SAVE', 'a', id, String(random.next() * 80), String(random.next() * 170))
+    ids.forEach(move)
+    cluster.between = () => void ids.forEach(move)
+    for (const limit of ['1', '7', '1000'])
+      assert.deepEqual(
+        cluster.within('a', 'BOX', '0', '0', '80', '170', 'LIMIT', limit).sort(),
+        [...ids].sort(),
+      )
+  })
+
+  it('of a shard are as they were at one revision over all pages, whatever becomes of them meanwhile', () => {
+    for (const [west, east] of [
+      ['0', '10'],
+      ['-180', '180'],
+    ] as const) {
+      const cluster = new Cluster(1)
+      const save = (id: number, longitude: number) =>
+        cluster.call('GEO.SAVE', 'a', `t${id}`, '1', String(longitude))
+      for (let id = 0; id < 50; id++) save(id, 5)
+      let round = 0
+      cluster.between = () => {
+        if (round++ === 0) return
+        for (let id = 0; id < 50; id++) save(id, 20 + round)
+        for (let id = 50; id < 60; id++) save(id, 5)
+        cluster.call('GEO.DELETE', 'a', `t${round}`)
+      }
+      const found = cluster.within('a', 'BOX', '0', west, '2', east, 'LIMIT', '9')
+      assert.deepEqual(found.sort(), Array.from({ length: 50 }, (_, id) => `t${id}`).sort())
+    }
+  })
+
+  it('are nearest first, over all shards', () => {
+    const cluster = new Cluster()
+    for (let i = 0; i < 200; i++)
+      cluster.call('GEO.SAVE', 'a', `t${i}`, '0', String(i / 10 - 185 < -180 ? i / 10 + 175 : i / 10 - 185))
+    const near = (...args: string[]) =>
+      (plain(cluster.call('GEO.NEAREST', 'a', ...args)) as readonly (readonly string[])[]).map(([id]) => id)
+    assert.deepEqual(near('0', '180', 'COUNT', '3'), ['t50', 't49', 't51'])
+    assert.deepEqual(near('0', '-180', 'WITHIN', '0'), ['t50'])
+    assert.equal(near('90', '0', 'COUNT', '1000').length, 200)
+    assert.deepEqual(near('0', '0', 'WITHIN', '1000'), [])
+  })
+
+  it('of a namespace are dropped in steps; one that is saved meanwhile stays', () => {
+    const shard = new Shard()
+    for (let i = 0; i < 2_500; i++) shard.call('GEO.SAVE', 'a', `t${i}`, '1', '1')
+    shard.call('GEO.SAVE', 'b', 't', '1', '1')
+    const { plan } = commands.get('GEO.DROP')!
+    let step: Plan | Reply = plan!([fromUtf8('a')], 1, new Prng(1))
+    let steps = 0
+    while ('ask' in step) {
+      const { args } = step.ask[0]!
+      const applied = shard.applyOperations([shard.operation('GEO.DROP', ...args)])
+      assert.ok(applied.kind === 'replies')
+      if (steps++ === 0) shard.call('GEO.SAVE', 'a', 't999', '2', '2')
+      step = step.next([applied.replies[0]!])
+    }
+    assert.deepEqual([plain(step), steps], [2_499, 2])
+    assert.deepEqual(shard.call('GEO.NEAREST', 'a', '2', '2'), [['t999', '2 2 0']])
+    assert.equal(shard.call('GEO.COUNT', 'b'), 1)
+  })
+})

@@ -1,0 +1,75 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { boxArea, circleArea, polygonArea, unorderedBoxArea } from '../../src/geometry/area.ts'
+import { cellNumberOf, rangesOver } from '../../src/geometry/cover.ts'
+import { Prng } from '../../src/lib/prng.ts'
+
+const at = (latitude: number, longitude: number) => ({ latitude, longitude })
+
+describe('an area', () => {
+  it('has its edges and corners', () => {
+    const box = boxArea([0, 11.25], 0, 11.25)
+    for (const corner of [at(0, 0), at(0, 11.25), at(11.25, 0), at(11.25, 11.25), at(5, 0)])
+      assert.ok(box.contains(corner))
+    assert.ok(!box.contains(at(-1e-9, 5)) && !box.contains(at(5, 11.250000001)))
+    const triangle = polygonArea([at(0, 0), at(0, 10), at(10, 0)])
+    for (const edge of [at(0, 0), at(0, 5), at(5, 5), at(5, 0), at(10, 0)]) assert.ok(triangle.contains(edge))
+    assert.ok(!triangle.contains(at(5.01, 5)))
+  })
+
+  it('runs eastwards over the antimeridian, where 180 and -180 are one', () => {
+    const box = boxArea([10, -10], 170, -170)
+    assert.deepEqual(
+      [175, 180, -180, -175, 0].map(longitude => box.contains(at(0, longitude))),
+      [true, true, true, true, false],
+    )
+    assert.ok(boxArea([0, 0], 180, 180).contains(at(0, -180)))
+    assert.ok(boxArea([0, 0], -180, 0).contains(at(0, 180)))
+  })
+
+  it('on longitudes in either order goes past 180', () => {
+    const box = unorderedBoxArea([-10, 10], [190, 170])
+    assert.deepEqual(
+      [175, 180, -180, -175, 0].map(longitude => box.contains(at(0, longitude))),
+      [true, true, true, true, false],
+    )
+    assert.ok(unorderedBoxArea([90, -90], [180, -180]).contains(at(12, 34)))
+  })
+
+  it('that touches a pole has it, whatever longitude a position there was given', () => {
+    for (const area of [
+      boxArea([80, 90], 0, 1),
+      circleArea(at(90, 12), 0),
+      polygonArea([at(80, 0), at(80, 1), at(90, 0)]),
+    ]) {
+      assert.ok(area.contains(at(90, -77)))
+      assert.ok(!area.contains(at(-90, 0)))
+    }
+  })
+
+  it('is whole in the ranges of its cells, and no range overlaps another', () => {
+    const random = new Prng(16)
+    const draw = (max: number) =>
+      random.below(2) === 0 ? (random.below(17) - 8) * (max / 8) : random.next() * 2 * max - max
+    for (let i = 0; i < 2_000; i++) {
+      const centre = at(draw(90), draw(180))
+      const area =
+        i % 2 === 0
+          ? boxArea([draw(90), centre.latitude], draw(180), centre.longitude)
+          : circleArea(centre, 10 ** random.below(8))
+      const ranges = rangesOver(area.boxes, i % 3 === 0 ? 12 : 96)
+      for (const [j, [from, to]] of ranges.entries())
+        assert.ok(from < to && (j === 0 || ranges[j - 1]![1] < from))
+      for (let j = 0; j < 50; j++) {
+        const near = random.next() * 10 ** -random.below(6)
+        const point =
+          j % 2 === 0
+            ? at(draw(90), draw(180))
+            : at(centre.latitude * (1 - near), centre.longitude * (1 - near))
+        if (!area.contains(point)) continue
+        const cell = cellNumberOf(point)
+        assert.ok(ranges.some(([from, to]) => cell >= from && cell < to))
+      }
+    }
+  })
+})

@@ -1,0 +1,63 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { shardOfSlot, slotCount, slotOf, tagOfSlot } from '../../src/api/slot.ts'
+import { toUtf8 } from '../../src/lib/bytes.ts'
+import { Prng } from '../../src/lib/prng.ts'
+import type { StreamRecord } from '../../src/metadata/metadata.ts'
+import { chooseSlots, partitionKey } from '../../src/metadata/partition-slots.ts'
+
+const shardCount = 64
+const leaders = ['node1', 'node2', 'node3']
+const leaderOf = (shard: number) => leaders[Math.floor(shard / 7) % 3]!
+const place = (name: string, partitions: number, streams: readonly StreamRecord[] = []) =>
+  chooseSlots(name, partitions, { shardCount, leaderOf, streams, random: new Prng(1) })
+const shardsOf = (slots: readonly number[]) => slots.map(slot => shardOfSlot(slot, shardCount))
+const streamOf = (name: string, slots: readonly number[]): StreamRecord => ({
+  ...{ name, id: 1, partitions: slots.length, slots, retentionMs: null, retentionBytes: null },
+  ...{ createdMs: 0, nonce: 0 },
+})
+/** How often the most frequent one comes more than the rarest. */
+const unevenness = (all: readonly unknown[], of: readonly unknown[]) => {
+  const counts = of.map(each => all.filter(other => other === each).length)
+  return Math.max(...counts) - Math.min(...counts)
+}
+
+describe('partitions of a new stream', () => {
+  for (const partitions of [2, 8, 64, 200])
+    it(`are spread evenly over shards and leaders when there are ${partitions}`, () => {
+      for (const name of ['orders', 'audit', 'größe']) {
+        const shards = shardsOf(place(name, partitions)!)
+        assert.equal(new Set(shards).size, Math.min(partitions, shardCount))
+        assert.ok(unevenness(shards, [...Array(shardCount).keys()]) <= 1)
+        if (partitions < shardCount) assert.ok(unevenness(shards.map(leaderOf), leaders) <= 1)
+      }
+    })
+
+  it('lie where clients that know only their names look, where that is as good', () => {
+    const slots = place('orders', 8)!
+    const natural = slots.filter((slot, i) => slot === slotOf(partitionKey({ name: 'orders' }, i)))
+    assert.ok(natural.length >= 2, `${natural.length}`)
+    assert.deepEqual(place('one', 1), [slotOf(partitionKey({ name: 'one' }, 0))])
+  })
+
+  it('keep away from shards that hold many', () => {
+    const first = streamOf('first', place('first', 32)!)
+    const second = place('second', 32, [first])!
+    assert.ok(new Set([...shardsOf(first.slots!), ...shardsOf(second)]).size > 50)
+  })
+
+  it('lie with the keys of the hash tag in its name', () => {
+    assert.equal(place('orders{u1}', 8), null)
+  })
+})
+
+describe('the key of a partition', () => {
+  it('lies in the slot that the catalogue names, or in that of its name', () => {
+    for (const slot of [0, 1, 4_711, slotCount - 1]) {
+      const key = partitionKey({ name: 'a{b', slots: [5, slot] }, 1)
+      assert.equal(slotOf(key), slot)
+      assert.equal(toUtf8(key), `{${tagOfSlot(slot)}}a{b/1`)
+    }
+    assert.equal(toUtf8(partitionKey({ name: 'orders' }, 3)), 'orders/3')
+  })
+})

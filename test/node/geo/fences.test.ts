@@ -1,0 +1,109 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
+import { commands, parseCall } from '../../../src/commands/table.ts'
+import { RoundhouseError } from '../../../src/errors.ts'
+import type { Fence } from '../../../src/keyspace/geo/fences.ts'
+import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
+import { silentLogger } from '../../../src/lib/logger.ts'
+import { Prng } from '../../../src/lib/prng.ts'
+import { fenceCatalogueLimits } from '../../../src/metadata/fences.ts'
+import type { StreamRecord } from '../../../src/metadata/metadata.ts'
+import { slotsInAllShards } from '../../../src/metadata/partition-slots.ts'
+import type { PlaceStreamRequest } from '../../../src/metadata/streams.ts'
+import { Fences } from '../../../src/node/geo/fences.ts'
+import type { Call } from '../../../src/node/ports.ts'
+import type { Replica } from '../../../src/shard/replica.ts'
+import { MetaShard, settings } from '../cluster-register.ts'
+
+const { shardCount } = settings
+const refusal = (code: string) => ({ name: 'RoundhouseError', code })
+
+/** A catalogue, and shards that keep what they are told; those that are `down` are not there. */
+class Bench {
+  readonly meta = new MetaShard()
+  readonly down = new Set<number>()
+  /** By shard: the version, and the fences. */
+  readonly told = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
+  readonly fences: Fences
+
+  constructor() {
+    this.meta.found()
+    const replicaOf = (group: number) => ({
+      ...{ group, isLeader: true },
+      peek: () => ({ kind: 'count', count: this.told.get(group)?.[0] ?? 0 }),
+    })
+    this.fences = new Fences({
+      host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
+      log: silentLogger,
+      register: () => this.meta.register,
+      meta: async (command, request) => this.meta.run(command, request),
+      streamInAllShards: async name => this.stream(name),
+      execute: async ({ command, args, shard }: Call) => {
+        assert.equal(command, 'FENCE.SET')
+        if (this.down.has(shard!)) throw new RoundhouseError('NO_LEADER', { shard: shard! })
+        parseCall(command, args)
+        this.told.set(shard!, [Number(toUtf8(args[0]!)), JSON.parse(toUtf8(args[1]!))])
+        return { reply: { kind: 'count', count: 1 }, revision: 1, lagMs: 0 }
+      },
+    })
+  }
+
+  stream(name: string): StreamRecord {
+    return this.meta.run('META.STREAM.PLACE', {
+      ...{ name, partitions: shardCount, retentionMs: null, retentionBytes: null, nonce: 1, ifMissing: true },
+      slots: slotsInAllShards(shardCount, new Prng(1)),
+    } satisfies PlaceStreamRequest)
+  }
+
+  async run(line: string) {
+    const [name, ...args] = line.split(' ')
+    const { reply } = await this.fences.execute(commands.get(name!)!, args.map(fromUtf8))
+    return reply
+  }
+}
+
+const create = 'GEO.FENCE.CREATE fleet depot events CIRCLE 1 2 300'
+
+describe('the catalogue of fences', () => {
+  it('tells every shard, each with its own partition of the stream', async () => {
+    const bench = new Bench()
+    await bench.run(create)
+    for (let shard = 0; shard < shardCount; shard++) {
+      const [version, [fence]] = bench.told.get(shard)!
+      assert.deepEqual([version, fence!.name, fence!.events.partition], [1, 'depot', shard])
+      assert.equal(shardOfSlot(slotOf(fromUtf8(fence!.events.key)), shardCount), shard)
+    }
+    assert.deepEqual(await bench.run('GEO.FENCE.DELETE fleet depot'), { kind: 'count', count: 1 })
+    assert.deepEqual(bench.told.get(3), [2, []])
+  })
+
+  it('names the shards that can’t be told, and they are told when they have a leader', async () => {
+    const bench = new Bench()
+    bench.down.add(5).add(2)
+    await assert.rejects(bench.run(create), /fence depot is not known in shard 2, 5 yet/)
+    assert.deepEqual([bench.told.has(5), bench.told.get(4)![0]], [false, 1])
+    bench.down.clear()
+    await bench.fences.sweep()
+    assert.deepEqual([bench.told.size, bench.told.get(5)![0]], [shardCount, 1])
+    await bench.run(create)
+    assert.equal(bench.meta.register.fences!.version, 1, 'the same again is no other fence')
+  })
+
+  it('refuses another fence of that name, too many of them, and to lose their stream', async () => {
+    const bench = new Bench()
+    await bench.run(create)
+    await assert.rejects(bench.run(`${create} DETECT exit`), refusal('FENCE_EXISTS'))
+    await bench.run(create.replace('fleet', 'other'))
+    const { id } = bench.stream('events')
+    assert.throws(
+      () => bench.meta.run('META.STREAM.DELETE', { name: 'events', id }),
+      refusal('STREAM_IN_USE'),
+    )
+    const corners = Array.from({ length: 1_000 }, (_, i) => `${i / 7e3} ${i / 9e3}`).join(' ')
+    await assert.rejects(async () => {
+      for (let i = 0; i < fenceCatalogueLimits.fencesMax; i++)
+        await bench.run(`GEO.FENCE.CREATE fleet f${i} events POLYGON ${corners}`)
+    }, refusal('OVERLOADED'))
+  })
+})

@@ -1,0 +1,78 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { RoundhouseError } from '../../../src/errors.ts'
+import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
+import type { Peers } from '../../../src/node/ports.ts'
+import { Channels } from '../../../src/node/pubsub/channels.ts'
+
+/** Nodes a, b, … by their addresses; `down` ones don't answer. */
+function cluster(...names: string[]) {
+  const nodes = new Map<string, Channels>()
+  const down = new Set<string>()
+  const calls: string[] = []
+  const execute: Peers['execute'] = async (address, call) => {
+    calls.push(`${address} ${call.args.length / 3}`)
+    if (down.has(address)) throw new RoundhouseError('UNREACHABLE', { address, why: 'it is down' })
+    return nodes.get(address)!.received(call)
+  }
+  for (const name of names) {
+    const others = () => names.filter(each => each !== name)
+    nodes.set(name, new Channels({ others, peers: { execute } as Peers }))
+  }
+  const publish = (name: string, channel: string, message: string, isSharded = false) =>
+    nodes.get(name)!.publish(fromLatin1(channel), fromLatin1(message), isSharded)
+  return { node: (name: string) => nodes.get(name)!, publish, down, calls }
+}
+
+describe('channels', () => {
+  it('bring a message to subscribers at all nodes, by name and by pattern', async () => {
+    const { node, publish } = cluster('a', 'b')
+    const heard: string[] = []
+    const hear = (who: string) => (channel: string, message: Uint8Array, pattern: string | null) =>
+      heard.push(`${who} ${channel} ${toLatin1(message)} ${pattern}`)
+    node('a').subscribe('channel', 'news', hear('1'))
+    node('b').subscribe('channel', 'news', hear('2'))
+    node('b').subscribe('pattern', 'n*', hear('3'))
+    node('b').subscribe('sharded', 'news', hear('4'))
+    assert.equal(await publish('a', 'news', 'hello'), 3)
+    assert.deepEqual(heard, ['1 news hello null', '2 news hello null', '3 news hello n*'])
+    assert.equal(await publish('a', 'news', 'x', true), 1)
+    assert.equal(await publish('a', 'other', 'x'), 0)
+  })
+
+  it('send a burst of short messages in calls that have no more arguments than a call may have', async () => {
+    const { publish, calls } = cluster('a', 'b')
+    await Promise.all(Array.from({ length: 34_000 }, () => publish('a', 'c', '')))
+    assert.ok(
+      calls.every(call => 3 * Number(call.split(' ')[1]) <= 100_000),
+      calls.join(),
+    )
+  })
+
+  it('keep the order of messages, and send those together that wait', async () => {
+    const { node, publish, calls } = cluster('a', 'b')
+    const heard: string[] = []
+    node('b').subscribe('channel', 'c', (_, message) => heard.push(toLatin1(message)))
+    const numbers = Array.from({ length: 50 }, (_, i) => `${i}`)
+    await Promise.all(numbers.map(each => publish('a', 'c', each)))
+    assert.deepEqual(heard, numbers)
+    assert.deepEqual(calls, ['b 50'])
+  })
+
+  it('do without a node that does not answer', async () => {
+    const { node, publish, down } = cluster('a', 'b', 'c')
+    node('c').subscribe('channel', 'news', () => {})
+    down.add('b')
+    assert.equal(await publish('a', 'news', 'hello'), 1)
+  })
+
+  it('forget a subscriber that has gone', async () => {
+    const { node, publish } = cluster('a')
+    const hear = () => {}
+    node('a').subscribe('pattern', '*', hear)
+    assert.deepEqual([...node('a').list('pattern')], [['*', 1]])
+    node('a').unsubscribe('pattern', '*', hear)
+    assert.deepEqual([...node('a').list('pattern')], [])
+    assert.equal(await publish('a', 'news', 'hello'), 0)
+  })
+})

@@ -1,0 +1,175 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { RoundhouseError } from '../../../src/errors.ts'
+import type { Change } from '../../../src/keyspace/watch/changes.ts'
+import { toLatin1 } from '../../../src/lib/bytes.ts'
+import type { Peers } from '../../../src/node/ports.ts'
+import { Channels } from '../../../src/node/pubsub/channels.ts'
+import { KeyNotifications } from '../../../src/node/pubsub/key-notifications.ts'
+import { PromptExpiry } from '../../../src/node/pubsub/prompt-expiry.ts'
+import type { OpenWatch, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
+import { HandClock } from '../../lib/hand-clock.ts'
+
+/** One shard: all entries, and how many of them have come to this node. */
+class Keys implements WatchService {
+  readonly entries: string[] = []
+  arrived = 0
+  open_ = 0
+  failure: RoundhouseError | null = null
+  private readonly clock: HandClock
+
+  constructor(clock: HandClock) {
+    this.clock = clock
+  }
+
+  async open(): Promise<OpenWatch> {
+    let place = this.entries.length
+    this.open_++
+    return {
+      get cursor() {
+        return new Map([[0, place]])
+      },
+      next: async (_, waitMs): Promise<WatchResult> => {
+        const { failure } = this
+        this.failure = null
+        if (failure !== null) throw failure
+        if (place < this.arrived) {
+          const [key, ...events] = this.entries[place++]!.split(' ')
+          const change = { key: key!, events: events.join(' ') } as Change
+          return { kind: 'changes', shard: 0, changes: [change], place }
+        }
+        await new Promise<void>(resolve => void this.clock.after(Math.min(waitMs, 10), resolve))
+        return { kind: 'idle' }
+      },
+      close: () => void this.open_--,
+    }
+  }
+}
+
+class Bench {
+  readonly clock = new HandClock()
+  readonly keys = new Keys(this.clock)
+  readonly channels = new Channels({ others: () => [], peers: null as never })
+  readonly notifications = new KeyNotifications({
+    ...{ watches: this.keys, clock: this.clock, channels: this.channels },
+    onBegin: () => {},
+  })
+  readonly heard: string[] = []
+
+  /** Resolves when the subscription is answered. */
+  subscribe(kind: 'channel' | 'pattern', name: string, who = name): Promise<void> {
+    return this.notifications.join(() =>
+      this.channels.subscribe(kind, name, (channel, message) =>
+        this.heard.push(`${who}: ${channel} ${toLatin1(message)}`),
+      ),
+    )
+  }
+
+  async passUntil(done: Promise<void>): Promise<void> {
+    let isDone = false
+    void done.then(() => {
+      isDone = true
+    })
+    for (let i = 0; i < 100 && !isDone; i++) await this.clock.pass(10)
+    assert.ok(isDone)
+  }
+
+  async write(entry: string): Promise<void> {
+    this.keys.entries.push(entry)
+    this.keys.arrived = this.keys.entries.length
+    await this.clock.pass(10)
+  }
+}
+
+describe('notifications of keys', () => {
+  it('say by the key what was done, and by the event to which key', async () => {
+    const bench = new Bench()
+    await bench.passUntil(bench.subscribe('channel', '__keyspace@0__:a', '1'))
+    await bench.passUntil(bench.subscribe('pattern', '__keyevent@*__:expire*', '2'))
+    bench.channels.subscribe('pattern', '*', () => assert.fail('nobody has published anything'))
+    for (const entry of ['a set expire', 'b lpop del', 'b expired', 'c']) await bench.write(entry)
+    assert.deepEqual(bench.heard, [
+      '1: __keyspace@0__:a set',
+      '1: __keyspace@0__:a expire',
+      '2: __keyevent@0__:expire a',
+      '2: __keyevent@0__:expired b',
+    ])
+  })
+
+  it('are of what is done after a subscription, also where a node lags behind', async () => {
+    const bench = new Bench()
+    const { keys } = bench
+    await bench.passUntil(bench.subscribe('channel', '__keyspace@0__:a', 'first'))
+    keys.entries.push('a set')
+    const second = bench.subscribe('channel', '__keyspace@0__:a', 'second')
+    await bench.clock.pass(100)
+    keys.arrived = 1
+    await bench.passUntil(second)
+    await bench.write('a del')
+    assert.deepEqual(
+      bench.heard.map(line => line.replace(' __keyspace@0__:a', '')),
+      ['first: set', 'first: del', 'second: del'],
+    )
+  })
+
+  it('go on after changes were missed', async () => {
+    const bench = new Bench()
+    await bench.passUntil(bench.subscribe('channel', '__keyevent@0__:set'))
+    bench.keys.failure = new RoundhouseError('COMPACTED', { shard: 0, after: 1, start: 5, cursor: '0:5' })
+    await bench.clock.pass(100)
+    assert.equal(bench.keys.failure, null)
+    await bench.write('a set')
+    assert.equal(bench.heard.length, 1)
+  })
+
+  it('cost nothing while nobody listens', async () => {
+    const bench = new Bench()
+    assert.equal(bench.keys.open_, 0)
+    const listener = () => {}
+    await bench.passUntil(
+      bench.notifications.join(() => bench.channels.subscribe('pattern', '__key*', listener)),
+    )
+    assert.equal(bench.keys.open_, 1)
+    bench.channels.unsubscribe('pattern', '__key*', listener)
+    await bench.clock.pass(1_000)
+    assert.equal(bench.keys.open_, 0)
+    assert.equal(bench.clock.pending, 0)
+  })
+})
+
+describe('expired keys', () => {
+  it('are taken away at once by all nodes while one has listeners', async () => {
+    const clock = new HandClock()
+    const swept = { a: 0, b: 0 }
+    let hasListeners = true
+    const nodes = new Map<string, PromptExpiry>()
+    const peers: Pick<Peers, 'ask'> = {
+      ask: async (address, method) => {
+        if (nodes.get(address)!.answer(method) === null) throw new Error(`${method}?`)
+        return '{}'
+      },
+    }
+    const node = (name: 'a' | 'b', others: string[], isHeard: () => boolean) =>
+      new PromptExpiry({
+        ...{ clock, peers, others: () => others, hasListeners: isHeard },
+        sweep: () => void swept[name]++,
+      })
+    nodes.set(
+      'a',
+      node('a', ['b'], () => hasListeners),
+    )
+    nodes.set(
+      'b',
+      node('b', ['a'], () => false),
+    )
+    nodes.get('a')!.start()
+    await clock.pass(10_000)
+    assert.ok(swept.a >= 50 && swept.b >= 50, JSON.stringify(swept))
+    hasListeners = false
+    await clock.pass(5_000)
+    const after = { ...swept }
+    await clock.pass(5_000)
+    assert.deepEqual(swept, after)
+    assert.equal(clock.pending, 0)
+  })
+})

@@ -1,0 +1,152 @@
+import assert from 'node:assert/strict'
+import { connect, type Socket } from 'node:net'
+import { after, afterEach, before, describe, it } from 'node:test'
+import { connect as connectTls } from 'node:tls'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { type Refusal, Refusals } from '../../../src/net/refusals.ts'
+import type { Connection } from '../../../src/wire/shared/connections.ts'
+import { Connections } from '../../../src/wire/shared/connections.ts'
+import { Listener, listenerLimits, type Session, type Wire } from '../../../src/wire/shared/listener.ts'
+import { connectionLimits } from '../../../src/wire/shared/options.ts'
+import { CertificateDirectory } from '../../tls/certificates.ts'
+import { startTlsServer } from '../../tls/tls-server.ts'
+import { startServer, until } from '../grpc/harness.ts'
+
+/** Answers lines that begin with its name by themselves. */
+class LineWire implements Wire {
+  readonly name: string
+  readonly alpn = []
+  readonly drained: string[] = []
+
+  constructor(name: string) {
+    this.name = name
+  }
+
+  recognizes(head: Buffer): boolean | null {
+    const text = head.toString()
+    if (!text.startsWith(this.name.slice(0, text.length))) return false
+    return text.includes('\n') || null
+  }
+
+  accept(connection: Connection): Session {
+    const { socket } = connection
+    connection.spoke()
+    socket.on('data', bytes => socket.write(`${this.name}: ${bytes}`))
+    socket.on('end', () => socket.end())
+    return { drain: () => socket.end(`${this.name} ends`), cut: () => socket.destroy() }
+  }
+}
+
+interface Client {
+  readonly socket: Socket
+  heard: string
+  isClosed: boolean
+}
+
+describe('a port of several wires', () => {
+  const refusals: Refusal[] = []
+  const limits = { ...connectionLimits, handshakeMsMax: 300 }
+  const connections = new Connections(
+    limits,
+    systemClock,
+    new Refusals(systemClock, each => refusals.push(each)),
+  )
+  const listener = new Listener(connections, systemClock, null)
+  const [apple, apricot] = [new LineWire('apple'), new LineWire('apricot')]
+  let port: number
+  before(async () => {
+    port = await listener.listen('127.0.0.1', 0, [apple, apricot])
+  })
+  after(() => listener.close())
+  afterEach(() => refusals.splice(0))
+
+  const open = (at = port): Client => {
+    const client: Client = { socket: connect(at, '127.0.0.1'), heard: '', isClosed: false }
+    client.socket.on('data', bytes => (client.heard += bytes))
+    client.socket.on('error', () => {})
+    client.socket.on('close', () => (client.isClosed = true))
+    return client
+  }
+
+  it('gives a connection to the wire whose first bytes they are, all of them, however they come', async () => {
+    const whole = open()
+    whole.socket.write('apricot one\n')
+    const pieces = open()
+    for (const each of 'apple two\n') {
+      pieces.socket.write(each)
+      await new Promise(resolve => setImmediate(resolve))
+    }
+    await until('both are answered', () => whole.heard !== '' && pieces.heard.includes('\n'))
+    assert.equal(whole.heard, 'apricot: apricot one\n')
+    assert.equal(pieces.heard, 'apple: apple two\n')
+    for (const { socket } of [whole, pieces]) socket.destroy()
+  })
+
+  it('says nothing before it knows, and closes in time who does not say enough; silence is no trouble', async () => {
+    const [silent, unsure] = [open(), open()]
+    unsure.socket.write('ap')
+    await until('both are closed', () => silent.isClosed && unsure.isClosed)
+    assert.deepEqual([silent.heard, unsure.heard], ['', ''])
+    assert.deepEqual(
+      refusals.map(({ why }) => why),
+      ['it did not begin to speak within 300 ms'],
+    )
+  })
+
+  it('closes what speaks none of them, and what would go on for ever, and says so', async () => {
+    const [stranger, endless] = [open(), open()]
+    stranger.socket.write('GET / HTTP/1.1\r\n')
+    endless.socket.write(`apple${'x'.repeat(listenerLimits.headBytesMax)}`)
+    await until('both are closed', () => stranger.isClosed && endless.isClosed)
+    assert.deepEqual([stranger.heard, endless.heard], ['', ''])
+    assert.equal(refusals.length, 2)
+  })
+
+  it('may be a port of one wire alone', async () => {
+    const own = open(await listener.listen('127.0.0.1', 0, [apricot]))
+    own.socket.write('apple\n')
+    await until('it is closed', () => own.isClosed)
+    assert.equal(own.heard, '')
+  })
+
+  it('lets each connection end in its own way when it drains, and accepts no other', async () => {
+    const last = new Listener(connections, systemClock, null)
+    const at = await last.listen('localhost', 0, [apple])
+    const client = open(at)
+    client.socket.write('apple\n')
+    await until('it is answered', () => client.heard !== '')
+    await last.drain()
+    await until('it is closed', () => client.isClosed)
+    assert.match(client.heard, /apple ends$/)
+    const late = open(at)
+    await until('it is refused', () => late.isClosed)
+    last.close()
+  })
+})
+
+describe('the node’s port', () => {
+  it('says nothing to a client that has said nothing, over TLS neither', async () => {
+    const home = new CertificateDirectory('node1')
+    const servers = [
+      await startServer(5_000, { handshakeMsMax: 200 }),
+      await startTlsServer('node1', home.of('node1'), { handshakeMsMax: 200 }),
+    ] as const
+    const sockets = [
+      connect(servers[0].port, '127.0.0.1'),
+      connectTls({
+        port: servers[1].port,
+        host: '127.0.0.1',
+        rejectUnauthorized: false,
+        ALPNProtocols: ['h2'],
+      }),
+    ]
+    const heard = sockets.map(socket => {
+      let bytes = 0
+      socket.on('data', chunk => (bytes += chunk.length))
+      socket.on('error', () => {})
+      return new Promise<number>(resolve => socket.once('close', () => resolve(bytes)))
+    })
+    assert.deepEqual(await Promise.all(heard), [0, 0])
+    for (const server of servers) await server.close()
+  })
+})

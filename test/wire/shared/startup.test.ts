@@ -1,0 +1,77 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { get } from 'node:https'
+import { createServer } from 'node:net'
+import { describe, it } from 'node:test'
+import { credentials, status } from '@grpc/grpc-js'
+import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { silentLogger } from '../../../src/lib/logger.ts'
+import { CertificateWatch } from '../../../src/net/tls/certificate-watch.ts'
+import { loadNodeCertificates, pathsOf } from '../../../src/net/tls/node-certificates.ts'
+import { openStartupPort } from '../../../src/wire/shared/startup.ts'
+import { freePort } from '../../lib/cluster-node.ts'
+import { CertificateDirectory } from '../../tls/certificates.ts'
+import { until } from '../grpc/harness.ts'
+
+const open = (port: number, afterMs: number) =>
+  openStartupPort({ host: '127.0.0.1', port, clock: systemClock, certificates: null, afterMs })
+
+describe('the port of a node that opens its data', () => {
+  it('says that the process lives and that the node is not ready, and is free at once when closed', async () => {
+    const port = await freePort()
+    const close = open(port, 0)
+    const address = `http://127.0.0.1:${port}`
+    await until('it answers', () =>
+      fetch(`${address}/livez`).then(
+        ({ ok }) => ok,
+        () => false,
+      ),
+    )
+    assert.equal((await fetch(`${address}/readyz`)).status, 503)
+    const answer = await fetch(`${address}/kv/a`)
+    assert.equal(answer.status, 503)
+    assert.match(await answer.text(), /"code":"NOT_READY"/)
+    const client = new ClusterNodeClient(`127.0.0.1:${port}`, credentials.createInsecure())
+    const code = await new Promise(resolve =>
+      client.runCommand(CommandRequest.fromPartial({ command: 'PING' }), error => resolve(error?.code)),
+    )
+    client.close()
+    assert.equal(code, status.UNAVAILABLE)
+    await close()
+    const own = createServer()
+    await new Promise<void>((resolve, reject) => own.on('error', reject).listen(port, '127.0.0.1', resolve))
+    own.close()
+  })
+
+  it('speaks TLS where the node does, and asks nobody for a certificate', async () => {
+    const port = await freePort()
+    const own = new CertificateDirectory('node1').of('node1')
+    const files = { nodeId: 'node1', server: own, peer: own }
+    const certificates = await CertificateWatch.start(
+      {
+        ...{ paths: pathsOf(files), load: () => loadNodeCertificates(files, Date.now()) },
+        ...{ clock: systemClock, log: silentLogger },
+      },
+      mistakes => new Error(mistakes.join()),
+    )
+    const close = openStartupPort({ host: '127.0.0.1', port, clock: systemClock, certificates, afterMs: 0 })
+    const answer = () =>
+      new Promise<string>(resolve => {
+        const sent = get(`https://127.0.0.1:${port}/livez`, { ca: readFileSync(own.ca) }, response =>
+          response.setEncoding('utf8').on('data', resolve),
+        )
+        sent.on('error', error => resolve(error.message))
+      })
+    await until('it answers', async () => (await answer()) === 'ok\n')
+    await close()
+    certificates.close()
+  })
+
+  it('refuses connections at first: that tells peers that the process was down', async () => {
+    const port = await freePort()
+    const close = open(port, 60_000)
+    await assert.rejects(fetch(`http://127.0.0.1:${port}/livez`))
+    await close()
+  })
+})
