@@ -1,6 +1,6 @@
 /**
  * Where the settings of a node come from. The table of them is `config/table.ts`; the shell builds its flags from it,
- * `readSettings` reads by it, and the table in docs/configuration.md is printed from it, so the three can't drift apart.
+ * `readSettings` reads by it, and the table in docs/reference/configuration.md is printed from it, so the three can't drift apart.
  *
  * A setting comes from its flag, else from its variable, else from `.env` in the working directory (which is variables
  * that the process does not have), else from the configuration file, else from its default. All mistakes are found

@@ -4,7 +4,7 @@
  * `serve` its node.
  *
  * The young generation is larger than V8's 16 MiB: what calls under way hold survives fewer collections, which took a
- * quarter of a loaded leader's time (docs/benchmarks.md). It is given where the process starts, for V8 takes it only there.
+ * quarter of a loaded leader's time (docs/reference/benchmarks.md). It is given where the process starts, for V8 takes it only there.
  *
  * All of the heap is collected when it has grown to four times what the last collection left, the most that V8 takes by itself
  * where there is room. What came from sockets counts, dead or not, so V8's own guess had a busy node collect a heap of 26 MiB

@@ -104,8 +104,8 @@ describe('architecture', () => {
     )
   })
 
-  it('has a line for every folder in docs/architecture.md', () => {
-    const map = readFileSync(join(src, '../docs/architecture.md'), 'utf8')
+  it('has a line for every folder in docs/internals/architecture.md', () => {
+    const map = readFileSync(join(src, '../docs/internals/architecture.md'), 'utf8')
     assert.deepEqual(
       Object.keys(floors).filter(
         room => !map.includes(room.endsWith('.ts') ? `\`${room}\`` : `| \`${room}/`),

@@ -29,7 +29,7 @@ function mistakesOf(run: () => unknown): readonly string[] {
 }
 
 describe('settings', () => {
-  it('stand in docs/configuration.md as they are', () => assertShown('settings'))
+  it('stand in docs/reference/configuration.md as they are', () => assertShown('settings'))
 
   it('have defaults for all but the node id', () => {
     const settings = read({})

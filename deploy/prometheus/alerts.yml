@@ -1,4 +1,4 @@
-# Alerts for a Roundhouse cluster. They take the job to be called `roundhouse`, as docs/metrics.md has it.
+# Alerts for a Roundhouse cluster. They take the job to be called `roundhouse`, as docs/operations/monitoring.md has it.
 groups:
   - name: roundhouse
     rules:
@@ -28,7 +28,7 @@ groups:
           summary: '{{ $value }} shards have no leader: their keys can not be read or written'
           action: >-
             Bring nodes back that are down or cut off: a shard needs a majority of its replicas. roundhouse status
-            names the shards and their nodes. If a majority is lost for good: docs/operations.md, repairing.
+            names the shards and their nodes. If a majority is lost for good: docs/operations/troubleshooting.md.
 
       - alert: RoundhouseLeadersChangeOften
         expr: sum by (job) (increase(roundhouse_leader_changes_total[15m])) > 5 * sum by (job) (roundhouse_leaders)

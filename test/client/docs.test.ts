@@ -10,7 +10,7 @@ import { startCluster } from '../../src/testing.ts'
 import { modulePath } from '../lib/program.ts'
 
 const root = resolve(import.meta.dirname, '../..')
-const page = readFileSync(join(root, 'docs/client.md'), 'utf8')
+const page = readFileSync(join(root, 'docs/guides/typescript.md'), 'utf8')
 /** As the page was at the release: programs that were written after it keep working. */
 const released = readFileSync(join(root, 'test/client/released.md'), 'utf8')
 const modules = {
@@ -49,7 +49,7 @@ function programOf(
   return { program, checks }
 }
 
-describe('the page about the client, docs/client.md', () => {
+describe('the page about the client, docs/guides/typescript.md', () => {
   let directory: string
   before(() => {
     directory = mkdtempSync(join(tmpdir(), 'roundhouse-docs-'))

@@ -18,7 +18,7 @@ describe('the table of commands', () => {
     }
   })
 
-  it('stands in docs/commands.md as it is', () => assertShown('commands'))
+  it('stands in docs/reference/commands.md as it is', () => assertShown('commands'))
 
   it('says how to gather each that can be scattered', () => {
     for (const { name, keys, gather } of commands.values()) {

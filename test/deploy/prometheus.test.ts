@@ -1,4 +1,4 @@
-/** A real Prometheus with the configuration of docs/metrics.md scrapes a node; the dashboard's queries find something. */
+/** A real Prometheus with the configuration of docs/operations/monitoring.md scrapes a node; the dashboard's queries find something. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -32,7 +32,7 @@ describe('Prometheus', { skip }, () => {
     cluster = await startCluster({ nodes: 1 })
     // Before the first scrape, which begins the search for groups: the next is 10 s later.
     await use(cluster.addresses)
-    const page = readFileSync(join(root, 'docs/metrics.md'), 'utf8')
+    const page = readFileSync(join(root, 'docs/operations/monitoring.md'), 'utf8')
     const [, written] = /```yaml\n(global:[\s\S]*?)```/.exec(page)!
     const config = written!
       .replace('scrape_interval: 10s', 'scrape_interval: 500ms')

@@ -9,7 +9,7 @@ const root = resolve(import.meta.dirname, '../..')
 const read = (path: string) => readFileSync(join(root, path), 'utf8')
 const pages = [
   'README.md',
-  ...readdirSync(join(root, 'docs'))
+  ...readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' })
     .filter(name => name.endsWith('.md'))
     .map(name => `docs/${name}`),
 ]
@@ -82,7 +82,7 @@ describe('the documentation', () => {
     assert.deepEqual(missing, [])
   })
 
-  it('shows only verbs and scripts that exist, and names every verb in docs/cli.md', () => {
+  it('shows only verbs and scripts that exist, and names every verb in docs/reference/cli.md', () => {
     const verbs = verbsOf()
     assert.ok(verbs.length > 20)
     const words = new Set(verbs.flatMap(verb => [verb, verb.split(' ')[0]!]))
@@ -95,7 +95,7 @@ describe('the documentation', () => {
         .map(([text]) => `${page}: ${text}`),
     ])
     assert.deepEqual(unknown, [])
-    const reference = read('docs/cli.md')
+    const reference = read('docs/reference/cli.md')
     assert.deepEqual(
       verbs.filter(verb => !reference.includes(`\`${verb}\``)),
       [],

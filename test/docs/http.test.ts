@@ -1,4 +1,4 @@
-/** Each line of docs/http.md and docs/metrics.md that a reader may paste, on a node of its own. */
+/** Each line of docs/guides/http.md and docs/operations/monitoring.md that a reader may paste, on a node of its own. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -41,7 +41,7 @@ describe('the pages about HTTP and metrics', { skip }, () => {
 
   it('have lines that do what they say', async () => {
     const here = (command: string) => command.replaceAll(/127\.0\.0\.1:808[123]/g, cluster.addresses[0]!)
-    const lines = [...linesOf('docs/http.md'), ...linesOf('docs/metrics.md')]
+    const lines = [...linesOf('docs/guides/http.md'), ...linesOf('docs/operations/monitoring.md')]
     assert.ok(lines.length > 20)
     for (const { command, expected, isFollowed } of lines) {
       const [, name, value] = /^(\w+)=(.*)$/.exec(command) ?? []

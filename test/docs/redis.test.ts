@@ -1,4 +1,4 @@
-/** The examples of docs/redis.md, on a node of its own. */
+/** The examples of docs/guides/redis.md, on a node of its own. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -9,7 +9,7 @@ import { type Cluster, startCluster } from '../../src/testing.ts'
 import { freePort } from '../commands/redis/real-redis.ts'
 
 const root = resolve(import.meta.dirname, '../..')
-const page = readFileSync(join(root, 'docs/redis.md'), 'utf8')
+const page = readFileSync(join(root, 'docs/guides/redis.md'), 'utf8')
 const run = promisify(execFile)
 
 describe('the examples for Redis clients', () => {

@@ -1,4 +1,4 @@
-/** The set-ups of docs/security.md, from nothing: each line as it stands there, in a directory and on ports of their own. */
+/** The set-ups of docs/operations/security.md, from nothing: each line as it stands there, in a directory and on ports of their own. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -10,7 +10,7 @@ import { programPath } from '../lib/cluster-program.ts'
 import { until } from '../wire/grpc/harness.ts'
 
 const root = resolve(import.meta.dirname, '../..')
-const page = readFileSync(join(root, 'docs/security.md'), 'utf8')
+const page = readFileSync(join(root, 'docs/operations/security.md'), 'utf8')
 
 /** Of a heading: the block that starts a node, and the one for a second terminal. */
 function blocksOf(heading: string): readonly [string, string] {
@@ -19,7 +19,7 @@ function blocksOf(heading: string): readonly [string, string] {
   return [first!, second!]
 }
 
-describe('the set-ups of docs/security.md', () => {
+describe('the set-ups of docs/operations/security.md', () => {
   const home = mkdtempSync(join(tmpdir(), 'roundhouse-security-'))
   const nodes: ChildProcess[] = []
   copyFileSync(join(root, 'certs.sh'), join(home, 'certs.sh'))

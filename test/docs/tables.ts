@@ -12,10 +12,10 @@ import { families } from '../../src/wire/http/metrics/families.ts'
 import { mutationsTable } from '../mutate/table.ts'
 
 export const tables = [
-  { name: 'settings', page: 'docs/configuration.md', make: settingsTable },
-  { name: 'commands', page: 'docs/commands.md', make: commandsTable },
-  { name: 'metrics', page: 'docs/metrics.md', make: metricsTable },
-  { name: 'deliberate bugs', page: 'docs/testing.md', make: mutationsTable },
+  { name: 'settings', page: 'docs/reference/configuration.md', make: settingsTable },
+  { name: 'commands', page: 'docs/reference/commands.md', make: commandsTable },
+  { name: 'metrics', page: 'docs/operations/monitoring.md', make: metricsTable },
+  { name: 'deliberate bugs', page: 'docs/internals/testing.md', make: mutationsTable },
 ] as const
 
 /** For the tests of an area: its table in the documentation is up to date. */

@@ -14,7 +14,7 @@ describe('the deliberate bugs', () => {
     assert.equal(new Set(mutations.map(({ name }) => name)).size, mutations.length)
   })
 
-  it('stand in docs/testing.md as they are', () => assertShown('deliberate bugs'))
+  it('stand in docs/internals/testing.md as they are', () => assertShown('deliberate bugs'))
 
   for (const mutation of mutations) {
     it(`${mutation.name} fits the source: its text stands once, and the change is one line`, () => {

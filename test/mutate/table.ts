@@ -1,4 +1,4 @@
-/** The deliberate bugs as a table, for `npm run mutate -- --list` and docs/testing.md. */
+/** The deliberate bugs as a table, for `npm run mutate -- --list` and docs/internals/testing.md. */
 import { mutations } from './mutations.ts'
 
 export function mutationsTable(): string {

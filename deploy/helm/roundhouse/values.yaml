@@ -12,7 +12,7 @@ imagePullSecrets: []
 # Shards of the cluster. Fixed when the cluster is made.
 shardCount: 64
 
-# More settings by their variables (docs/configuration.md), such as JOURNAL_BUDGET: 1GiB. They win over the chart's own.
+# More settings by their variables (docs/reference/configuration.md), such as JOURNAL_BUDGET: 1GiB. They win over the chart's own.
 settings: {}
 
 persistence:
@@ -25,11 +25,11 @@ resources:
   limits: { memory: 4Gi }
 
 # Mutual TLS. The secret has ca.crt, for each pod POD.crt and POD.key, and admin.crt and admin.key for what needs an admin:
-# docs/kubernetes.md makes one. Without it, whoever reaches a pod may read and write everything.
+# docs/operations/kubernetes.md makes one. Without it, whoever reaches a pod may read and write everything.
 tls:
   secretName: ''
 
-# Users and rules (docs/security.md). The secret has the files users, policy.csv and peer-secret. Without TLS it also has
+# Users and rules (docs/operations/security.md). The secret has the files users, policy.csv and peer-secret. Without TLS it also has
 # the keys user and password of an admin, with which nodes are told to leave.
 access:
   secretName: ''

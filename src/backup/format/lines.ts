@@ -107,7 +107,8 @@ export function lineOf(text: string, number: number): Line {
   if (typeof line !== 'object' || line === null || Array.isArray(line)) return refuse('a JSON object')
   const expect = (checks: Readonly<Record<string, (each: unknown) => boolean>>, what: string) => {
     const wrong = Object.keys(checks).filter(name => !checks[name]!(line[name]))
-    if (wrong.length > 0) refuse(`${what} with another ${wrong.join(', ')} (docs/backup.md has the forms)`)
+    if (wrong.length > 0)
+      refuse(`${what} with another ${wrong.join(', ')} (docs/operations/backup.md has the forms)`)
   }
   const isName = (each: unknown) => typeof each === 'string'
   if ('stream' in line) {

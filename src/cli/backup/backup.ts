@@ -74,7 +74,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
   ],
   notes:
     'Each shard is as of one committed entry, with all that was acknowledged before the backup began. Shards are not of the\n' +
-    'same moment. With TLS the certificate must be an admin’s. See docs/backup.md.',
+    'same moment. With TLS the certificate must be an admin’s. See docs/operations/backup.md.',
   async run(input, shell) {
     const [directory, verified] = input.positionals as [string, string?]
     if (verified !== undefined && directory !== 'verify')

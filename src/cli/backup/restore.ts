@@ -57,7 +57,7 @@ export const restoreVerb: Verb = {
   ],
   notes:
     'The cluster may have another number of nodes and shards. Until the command has ended with 0 clients should stay away. See\n' +
-    'docs/backup.md.',
+    'docs/operations/backup.md.',
   async run(input, shell) {
     const list = (name: string) => [input.options[name] ?? []].flat().map(String)
     const [prefixes, streams] = [list('prefix'), list('stream')]

@@ -79,7 +79,7 @@ function textOf(found: readonly VerifyResponse[], shell: Parameters<Verb['run']>
   const head = ['SHARD', 'ENTRY', 'NODE', 'REPLICA', 'STATE', 'ROWS', 'DIGEST']
   return `${equal}\n${table(colorsFor(shell.stdout, shell.env), head, lines)}\n
 odd: differs from the majority, quarantined and rebuilt from the others
-disputed: there is no majority; nothing was done, see docs/operations.md
+disputed: there is no majority; nothing was done, see docs/operations/troubleshooting.md
 silent: its node does not answer; waiting: it was too late; both are left out
 `
 }

@@ -47,7 +47,7 @@ export class Partitions {
     return found !== undefined && performance.now() - found.atMs < ageMsMax ? found.count : null
   }
 
-  /** As docs/streams.md says, so that all producers find the same one. Once a number was asked for. */
+  /** As docs/guides/streams.md says, so that all producers find the same one. Once a number was asked for. */
   ofKey(key: Buffer, count: number): number {
     return Number(this.hash64!(key.toString('utf8')) % BigInt(count))
   }

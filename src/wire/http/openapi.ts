@@ -1,4 +1,4 @@
-/** `GET /openapi.json`: the routes as OpenAPI, made from their table. docs/openapi.json is a copy of it. */
+/** `GET /openapi.json`: the routes as OpenAPI, made from their table. docs/reference/openapi.json is a copy of it. */
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'
 

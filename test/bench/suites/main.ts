@@ -1,6 +1,6 @@
 /**
  * `npm run bench -- [SUITE…]`: named suites of measurements, each on a cluster that it starts itself from the sources as
- * they are. What was found goes to figures.json, to figures.md (a section for docs/benchmarks.md) and into plots. Ends
+ * they are. What was found goes to figures.json, to figures.md (a section for docs/reference/benchmarks.md) and into plots. Ends
  * with 0 when all could be measured.
  */
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -186,11 +186,14 @@ async function main(): Promise<number> {
     // After each: what was measured is not lost with what comes.
     const json = { facts, options, suites: parts }
     writeFileSync(join(out, 'figures.json'), `${JSON.stringify(json, null, 2)}\n`)
-    writeFileSync(join(out, 'figures.md'), sectionOf(facts, parts, relative(join(root, 'docs'), out) || '.'))
+    writeFileSync(
+      join(out, 'figures.md'),
+      sectionOf(facts, parts, relative(join(root, 'docs/reference'), out) || '.'),
+    )
     for (const { name: file, chart } of result?.charts ?? [])
       writeFileSync(join(out, `${file}.svg`), svgOf(chart))
   }
-  process.stdout.write(sectionOf(facts, parts, relative(join(root, 'docs'), out) || '.'))
+  process.stdout.write(sectionOf(facts, parts, relative(join(root, 'docs/reference'), out) || '.'))
   process.stderr.write(
     `\n${seconds()} s; ${relative('.', join(out, 'figures.md'))} has this, beside figures.json\n`,
   )

@@ -1,4 +1,4 @@
-/** What suites found as a section of docs/benchmarks.md: where it was measured, tables, plots, and where curves bend. */
+/** What suites found as a section of docs/reference/benchmarks.md: where it was measured, tables, plots, and where curves bend. */
 import type { Facts } from './facts.ts'
 import type { Point } from './plot.ts'
 import type { Cell, SuiteResult, Table } from './suite.ts'

@@ -252,7 +252,7 @@ const endConnection: readonly Row[] = [
   ['hpack/6.3/1', 'a table larger than we allow', frame(headers, whole, 1, [0x3f, 0xe2, 0x1f]), 'goaway 9'],
 ]
 
-/** Where h2spec expects another answer, that of RFC 7540; docs/clients.md has the reasons. */
+/** Where h2spec expects another answer, that of RFC 7540; docs/guides/grpc.md has the reasons. */
 const answeredOtherwise: readonly Row[] = [
   ['5.1/11', 'data of a call that is over ends no connection', get(1), '1 end', someData, 'reset 1 5'],
   [

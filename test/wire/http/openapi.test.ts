@@ -3,9 +3,9 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { after, before, describe, it } from 'node:test'
 import { type HttpHarness, startHttp } from './harness.ts'
 
-const file = new URL('../../../docs/openapi.json', import.meta.url)
+const file = new URL('../../../docs/reference/openapi.json', import.meta.url)
 
-describe('docs/openapi.json', () => {
+describe('docs/reference/openapi.json', () => {
   let h: HttpHarness
   before(async () => {
     h = await startHttp()
