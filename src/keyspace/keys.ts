@@ -2,7 +2,15 @@ import { RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
-import { firstLimits, type JudgedLimits, limits, readLimits, wideLimits } from './limits.ts'
+import {
+  firstLimits,
+  type JudgedLimits,
+  limits,
+  readLevel,
+  readLimits,
+  wideLevel,
+  wideLimits,
+} from './limits.ts'
 import type { RowStore } from './rows/row-store.ts'
 import {
   decodeHeader,
@@ -48,6 +56,8 @@ export class Keys {
   revision = 0
   /** What the entry or read under way is judged by. */
   limits: JudgedLimits = firstLimits
+  /** The feature level recorded in the entry being applied, or `readLevel`. */
+  level = 1
   /** Raft term of the entry that is being applied. */
   term = 0
   /** Collections born in the entry that is being applied. */
@@ -68,17 +78,19 @@ export class Keys {
     this.rows = rows
   }
 
-  beginEntry(revision: number, logNowMs: number, term: number, isWide = false): void {
+  beginEntry(revision: number, logNowMs: number, term: number, level = 1): void {
     this.beginRead(revision, logNowMs, null)
     this.term = term
     this.births = 0
     this.isEntry = true
-    this.limits = isWide ? wideLimits : firstLimits
+    this.level = level
+    this.limits = level >= wideLevel ? wideLimits : firstLimits
     this.entryRandom = null
   }
 
   beginRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
     this.isEntry = false
+    this.level = readLevel
     this.limits = readLimits
     this.revision = revision
     this.logNowMs = logNowMs

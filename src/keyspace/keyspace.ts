@@ -54,8 +54,8 @@ export class Keyspace {
   /**
    * `revision` is the Raft index of the entry, `term` its term, `logNowMs` the log clock with the entry's stamp in it.
    */
-  beginEntry(revision: number, logNowMs: number, term = 0, isWide = false): void {
-    this.keys.beginEntry(revision, logNowMs, term, isWide)
+  beginEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
+    this.keys.beginEntry(revision, logNowMs, term, level)
   }
 
   /** `wallNowMs` is the leader's wall clock for a linearizable read, null for a stale one. */
@@ -81,6 +81,11 @@ export class Keyspace {
   /** Later entries have revisions above this one. */
   raiseRevision(revision: number): void {
     this.keys.raiseRevision(revision)
+  }
+
+  /** The feature level recorded in the entry being applied, or `readLevel` (commands/machine/release.ts). */
+  get level(): number {
+    return this.keys.level
   }
 
   /** What the entry or read under way is judged by. */

@@ -77,6 +77,9 @@ export interface JudgedLimits {
   readonly listedMax: number
 }
 
+/** The feature level that introduced `wideLimits`, long element names and more than 20,001 arguments. */
+export const wideLevel = 3
+
 /** Of entries below feature level 3. */
 export const firstLimits: JudgedLimits = { ...limits, listedMax: 0 }
 export const wideLimits: JudgedLimits = {
@@ -86,3 +89,5 @@ export const wideLimits: JudgedLimits = {
 }
 /** A read holds up one replica and not all. */
 export const readLimits: JudgedLimits = { ...wideLimits, rowsVisitedMax: 1_000_000 }
+/** Reads are not replicated, so they always behave as at the newest feature level. */
+export const readLevel = 255

@@ -10,7 +10,7 @@ export interface Write {
   readonly operations: readonly Operation[]
   readonly session: SessionUse | null
   /** See `Envelope`. */
-  readonly isWide?: boolean
+  readonly level?: number
   readonly isIndependent?: boolean
   /** True once a write that it must not overtake was refused. */
   readonly isWithdrawn?: (() => boolean) | undefined

@@ -494,8 +494,8 @@ export class Replica {
         if (command === undefined) throw new BrokenInvariant(`${operation.command} proposed and unknown`)
         return prepareOperation(command, operation.args, { wallMs: timestampMs, random })
       })
-      const { session, isWide = false, isIndependent = false } = write
-      return entries.add({ timestampMs, session, operations, isWide, isIndependent })
+      const { session, level = 1, isIndependent = false } = write
+      return entries.add({ timestampMs, session, operations, level, isIndependent })
     } catch (error) {
       if (!isError(error)) throw error
       write.settle({ ok: false, error, isDefinite: true })

@@ -16,7 +16,7 @@ const envelopes: fc.Arbitrary<Envelope> = fc.record(
     timestampMs: fc.maxSafeNat(),
     session: fc.option(session),
     operations: fc.array(operation, { maxLength: 5 }),
-    isWide: fc.boolean(),
+    level: fc.constantFrom(1, 3, 4),
     isIndependent: fc.boolean(),
   },
   plain,
@@ -90,7 +90,7 @@ describe('an envelope', () => {
       refusal('UNSUPPORTED_ENTRY'),
     )
     assert.throws(
-      () => decodeEnvelope(Uint8Array.from([1, 8, ...bytes.subarray(2)])),
+      () => decodeEnvelope(Uint8Array.from([1, 16, ...bytes.subarray(2)])),
       refusal('UNSUPPORTED_ENTRY'),
     )
   })

@@ -9,7 +9,7 @@ import { plain, Shard, sessionId } from './shard.ts'
 /** Runs the lines as a transaction: what each answered, a refusal by its code; or what kept all of them from being applied. */
 function exec(shard: Shard, lines: readonly string[], session: SessionUse | null = null) {
   const operations = lines.map(line => shard.operation(...(line.split(' ') as [string])))
-  const envelope = { timestampMs: shard.nowMs, session, operations, isWide: true, isIndependent: true }
+  const envelope = { timestampMs: shard.nowMs, session, operations, level: 4, isIndependent: true }
   const applied = shard.apply(encodeEnvelope(envelope))
   if (applied.kind === 'refused') return applied.error.code
   // As it comes over the wire.
@@ -72,9 +72,7 @@ describe('a pop that is repeated', () => {
     shard.call('RPUSH', 'l', 'a'.repeat(100_000), 'b')
     const pop = () => {
       const operations = [shard.operation('LPOP', 'l')]
-      const applied = shard.apply(
-        encodeEnvelope({ timestampMs: shard.nowMs, session, operations, isWide: true }),
-      )
+      const applied = shard.apply(encodeEnvelope({ timestampMs: shard.nowMs, session, operations, level: 4 }))
       return applied.kind === 'replies' ? plain(applied.replies[0]!) : applied.error.code
     }
     assert.deepEqual([pop(), pop()], ['a'.repeat(100_000), 'a'.repeat(100_000)])

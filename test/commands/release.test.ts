@@ -16,11 +16,13 @@ describe('the level of an entry', () => {
   const table = new Map([
     ['OLD', command],
     ['NEW', { ...command, since: 3 }],
+    ['NEWER', { ...command, since: 4 }],
   ])
 
   it('is that of its youngest command', () => {
     assert.equal(levelOf([{ command: 'OLD' }], table), 1)
     assert.equal(levelOf([{ command: 'OLD' }, { command: 'NEW' }, { command: 'OLD' }], table), 3)
+    assert.equal(levelOf([{ command: 'NEW' }, { command: 'NEWER' }], table), 4)
   })
 
   it('is 3 with more arguments than the first releases took', () => {

@@ -68,12 +68,12 @@ describe('an entry', () => {
   })
 
   it('is judged by the limits of the level that it was written at', () => {
-    const answers = [false, true].map(isWide => {
+    const answers = [1, 3].map(level => {
       const shard = new Shard()
       const run = (name: string, ...args: (string | Uint8Array)[]) => {
         const operations = [shard.operation(name, ...args)]
         const applied = shard.apply(
-          encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, isWide }),
+          encodeEnvelope({ timestampMs: shard.nowMs, session: null, operations, level }),
         )
         return applied.kind === 'refused' ? applied.error.code : plain(applied.replies[0]!)
       }

@@ -14,7 +14,7 @@ import type { Command, PrepareContext } from '../command.ts'
  * ```
  *  version  1 byte, 1
  *  flags    1 byte, bit 0: a session follows; bit 1: judged by the limits of feature level 3;
- *           bit 2: each operation by itself
+ *           bit 2: each operation by itself; bit 3 (only with bit 1): feature level 4
  *  stamp    varint, ms since 1970
  * [session  16 bytes, varint sequence, varint acked_below]
  *  count    varint, then so many operations:
@@ -28,8 +28,11 @@ export interface Envelope {
   readonly timestampMs: number
   readonly session: SessionUse | null
   readonly operations: readonly Operation[]
-  /** Judged by `wideLimits` (keyspace/limits.ts): all members of the cluster know them. */
-  readonly isWide?: boolean
+  /**
+   * The cluster's feature level when the entry was proposed, which decides how it is applied (release.ts). Absent: 1.
+   * Level 2 changed nothing in that respect and is decoded as 1.
+   */
+  readonly level?: number
   /** An operation that is refused does not keep the others from being applied (server/exec.ts). */
   readonly isIndependent?: boolean
 }
@@ -53,6 +56,7 @@ const version = 1
 const flagSession = 1
 const flagWide = 2
 const flagIndependent = 4
+const flagLevel4 = 8
 export const sessionIdBytes = 16
 
 export function encodeEnvelope(envelope: Envelope): Bytes {
@@ -62,12 +66,11 @@ export function encodeEnvelope(envelope: Envelope): Bytes {
 }
 
 export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
-  const { session, operations, isWide = false, isIndependent = false } = envelope
+  const { session, operations, level = 1, isIndependent = false } = envelope
   assert(operations.length <= limits.operationsMax, 'more operations than an entry may have')
   writer.byte(version)
-  writer.byte(
-    (session === null ? 0 : flagSession) | (isWide ? flagWide : 0) | (isIndependent ? flagIndependent : 0),
-  )
+  const levelFlags = level >= 4 ? flagWide | flagLevel4 : level === 3 ? flagWide : 0
+  writer.byte((session === null ? 0 : flagSession) | levelFlags | (isIndependent ? flagIndependent : 0))
   writer.varint(envelope.timestampMs)
   if (session !== null) {
     assert(session.id.length === sessionIdBytes, () => `session id of ${session.id.length} bytes`)
@@ -100,7 +103,8 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
     const seen = reader.byte()
     if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
     const flags = reader.byte()
-    if ((flags & ~(flagSession | flagWide | flagIndependent)) !== 0)
+    const isWide = (flags & flagWide) !== 0
+    if ((flags & ~(flagSession | flagWide | flagIndependent | (isWide ? flagLevel4 : 0))) !== 0)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
     const timestampMs = reader.varint()
     const session =
@@ -116,8 +120,8 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
       operations[i] = { command, args }
     }
     reader.end()
-    const isWide = (flags & flagWide) !== 0
-    return { timestampMs, session, operations, isWide, isIndependent: (flags & flagIndependent) !== 0 }
+    const level = (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
+    return { timestampMs, session, operations, level, isIndependent: (flags & flagIndependent) !== 0 }
   } catch (error) {
     if (error instanceof Malformed)
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })

@@ -1,7 +1,7 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { limits, wideLevel } from '../../keyspace/limits.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { prefixes, readCount, readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts'
@@ -126,7 +126,7 @@ export class StateMachine {
     const revision = index + this.raised
     const envelope = bytes.length === 0 ? null : decodeEnvelope(bytes)
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
-    this.keyspace.beginEntry(revision, nowMs, term, envelope?.isWide)
+    this.keyspace.beginEntry(revision, nowMs, term, envelope?.level)
     this.events.begin()
     const applied: Applied =
       envelope === null
@@ -153,7 +153,7 @@ export class StateMachine {
   }
 
   private applyEnvelope(index: number, revision: number, envelope: Envelope, nowMs: number): Applied {
-    const { operations, session, isIndependent = false, isWide = false } = envelope
+    const { operations, session, isIndependent = false, level = 1 } = envelope
     const commands = new Array<Command>(operations.length)
     for (let i = 0; i < commands.length; i++) commands[i] = this.commandOf(operations[i]!.command)
     if (commands.includes(verify)) this.markedIndex = index
@@ -167,7 +167,7 @@ export class StateMachine {
       case 'new': {
         const applied = this.run(revision, commands, operations, isIndependent)
         // What was taken out of the keyspace is nowhere else: it takes no more room here than it did there.
-        const isTaken = isWide && commands.some(({ takes }) => takes === true)
+        const isTaken = level >= wideLevel && commands.some(({ takes }) => takes === true)
         const answer = encodeAnswer(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
         this.keyspace.sessions.keep(session, nowMs, answer)
         return applied

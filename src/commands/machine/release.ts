@@ -1,21 +1,30 @@
-import { limits } from '../../keyspace/limits.ts'
+import { limits, wideLevel } from '../../keyspace/limits.ts'
 import { shortNameBytesMax } from '../../keyspace/rows/element-names.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { commands } from '../table.ts'
 import type { CommandTable } from './machine.ts'
 
 /**
- * Feature levels of releases. Entries are permanent, and a replica that does not understand one stops there (machine.ts), so
- * none may be written before every member can read it. A command says since which **feature level** it exists; a release
- * supports all levels up to its own; the cluster's level is in the meta register, rises when every member supports more, and
- * never falls (`META.LEVEL`). A leader proposes no command above it.
+ * Feature levels. Log entries are permanent, and a replica stops at an entry that it does not understand (machine.ts), so
+ * nothing new may be written before every member can read it. A release supports all levels up to its own. The cluster's
+ * level is in the cluster metadata, rises when every member supports a higher one, and never falls (`META.LEVEL`).
  *
- * A release that adds a command that is written to the log, or lets one be written in another form, raises
- * `supportedLevel` by one and gives the command that number as its `since`. Level 1 is all that the first release had,
- * 2 added STREAM.BATCH, 3 the rest of Redis's commands on keys, and the slots of partitions in the catalogue of
- * streams.
+ * There are four ways to depend on a level:
+ * - A new command sets `since: 4`. Below that level the leader rejects it with LEVEL_TOO_LOW and proposes nothing.
+ * - A new option of an existing command sets `sinceOf`, with the same effect.
+ * - A change in how an existing command is applied tests `keyspace.level >= 4`. That is the level recorded in the entry,
+ *   so all replicas decide alike, also on replay. Entries that a replica proposes by itself (sweeps, clock, verification)
+ *   record level 1; reads always run at the newest level.
+ * - Code outside the state machine tests `register.level >= 4`. A stale copy reports a lower level, never a higher one.
+ *
+ * | level | adds |
+ * |---|---|
+ * | 1 | everything in the first release |
+ * | 2 | STREAM.BATCH |
+ * | 3 | the remaining Redis commands, larger limits, partition slots in the stream catalog |
+ * | 4 | the level recorded in each entry, and whatever depends on level 4 in one of the ways above |
  */
-export const supportedLevel = 3
+export const supportedLevel = 4
 
 export interface Release {
   /** It understands all that was ever written at this level and below. */
@@ -25,10 +34,7 @@ export interface Release {
 
 export const thisRelease: Release = { level: supportedLevel, commands }
 
-/** From this level on element names may be long, values over 1 MiB, arguments over 20,001, and entries are judged by `wideLimits`. */
-export const wideLevel = 3
-
-/** The level that an entry of these commands needs, where their arguments are given with those. */
+/** Returns the feature level that an entry with these operations requires. */
 export function levelOf(
   operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
   table: CommandTable,
@@ -37,12 +43,12 @@ export function levelOf(
   for (const { command: name, args = [] } of operations) {
     const command = table.get(name)
     level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)
-    if (level >= wideLevel) return level
+    if (level >= wideLevel) continue
     const isWide =
       args.length > limits.firstArgumentsMax ||
       args.some(arg => arg.length > limits.valueBytesMax && command?.isPacked !== true) ||
       command?.names?.(args).some(name => name.length > shortNameBytesMax)
-    if (isWide) return wideLevel
+    if (isWide) level = wideLevel
   }
   return level
 }

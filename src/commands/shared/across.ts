@@ -1,7 +1,7 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { limits } from '../../keyspace/limits.ts'
+import { limits, readLevel } from '../../keyspace/limits.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, equalBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
@@ -78,7 +78,7 @@ interface OpenRead {
 
 function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keyspace) => Plan | Reply): Plan {
   const scratch = new Keyspace(new MemoryRows())
-  scratch.beginEntry(1, 0, 0, true)
+  scratch.beginEntry(1, 0, 0, readLevel)
   let bytes = 0
   const read = (open: readonly OpenRead[]): Plan | Reply => {
     if (open.length === 0) return then(scratch)

@@ -445,7 +445,9 @@ export class Controller {
       else {
         const operations = [{ command, args }]
         refuseAbove(this.known, operations, metaCommands)
-        replica.enqueueWrite({ operations, session: null, deadline, settle })
+        // Before level 4, metadata entries did not record the level.
+        const level = this.known !== null && this.known.level >= 4 ? this.known.level : 1
+        replica.enqueueWrite({ operations, session: null, level, deadline, settle })
       }
       this.options.host.touch(replica)
     })

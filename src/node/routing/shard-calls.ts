@@ -1,10 +1,11 @@
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
-import { levelOf, wideLevel } from '../../commands/machine/release.ts'
+import { levelOf } from '../../commands/machine/release.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
 import { parseCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
+import { wideLevel } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { refuseAbove } from '../../metadata/feature-level.ts'
@@ -164,7 +165,7 @@ export class ShardCalls {
     if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
     const operations = command.operations?.(args) ?? [{ command: command.name, args }]
     const needed = levelOf(neededBy(command, operations), this.options.commands)
-    return (this.options.register()?.level ?? 1) >= needed
+    return this.level >= needed
   }
 
   private outOfTime(shard: number, last: Error, waitedMs: number): Error {
@@ -182,8 +183,8 @@ export class ShardCalls {
     return !this.leadsHere(shard) && !this.options.hasQuorum(shard)
   }
 
-  private get isWide(): boolean {
-    return (this.options.register()?.level ?? 1) >= wideLevel
+  private get level(): number {
+    return this.options.register()?.level ?? 1
   }
 
   private attempt(
@@ -199,7 +200,8 @@ export class ShardCalls {
       const { reply, index, lagMs } = replica.readStale(command, args)
       return { reply, revision: index, lagMs }
     }
-    const batch = turn !== null && this.isWide ? batchOf(located, turn, each => this.isOver(each)) : [located]
+    const batch =
+      turn !== null && this.level >= wideLevel ? batchOf(located, turn, each => this.isOver(each)) : [located]
     if (replica?.isLeader) return this.beginAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
     const leader = this.findLeader(located, search)
     if (batch.length === 1) return this.forward(leader, located, command.name, args)
@@ -304,13 +306,13 @@ export class ShardCalls {
         done(error as Error)
         return
       }
-      const { isWide } = this
+      const { level } = this
       const isIndependent = command.isIndependent === true
       this.proposals.count++
       replica.enqueueWrite({
         operations,
         session: call.session,
-        isWide,
+        level,
         isIndependent,
         isWithdrawn,
         deadline,

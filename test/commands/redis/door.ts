@@ -87,7 +87,7 @@ export class PureRedis implements RedisDoor {
       const prepared = operations.map(each =>
         prepareOperation(commands.get(each.command)!, each.args, context),
       )
-      const envelope = { timestampMs: shard.nowMs, session: null, operations: prepared, isWide: true }
+      const envelope = { timestampMs: shard.nowMs, session: null, operations: prepared, level: 4 }
       const applied = shard.apply(encodeEnvelope(envelope))
       if (applied.kind === 'refused') throw applied.error
       return applied.replies[0]!
