@@ -5,7 +5,7 @@ import type { RedisFacts } from './redis/facts.ts'
 
 /**
  * A command is data plus functions. Help, CLI and every wire know a command from this description alone; a new command
- * is one new file and a line in `table.ts`.
+ * is one definition in the file of its data type.
  */
 export interface Command {
   /** Upper case. */

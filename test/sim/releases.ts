@@ -8,7 +8,7 @@
 
 import type { StateMachine } from '../../src/commands/machine/machine.ts'
 import { type Release, supportedLevel, thisRelease } from '../../src/commands/machine/release.ts'
-import { incr } from '../../src/commands/strings/incr.ts'
+import { incr } from '../../src/commands/strings/strings.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import type { Random } from '../../src/lib/prng.ts'
 import type { Node } from '../../src/node/node.ts'

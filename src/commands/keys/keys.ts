@@ -1,67 +1,299 @@
-import { limits } from '../../keyspace/limits.ts'
-import { scanKeys } from '../../keyspace/scan.ts'
-import { assert } from '../../lib/assert.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
-import { type ListItem, type Plan, type Reply, read } from '../command.ts'
-import { readElementCursor, scanEnd, writeElementCursor } from '../shared/cursor.ts'
-import { Glob } from '../shared/glob.ts'
-import { checkPattern, pageLimits } from '../shared/paging.ts'
-import { ReplyBudget } from '../shared/replies.ts'
+/** Commands that work on a key of any type. */
 
-/** Shards that are asked concurrently. */
-const shardsAtOnce = 8
+import { RoundhouseError } from '../../errors.ts'
+import { type Bytes, equalBytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
+import { type Command, read, write } from '../command.ts'
+import { expireCommand, expiryReply, milliseconds, seconds } from '../shared/expiry.ts'
+import { parseAmount, parseSafeInteger, revisionOf } from '../shared/integer.ts'
+import { refuseNoSuchKey, refuseOptions, refuseSameKey, refuseSyntax } from '../shared/refusals.ts'
+import { count, done } from '../shared/replies.ts'
+import { sumCounts } from '../shared/scatter.ts'
+import { parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
+import { load } from './load.ts'
+import { keys } from './match-keys.ts'
+import { memory } from './memory.ts'
+import { object } from './object.ts'
 
-/**
- * Goes through all shards page by page, so that none is held up; the second argument is between nodes, where in its
- * shard a page begins.
- */
-export const keys = read({
-  name: 'KEYS',
-  summary: 'All keys that match a pattern; use SCAN where there are many',
-  usage: 'pattern',
-  arity: { min: 1, max: 2 },
-  keys: 'shard-by-shard',
-  redis: { since: '1.0.0', group: 'generic', reply: 'array', arity: { min: 1, max: 1 } },
-  since: 3,
-  mayBeAtomic: false,
-  check([pattern, cursor]) {
-    checkPattern(pattern!)
-    if (cursor !== undefined) readElementCursor(cursor)
-  },
-  plan([pattern], shardCount) {
-    const budget = new ReplyBudget('ask for pages with SCAN')
-    const found: ListItem[] = []
-    let nextShard = 0
-    const ask = (open: readonly { readonly shard: number; readonly args: readonly Bytes[] }[]): Plan => ({
-      ask: open,
-      next(replies): Plan | Reply {
-        const left: { shard: number; args: readonly Bytes[] }[] = []
-        for (const [i, reply] of replies.entries()) {
-          assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
-          for (const item of reply.items) budget.spend(item.key)
-          found.push(...reply.items)
-          if (toLatin1(reply.cursor) !== '0')
-            left.push({ shard: open[i]!.shard, args: [pattern!, reply.cursor] })
-        }
-        while (left.length < shardsAtOnce && nextShard < shardCount)
-          left.push({ shard: nextShard++, args: [pattern!, scanEnd] })
-        return left.length === 0 ? { kind: 'list', items: found } : ask(left)
-      },
-    })
-    const first = Array.from({ length: Math.min(shardsAtOnce, shardCount) }, () => nextShard++)
-    return ask(first.map(shard => ({ shard, args: [pattern!, scanEnd] })))
-  },
-  run(keyspace, [pattern, cursor = scanEnd]) {
-    const text = toLatin1(pattern!)
-    const glob = text === '*' ? null : new Glob(text)
-    const page = scanKeys(
-      keyspace.keys,
-      readElementCursor(cursor),
-      glob?.prefix ?? '',
-      pageLimits({ glob, count: limits.rowsVisitedMax }),
-      name => glob === null || glob.matches(name),
-    )
-    const items = page.items.map(key => ({ key }))
-    return { kind: 'list', items, cursor: page.after === null ? scanEnd : writeElementCursor(page.after) }
+const del = write({
+  name: 'DEL',
+  summary: 'Deletes keys of any type; answers how many there were',
+  usage: 'key [key …]',
+  keys: 'all',
+  redis: { since: '1.0.0', group: 'generic', reply: 'integer' },
+  frees: true,
+  gather: sumCounts,
+  run(keyspace, keys) {
+    let deleted = 0
+    for (const key of keys) if (keyspace.deleteKey(key)) deleted++
+    return count(deleted)
   },
 })
+
+const delex = write({
+  name: 'DELEX',
+  summary: 'Deletes a key if it holds that value, or if its last change has that revision',
+  usage: 'key [IFEQ value | IFREV revision]',
+  arity: { min: 1, max: 3 },
+  since: 3,
+  frees: true,
+  check: ([, condition, value]) => {
+    if (condition === undefined) return
+    const name = toLatin1(condition).toUpperCase()
+    if (value === undefined || (name !== 'IFEQ' && name !== 'IFREV'))
+      throw new RoundhouseError('SYNTAX', { detail: `${quote(condition)} does not fit here` })
+    if (name === 'IFREV') revisionOf(value)
+  },
+  run(keyspace, [key, condition, value]) {
+    const isMet = () => {
+      if (condition === undefined) return true
+      if (toLatin1(condition).toUpperCase() === 'IFREV')
+        return keyspace.revisionOf(key!) === revisionOf(value!)
+      const held = keyspace.getString(key!)
+      return held !== undefined && equalBytes(held, value!)
+    }
+    return count(isMet() && keyspace.deleteKey(key!) ? 1 : 0)
+  },
+})
+
+const exists = read({
+  name: 'EXISTS',
+  summary: 'How many of the keys exist; a key named twice counts twice',
+  usage: 'key [key …]',
+  keys: 'all',
+  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  gather: sumCounts,
+  run(keyspace, keys) {
+    let found = 0
+    for (const key of keys) if (keyspace.has(key)) found++
+    return count(found)
+  },
+})
+
+const type = read({
+  name: 'TYPE',
+  summary: 'What a key holds: string, hash, list, set, zset or none',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'status' },
+  run: (keyspace, [key]) => ({ kind: 'value', value: fromLatin1(keyspace.type(key!) ?? 'none') }),
+})
+
+const expire = expireCommand('EXPIRE', seconds, 'seconds')
+
+const pexpire = expireCommand('PEXPIRE', milliseconds, 'milliseconds')
+
+const expireat = expireCommand('EXPIREAT', { ...seconds, isRelative: false }, 'seconds')
+
+const pexpireat = expireCommand('PEXPIREAT', { ...milliseconds, isRelative: false }, 'milliseconds')
+
+const ttl = read({
+  name: 'TTL',
+  summary: 'Seconds until the key expires, rounded; -1 if never, -2 without the key',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  run: (keyspace, [key]) => expiryReply(keyspace, key!, seconds),
+})
+
+const pttl = read({
+  name: 'PTTL',
+  summary: 'Milliseconds until the key expires; -1 if never, -2 without the key',
+  usage: 'key',
+  redis: { since: '2.6.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  run: (keyspace, [key]) => expiryReply(keyspace, key!, milliseconds),
+})
+
+const persist = write({
+  name: 'PERSIST',
+  summary: "Removes a key's expiry; 1 if it had one",
+  usage: 'key',
+  redis: { since: '2.2.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  run(keyspace, [key]) {
+    const expiresAtMs = keyspace.expiryOf(key!)
+    if (expiresAtMs === undefined || expiresAtMs === null) return count(0)
+    keyspace.setExpiry(key!, null)
+    return count(1)
+  },
+})
+
+/** Takes constant time for a collection of any size: elements do not refer to its name (keyspace/rows.ts). */
+const rename = write({
+  name: 'RENAME',
+  summary: 'Renames a key within its slot; overwrites a key that has the new name',
+  usage: 'key newkey',
+  keys: 'pair',
+  redis: { since: '1.0.0', group: 'generic', reply: 'ok' },
+  run(keyspace, [from, to]) {
+    if (!keyspace.rename(from!, to!)) refuseNoSuchKey(from!)
+    return done
+  },
+})
+
+const copy = write({
+  name: 'COPY',
+  summary: 'Copies a value and its expiry to another key of the same slot: 1 if it did',
+  usage: 'source destination [DB 0] [REPLACE]',
+  arity: { min: 2, max: Number.POSITIVE_INFINITY },
+  keys: 'pair',
+  redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
+  check([source, destination, ...options]) {
+    replaces(options)
+    if (equalBytes(source!, destination!)) refuseSameKey(source!)
+  },
+  // An entry knows of no databases.
+  prepare: ([source, destination, ...options]) => [
+    ...[source!, destination!],
+    ...(replaces(options) ? [fromLatin1('REPLACE')] : []),
+  ],
+  run: (keyspace, [source, destination, option]) =>
+    count(keyspace.copy(source!, destination!, option !== undefined) ? 1 : 0),
+})
+
+/** Throws SYNTAX, and NOT_INTEGER for a database that is no number. */
+function replaces(options: readonly Bytes[]): boolean {
+  let isReplacing = false
+  for (let i = 0; i < options.length; i++) {
+    const name = toLatin1(options[i]!).toUpperCase()
+    if (name === 'REPLACE') isReplacing = true
+    else if (name === 'DB' && i + 1 < options.length) {
+      if (parseAmount(options[++i]!) !== 0n) refuseOptions('DB index is out of range')
+    } else refuseSyntax('the options are REPLACE and DB 0')
+  }
+  return isReplacing
+}
+
+/** Leaves as many again before they stop being safe integers. */
+const revisionMax = 2 ** 52
+
+const raise = write({
+  name: 'KEY.RAISE',
+  summary: 'Raises the revisions of all keys above one, as a restore does',
+  usage: 'revision',
+  keys: 'every-shard',
+  since: 3,
+  check: ([text]) => void parseRevision(text!),
+  gather: () => done,
+  run(keyspace, [text]) {
+    keyspace.raiseRevision(parseRevision(text!))
+    return done
+  },
+})
+
+/** Throws INVALID_ARGUMENT. */
+function parseRevision(text: Bytes): number {
+  const revision = parseSafeInteger(text)
+  if (revision !== undefined && revision >= 0 && revision <= revisionMax) return revision
+  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'revision', accepted: `0 to ${revisionMax}` })
+}
+
+/** Here DEL leaves the elements of a collection to the sweep, too. */
+const unlink: Command = {
+  ...del,
+  name: 'UNLINK',
+  redis: { ...del.redis!, since: '4.0.0', flags: 'fast' },
+  since: 3,
+}
+
+/** Times of last access are not kept. */
+const touch: Command = {
+  ...exists,
+  name: 'TOUCH',
+  redis: { ...exists.redis!, since: '3.2.1' },
+  since: 3,
+}
+
+const renamenx = write({
+  name: 'RENAMENX',
+  summary: 'Renames a key within its slot if the new name is free: 1 if it was',
+  usage: 'key newkey',
+  keys: 'pair',
+  redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  since: 3,
+  run(keyspace, [from, to]) {
+    if (!keyspace.has(from!)) refuseNoSuchKey(from!)
+    if (keyspace.has(to!)) return count(0)
+    keyspace.rename(from!, to!)
+    return count(1)
+  },
+})
+
+const expiretime = read({
+  name: 'EXPIRETIME',
+  summary: 'When the key expires, in seconds since 1970; -1 if never, -2 without the key',
+  usage: 'key',
+  redis: { since: '7.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  since: 3,
+  run: (keyspace, [key]) => expiryReply(keyspace, key!, { ...seconds, isRelative: false }),
+})
+
+const pexpiretime = read({
+  name: 'PEXPIRETIME',
+  summary: 'When the key expires, in milliseconds since 1970; -1 if never, -2 without the key',
+  usage: 'key',
+  redis: { since: '7.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
+  since: 3,
+  run: (keyspace, [key]) => expiryReply(keyspace, key!, { ...milliseconds, isRelative: false }),
+})
+
+const sort = write({
+  name: 'SORT',
+  isReplyLong: true,
+  summary: 'Elements of a list, set or sorted set in order; STORE makes a list of them',
+  usage:
+    'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA] [STORE destination]',
+  keys: 'stored',
+  destination: args => parseSort(args, true).destination,
+  redis: {
+    since: '1.0.0',
+    group: 'generic',
+    flags: 'denyoom',
+    reply: args => (parseSort(args, true).destination === undefined ? 'array' : 'integer'),
+  },
+  since: 3,
+  across: 'stored',
+  check: args => void parseSort(args, true),
+  run(keyspace, args) {
+    const query = parseSort(args, true)
+    const values = sorted(keyspace, args[0]!, query)
+    if (query.destination === undefined) return sortReply(values)
+    keyspace.deleteKey(query.destination)
+    if (values.length > 0) keyspace.lists.push(query.destination, storedOf(values), 'tail')
+    return count(values.length)
+  },
+})
+
+const sortRo = read({
+  name: 'SORT_RO',
+  summary: 'Elements of a list, set or sorted set in order',
+  usage: 'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA]',
+  redis: { since: '7.0.0', group: 'generic', flags: 'movablekeys', reply: 'array' },
+  since: 3,
+  check: args => void parseSort(args, false),
+  run: (keyspace, args) => sortReply(sorted(keyspace, args[0]!, parseSort(args, false))),
+})
+
+export const keyCommands = [
+  del,
+  delex,
+  exists,
+  type,
+  expire,
+  pexpire,
+  expireat,
+  pexpireat,
+  ttl,
+  pttl,
+  persist,
+  rename,
+  copy,
+  load,
+  raise,
+  unlink,
+  touch,
+  renamenx,
+  expiretime,
+  pexpiretime,
+  object,
+  memory,
+  keys,
+  sort,
+  sortRo,
+]

@@ -1,4 +1,4 @@
-import { get } from '../../commands/strings/get.ts'
+import { get } from '../../commands/strings/strings.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'

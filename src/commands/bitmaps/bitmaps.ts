@@ -1,0 +1,176 @@
+/** Bitmap commands, which address the bits of a string. */
+
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
+import { parseBitFields, runBitFields } from '../shared/bit-fields.ts'
+import { bitAt, bitsOf, parseBitOffset, parseBitRange, stringAt, withRoomFor } from '../shared/bits.ts'
+import { parseAmount, parseSafeInteger } from '../shared/integer.ts'
+import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { count } from '../shared/replies.ts'
+
+const setbit = write({
+  name: 'SETBIT',
+  summary: "Sets a bit of the key's value, padded with zeros; answers the old bit",
+  usage: 'key offset 0 | 1',
+  redis: { since: '2.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  check([, offset, bit]) {
+    parseBitOffset(offset!)
+    if (![0, 1].includes(parseSafeInteger(bit!) ?? -1)) refuseOptions('bit is not an integer or out of range')
+  },
+  run(keyspace, [key, offsetText, bit]) {
+    const offset = parseBitOffset(offsetText!)
+    const value = withRoomFor(keyspace.getString(key!), offset + 1)
+    const old = bitAt(value, offset)
+    const mask = 1 << (7 - (offset & 7))
+    value[offset >>> 3] =
+      parseSafeInteger(bit!) === 1 ? value[offset >>> 3]! | mask : value[offset >>> 3]! & ~mask
+    keyspace.putString(key!, value, 'keep')
+    return count(old)
+  },
+})
+
+const getbit = read({
+  name: 'GETBIT',
+  summary: "A bit of the key's value; 0 past its end",
+  usage: 'key offset',
+  redis: { since: '2.2.0', group: 'bitmap', flags: 'fast', reply: 'integer' },
+  since: 3,
+  check: ([, offset]) => void parseBitOffset(offset!),
+  run: (keyspace, [key, offset]) => count(bitAt(stringAt(keyspace, key!), parseBitOffset(offset!))),
+})
+
+const onesIn = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).replaceAll('0', '').length)
+
+const bitcount = read({
+  name: 'BITCOUNT',
+  summary: "How many bits of the key's value are 1",
+  usage: 'key [start end [BYTE | BIT]]',
+  arity: { min: 1, max: 4 },
+  redis: { since: '2.6.0', group: 'bitmap', reply: 'integer' },
+  since: 3,
+  check([, ...range]) {
+    if (range.length === 1) refuseSyntax('a start needs an end')
+    parseBitRange(range)
+  },
+  run(keyspace, [key, ...range]) {
+    const value = stringAt(keyspace, key!)
+    const { start, end } = parseBitRange(range)
+    // Both before the value's first byte count as that one, but not in the wrong order.
+    if (start < 0 && end !== null && end < 0 && start > end) return count(0)
+    let [at, to] = bitsOf(value, parseBitRange(range))
+    let ones = 0
+    while (at < to) {
+      if (at % 8 === 0 && at + 8 <= to) {
+        ones += onesIn[value[at / 8]!]!
+        at += 8
+      } else ones += bitAt(value, at++)
+    }
+    return count(ones)
+  },
+})
+
+const bitpos = read({
+  name: 'BITPOS',
+  summary: 'The first bit that is 0, or 1; -1 where there is none',
+  usage: 'key 0 | 1 [start [end [BYTE | BIT]]]',
+  arity: { min: 2, max: 5 },
+  redis: { since: '2.8.7', group: 'bitmap', reply: 'integer' },
+  since: 3,
+  check([, bit, ...range]) {
+    const wanted = parseAmount(bit!)
+    if (wanted !== 0n && wanted !== 1n) refuseOptions('The bit argument must be 1 or 0.')
+    parseBitRange(range)
+  },
+  run(keyspace, [key, bit, ...rangeArgs]) {
+    const wanted = Number(parseAmount(bit!))
+    const value = stringAt(keyspace, key!)
+    if (!keyspace.has(key!)) return count(wanted === 1 ? -1 : 0)
+    const range = parseBitRange(rangeArgs)
+    const [from, to] = bitsOf(value, range)
+    if (from === to) return count(-1)
+    const dull = wanted === 1 ? 0 : 0xff
+    for (let at = from; at < to; ) {
+      if (at % 8 === 0 && value[at / 8] === dull) at += 8
+      else if (bitAt(value, at) === wanted) return count(at < to ? at : -1)
+      else at++
+    }
+    // Zeros follow for ever where no end was given.
+    return count(wanted === 0 && range.end === null ? value.length * 8 : -1)
+  },
+})
+
+const operations: Readonly<Record<string, (a: number, b: number) => number>> = {
+  AND: (a, b) => a & b,
+  OR: (a, b) => a | b,
+  XOR: (a, b) => a ^ b,
+  NOT: a => ~a,
+}
+
+const bitop = write({
+  name: 'BITOP',
+  summary: 'Stores the bitwise AND, OR, XOR or NOT of values in the same slot; answers its length in bytes',
+  usage: 'AND | OR | XOR | NOT destination key [key …]',
+  keys: 'behind-first',
+  redis: { since: '2.6.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  across: 'stored',
+  check(args) {
+    const name = nameOf(args)
+    if (!Object.hasOwn(operations, name)) refuseSyntax('AND, OR, XOR or NOT')
+    if (name === 'NOT' && args.length > 3) refuseOptions('BITOP NOT must be called with a single source key.')
+  },
+  run(keyspace, args) {
+    const name = nameOf(args)
+    const combine = operations[name]!
+    const [first, ...others] = args.slice(2).map(key => stringAt(keyspace, key))
+    const length = Math.max(first!.length, ...others.map(({ length }) => length))
+    const result = new Uint8Array(length)
+    for (let i = 0; i < length; i++) {
+      const byte = first![i] ?? 0
+      result[i] =
+        name === 'NOT' ? combine(byte, 0) : others.reduce((sum, other) => combine(sum, other[i] ?? 0), byte)
+    }
+    if (length === 0) keyspace.deleteKey(args[1]!)
+    else keyspace.putString(args[1]!, result, null)
+    return count(length)
+  },
+})
+
+const nameOf = ([name]: readonly Bytes[]) => toLatin1(name!).toUpperCase()
+
+const bitfield = write({
+  name: 'BITFIELD',
+  isReplyLong: true,
+  summary: "Reads, sets and adds to integers of any width within the key's value",
+  usage:
+    'key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset increment] …',
+  redis: { since: '3.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integers' },
+  since: 3,
+  check: ([, ...fields]) => void parseBitFields(fields),
+  run(keyspace, [key, ...args]) {
+    const fields = parseBitFields(args)
+    const written = fields.filter(({ kind }) => kind !== 'get')
+    if (written.length === 0) return runBitFields(stringAt(keyspace, key!), fields)
+    const bits = Math.max(...written.map(({ offset, width }) => offset + width))
+    const value = withRoomFor(keyspace.getString(key!), bits)
+    const reply = runBitFields(value, fields)
+    keyspace.putString(key!, value, 'keep')
+    return reply
+  },
+})
+
+const bitfieldRo = read({
+  name: 'BITFIELD_RO',
+  summary: "Reads integers of any width within the key's value",
+  usage: 'key [GET type offset …]',
+  redis: { since: '6.0.0', group: 'bitmap', flags: 'fast', reply: 'integers' },
+  since: 3,
+  check([, ...fields]) {
+    if (parseBitFields(fields).some(({ kind }) => kind !== 'get'))
+      refuseOptions('BITFIELD_RO only supports the GET subcommand')
+  },
+  run: (keyspace, [key, ...fields]) => runBitFields(stringAt(keyspace, key!), parseBitFields(fields)),
+})
+
+export const bitmapCommands = [setbit, getbit, bitcount, bitpos, bitop, bitfield, bitfieldRo]

@@ -1,0 +1,193 @@
+/** Redis's geospatial commands, which store positions as scores in a sorted set. */
+import { distanceOf, positionOf, scoreOf, world } from '../../geometry/cells.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type ListItem, read, write } from '../command.ts'
+import { refuseNotANumber, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { count, nil } from '../shared/replies.ts'
+import { radiusCommand } from './radius.ts'
+import {
+  degreesText,
+  findPlaces,
+  parseSearch,
+  placesReply,
+  placesValue,
+  positionValue,
+  readPosition,
+  readUnit,
+  storePlaces,
+} from './search.ts'
+
+const geoadd = write({
+  name: 'GEOADD',
+  summary: 'Puts places into a sorted set; answers how many are new, with CH how many moved too',
+  usage: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member …]',
+  redis: { since: '3.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  check: args => void parseGeoadd(args),
+  run(keyspace, args) {
+    const { pairs, only, countsChanges } = parseGeoadd(args)
+    const rule = { only, move: null, isIncrement: false }
+    const added = keyspace.sortedSets.add(args[0]!, pairs, rule, refuseNotANumber)
+    const isCounted = (outcome: string) => outcome === 'added' || (countsChanges && outcome === 'updated')
+    return count(added.filter(({ outcome }) => isCounted(outcome)).length)
+  },
+})
+
+/** Throws SYNTAX, NOT_FLOAT. */
+function parseGeoadd([, ...args]: readonly Bytes[]) {
+  const options = new Set<string>()
+  let at = 0
+  for (; at < args.length; at++) {
+    const option = toLatin1(args[at]!).toUpperCase()
+    if (!['NX', 'XX', 'CH'].includes(option)) break
+    options.add(option)
+  }
+  const places = args.slice(at)
+  if (places.length === 0 || places.length % 3 !== 0)
+    refuseSyntax('longitude, latitude and member come together')
+  if (options.has('NX') && options.has('XX')) refuseOptions('syntax error')
+  const pairs: [score: number, member: Bytes][] = []
+  for (let i = 0; i < places.length; i += 3)
+    pairs.push([scoreOf(readPosition(places[i]!, places[i + 1]!)), places[i + 2]!])
+  const only = options.has('NX') ? ('new' as const) : options.has('XX') ? ('present' as const) : null
+  return { pairs, only, countsChanges: options.has('CH') }
+}
+
+const geodist = read({
+  name: 'GEODIST',
+  summary: 'How far two places are from each other, in metres or the unit given',
+  usage: 'key member1 member2 [M | KM | FT | MI]',
+  redis: { since: '3.2.0', group: 'geo', reply: 'bulk' },
+  since: 3,
+  check([, , , unit, ...more]) {
+    if (more.length > 0) refuseSyntax('one unit')
+    if (unit !== undefined) readUnit(unit)
+  },
+  run({ sortedSets }, [key, first, second, unit]) {
+    const [a, b] = [sortedSets.score(key!, first!), sortedSets.score(key!, second!)]
+    if (a === undefined || b === undefined) return nil
+    const distance = distanceOf(positionOf(a), positionOf(b)) / (unit === undefined ? 1 : readUnit(unit))
+    return { kind: 'value', value: fromLatin1(distance.toFixed(4)) }
+  },
+})
+
+const letters = '0123456789bcdefghjkmnpqrstuvwxyz'
+/** As geohash.org has it: to the poles. */
+const wholeEarth = { ...world, south: -90, north: 90 }
+
+const geohash = read({
+  name: 'GEOHASH',
+  summary: 'Places as geohash.org writes them, 11 letters each; nothing for one that is missing',
+  usage: 'key [member …]',
+  redis: { since: '3.2.0', group: 'geo', reply: 'array' },
+  since: 3,
+  run({ sortedSets }, [key, ...members]) {
+    sortedSets.count(key!)
+    const items = members.map((member): ListItem => {
+      const score = sortedSets.score(key!, member)
+      return score === undefined ? {} : { value: fromLatin1(hashOf(score)) }
+    })
+    return { kind: 'list', items }
+  },
+})
+
+/** Five bits a letter; of 52 bits none are left for the last. */
+function hashOf(score: number): string {
+  const bits = scoreOf(positionOf(score), wholeEarth)
+  const word = Array.from({ length: 10 }, (_, i) => letters[Math.floor(bits / 2 ** (47 - 5 * i)) % 32])
+  return `${word.join('')}0`
+}
+
+const geopos = read({
+  name: 'GEOPOS',
+  summary: 'Longitude and latitude of places; nothing for one that is missing',
+  usage: 'key [member …]',
+  redis: {
+    since: '3.2.0',
+    group: 'geo',
+    reply: 'array',
+    value(reply) {
+      if (reply.kind !== 'list') return null
+      const items = reply.items.map(({ value }) =>
+        value === undefined ? ({ kind: 'null-array' } as const) : positionValue(toLatin1(value).split(' ')),
+      )
+      return { kind: 'array', items }
+    },
+  },
+  since: 3,
+  run({ sortedSets }, [key, ...members]) {
+    sortedSets.count(key!)
+    const items = members.map((member): ListItem => {
+      const score = sortedSets.score(key!, member)
+      if (score === undefined) return {}
+      const { longitude, latitude } = positionOf(score)
+      return { value: fromLatin1(`${degreesText(longitude)} ${degreesText(latitude)}`) }
+    })
+    return { kind: 'list', items }
+  },
+})
+
+const geosearch = read({
+  name: 'GEOSEARCH',
+  summary: 'Places within a circle or a box around a position or a member',
+  usage:
+    'key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
+  arity: { min: 6, max: Number.POSITIVE_INFINITY },
+  redis: {
+    since: '6.2.0',
+    group: 'geo',
+    reply: 'array',
+    value: (reply, args) => placesValue(reply, parseGeosearch(args)),
+  },
+  since: 3,
+  check: args => void parseGeosearch(args),
+  run(keyspace, args) {
+    const search = parseGeosearch(args)
+    return placesReply(findPlaces(keyspace, args[0]!, search), search)
+  },
+})
+
+const parseGeosearch = (args: readonly Bytes[]) =>
+  parseSearch(args.slice(1), { command: 'GEOSEARCH', begins: 'options', stores: 'none' })
+
+const geosearchstore = write({
+  name: 'GEOSEARCHSTORE',
+  summary:
+    'Makes a sorted set of the places that GEOSEARCH finds in another of the same slot; answers how many',
+  usage:
+    'destination source FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]] [STOREDIST]',
+  arity: { min: 7, max: Number.POSITIVE_INFINITY },
+  keys: 'pair',
+  redis: { since: '6.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  across: 'stored',
+  check: args => void parseGeosearchstore(args),
+  run(keyspace, args) {
+    const search = parseGeosearchstore(args)
+    return count(storePlaces(keyspace, args[0]!, findPlaces(keyspace, args[1]!, search), search))
+  },
+})
+
+const parseGeosearchstore = (args: readonly Bytes[]) =>
+  parseSearch(args.slice(2), { command: 'GEOSEARCHSTORE', begins: 'options', stores: 'flag' })
+
+const georadius = radiusCommand('GEORADIUS', 'position', '3.2.0')
+
+const georadiusbymember = radiusCommand('GEORADIUSBYMEMBER', 'member', '3.2.0')
+
+const georadiusRo = radiusCommand('GEORADIUS_RO', 'position', '3.2.10')
+
+const georadiusbymemberRo = radiusCommand('GEORADIUSBYMEMBER_RO', 'member', '3.2.10')
+
+export const geoSetCommands = [
+  geoadd,
+  geodist,
+  geohash,
+  geopos,
+  geosearch,
+  geosearchstore,
+  georadius,
+  georadiusbymember,
+  georadiusRo,
+  georadiusbymemberRo,
+]

@@ -1,0 +1,126 @@
+/** Commands on geo objects and geofences. */
+
+import { assert } from '../../lib/assert.ts'
+import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
+import { integerBytes } from '../shared/integer.ts'
+import { count, nil, ReplyBudget } from '../shared/replies.ts'
+import { sumCounts } from '../shared/scatter.ts'
+import { checkNamespace, positionText } from './arguments.ts'
+import { ofCatalogue, readFenceName, readFenceRequest } from './fence-request.ts'
+import { fenceSet } from './fence-set.ts'
+import { geoDrop } from './geo-drop.ts'
+import { geoNearest } from './geo-nearest.ts'
+import { geoSave } from './geo-save.ts'
+import { geoWithin } from './geo-within.ts'
+
+const geoGet = read({
+  name: 'GEO.GET',
+  summary: 'Latitude and longitude of a thing, with a space between them',
+  usage: 'namespace id',
+  keys: 'second',
+  since: 3,
+  check: ([namespace]) => checkNamespace(namespace!),
+  run(keyspace, [namespace, id]) {
+    const thing = keyspace.places.get(toLatin1(namespace!), toLatin1(id!))
+    return thing === undefined ? nil : { kind: 'value', value: fromLatin1(positionText(thing.position)) }
+  },
+})
+
+const geoDelete = write({
+  name: 'GEO.DELETE',
+  summary: 'Forgets things; answers how many there were',
+  usage: 'namespace id [id …]',
+  keys: 'behind-first',
+  since: 3,
+  frees: true,
+  gather: sumCounts,
+  check: ([namespace]) => checkNamespace(namespace!),
+  run(keyspace, [namespace, ...ids]) {
+    let deleted = 0
+    for (const id of ids) if (keyspace.places.delete(toLatin1(namespace!), toLatin1(id))) deleted++
+    return count(deleted)
+  },
+})
+
+const geoCount = read({
+  name: 'GEO.COUNT',
+  summary: 'Number of things in a namespace',
+  usage: 'namespace',
+  keys: 'every-shard',
+  since: 3,
+  gather: sumCounts,
+  check: ([namespace]) => checkNamespace(namespace!),
+  run: (keyspace, [namespace]) => count(keyspace.places.count(toLatin1(namespace!))),
+})
+
+const geoList = read({
+  name: 'GEO.LIST',
+  summary: 'Namespaces by name, with how many things each has; expired things count until they are swept',
+  usage: '',
+  keys: 'every-shard',
+  since: 3,
+  run: keyspace => ({
+    kind: 'list',
+    items: keyspace.places
+      .namespaces()
+      .map(({ namespace, count }) => ({ key: fromLatin1(namespace), value: integerBytes(count) })),
+  }),
+  gather(parts) {
+    const counts = new Map<string, number>()
+    for (const { reply } of parts) {
+      assert(reply.kind === 'list', `a ${reply.kind} among lists`)
+      for (const { key, value } of reply.items) {
+        const name = toLatin1(key!)
+        counts.set(name, (counts.get(name) ?? 0) + Number(toLatin1(value!)))
+      }
+    }
+    const budget = new ReplyBudget('ask for one namespace with GEO.COUNT')
+    const items = [...counts]
+      .sort(([a], [b]) => (a < b ? -1 : 1))
+      .map(([name, count]) => ({ key: fromLatin1(name), value: integerBytes(count) }))
+    for (const { key, value } of items) budget.spend(key, value)
+    return { kind: 'list', items }
+  },
+})
+
+export const geoFenceCreate = write({
+  ...ofCatalogue,
+  name: 'GEO.FENCE.CREATE',
+  summary: 'Appends events to a stream when things enter, leave or move within an area',
+  usage:
+    'namespace fence stream BOX latitude west latitude east | CIRCLE latitude longitude metres | POLYGON latitude longitude … [DETECT enter,exit,inside] [INITIAL] [SPREAD]',
+  arity: { min: 7, max: Number.POSITIVE_INFINITY },
+  check: args => void readFenceRequest(args),
+})
+
+const geoFenceList = read({
+  ...ofCatalogue,
+  name: 'GEO.FENCE.LIST',
+  summary: 'The fences of a namespace, each with its stream, area and events as JSON',
+  usage: 'namespace',
+  check: ([namespace]) => checkNamespace(namespace!),
+})
+
+export const geoFenceDelete = write({
+  ...ofCatalogue,
+  name: 'GEO.FENCE.DELETE',
+  summary: 'Removes a fence; its events stay in their stream. Answers whether there was one',
+  usage: 'namespace fence',
+  check: ([namespace, name]) => void readFenceName(namespace!, name!),
+})
+
+export const geoCommands = [
+  geoSave,
+  geoGet,
+  geoDelete,
+  geoWithin,
+  geoNearest,
+  geoCount,
+  geoList,
+  geoDrop,
+  geoFenceCreate,
+  geoFenceList,
+  geoFenceDelete,
+  fenceSet,
+]

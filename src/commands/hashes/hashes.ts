@@ -1,0 +1,223 @@
+/** Hash commands. HSET has its own file. */
+
+import { RoundhouseError } from '../../errors.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
+import { checkChoice, readChoice } from '../shared/chosen.ts'
+import { addFloat, readFloat } from '../shared/float.ts'
+import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
+import { refuseHashValue, refuseOptions } from '../shared/refusals.ts'
+import { count, done, listOf, valueList, valueOrNil } from '../shared/replies.ts'
+import { hscan } from './hscan.ts'
+import { hset } from './hset.ts'
+
+const hsetnx = write({
+  name: 'HSETNX',
+  summary: 'Sets a field of a hash only if it is missing: 1 if it was',
+  usage: 'key field value',
+  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
+  names: args => args.slice(1, 2),
+  run(keyspace, [key, field, value]) {
+    if (keyspace.hashes.get(key!, [field!])[0] !== undefined) return count(0)
+    return count(keyspace.hashes.put(key!, [[field!, value!]], null))
+  },
+})
+
+const hget = read({
+  name: 'HGET',
+  summary: "A field's value; of several fields a list of them",
+  usage: 'key field [field …]',
+  redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'bulk', arity: { min: 2, max: 2 } },
+  names: args => args.slice(1),
+  run(keyspace, [key, ...fields]) {
+    if (fields.length === 1) return valueOrNil(keyspace.hashes.get(key!, fields)[0])
+    return listOf(
+      keyspace.hashes.get(key!, fields),
+      (value, i) => (value === undefined ? { key: fields[i]! } : { key: fields[i]!, value }),
+      'ask for fewer fields at once',
+    )
+  },
+})
+
+const hmget = read({
+  name: 'HMGET',
+  summary: 'The values of fields of a hash, in order; nothing for a field that is missing',
+  usage: 'key field [field …]',
+  redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'array' },
+  names: args => args.slice(1),
+  run: (keyspace, [key, ...fields]) =>
+    valueList(keyspace.hashes.get(key!, fields), 'ask for fewer fields at once'),
+})
+
+const hdel = write({
+  name: 'HDEL',
+  summary: 'Deletes fields of a hash; without a field the hash. Answers how many there were',
+  usage: 'key [field …]',
+  redis: {
+    since: '2.0.0',
+    group: 'hash',
+    flags: 'fast',
+    reply: 'integer',
+    arity: { min: 2, max: Number.POSITIVE_INFINITY },
+  },
+  frees: true,
+  names: args => args.slice(1),
+  run(keyspace, [key, ...fields]) {
+    if (fields.length === 0) return count(keyspace.hashes.deleteAll(key!) ? 1 : 0)
+    return count(keyspace.hashes.delete(key!, fields))
+  },
+})
+
+const hgetall = read({
+  name: 'HGETALL',
+  summary: 'All fields of a hash and their values, in the order of the fields',
+  usage: 'key',
+  redis: { since: '2.0.0', group: 'hash', reply: 'map' },
+  run: (keyspace, [key]) =>
+    listOf(
+      keyspace.hashes.all(key!),
+      ([key, value]) => ({ key, value }),
+      'ask for the fields you need with HGET',
+    ),
+})
+
+const hkeys = read({
+  name: 'HKEYS',
+  summary: 'All fields of a hash, in order',
+  usage: 'key',
+  redis: { since: '2.0.0', group: 'hash', reply: 'array' },
+  run: (keyspace, [key]) =>
+    listOf(keyspace.hashes.all(key!), ([key]) => ({ key }), 'ask for pages with HSCAN'),
+})
+
+const hvals = read({
+  name: 'HVALS',
+  summary: 'All values of a hash, in the order of its fields',
+  usage: 'key',
+  redis: { since: '2.0.0', group: 'hash', reply: 'array' },
+  run: (keyspace, [key]) =>
+    listOf(keyspace.hashes.all(key!), ([, value]) => ({ value }), 'ask for the fields you need with HMGET'),
+})
+
+const hlen = read({
+  name: 'HLEN',
+  summary: 'Number of fields of a hash',
+  usage: 'key',
+  redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
+  run: (keyspace, [key]) => count(keyspace.hashes.count(key!)),
+})
+
+const hexists = read({
+  name: 'HEXISTS',
+  summary: 'Whether a hash has a field: 1 or 0',
+  usage: 'key field',
+  redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
+  names: args => args.slice(1),
+  run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0] === undefined ? 0 : 1),
+})
+
+/** As with INCRBY, what is there keeps its expiry. */
+const hincrby = write({
+  name: 'HINCRBY',
+  summary: 'Adds to an integer in a field of a hash',
+  usage: 'key field amount',
+  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
+  names: args => args.slice(1, 2),
+  check: args => void parseAmount(args[2]!),
+  run(keyspace, [key, field, amount]) {
+    const [text] = keyspace.hashes.get(key!, [field!])
+    const old = text === undefined ? 0n : parseInt64(text)
+    if (old === undefined) refuseHashValue(text!)
+    const sum = addExact(old, parseAmount(amount!))
+    keyspace.hashes.put(key!, [[field!, integerBytes(sum)]], 'keep')
+    return count(countOf(sum))
+  },
+})
+
+const usage = 'key field value [field value …]'
+
+const hmset = write({
+  name: 'HMSET',
+  summary: 'Sets fields of a hash; the old form of HSET',
+  usage,
+  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'ok' },
+  since: 3,
+  check(args) {
+    if (args.length % 2 === 0) throw new RoundhouseError('WRONG_ARITY', { command: 'HMSET', usage })
+  },
+  run(keyspace, [key, ...rest]) {
+    const pairs: [Bytes, Bytes][] = []
+    for (let i = 0; i < rest.length; i += 2) pairs.push([rest[i]!, rest[i + 1]!])
+    keyspace.hashes.put(key!, pairs, null)
+    return done
+  },
+})
+
+const hstrlen = read({
+  name: 'HSTRLEN',
+  summary: "Length of a field's value in bytes; 0 without the field",
+  usage: 'key field',
+  redis: { since: '3.2.0', group: 'hash', flags: 'fast', reply: 'integer' },
+  since: 3,
+  run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0]?.length ?? 0),
+})
+
+const hincrbyfloat = write({
+  name: 'HINCRBYFLOAT',
+  summary: 'Adds to a decimal number in a field of a hash; answers the new one',
+  usage: 'key field increment',
+  redis: { since: '2.6.0', group: 'hash', flags: 'denyoom fast', reply: 'bulk' },
+  since: 3,
+  check([, , increment]) {
+    if (readFloat(increment!) === 'infinite') refuseOptions('value is NaN or Infinity')
+  },
+  run(keyspace, [key, field, increment]) {
+    const [old] = keyspace.hashes.get(key!, [field!])
+    const value = addFloat(old, increment!, () => refuseOptions('hash value is not a float'))
+    keyspace.hashes.put(key!, [[field!, value]], 'keep')
+    return { kind: 'value', value }
+  },
+})
+
+const hrandfield = read({
+  name: 'HRANDFIELD',
+  summary: 'A random field of a hash, or count of them; they may repeat if count is negative',
+  usage: 'key [count [WITHVALUES]]',
+  arity: { min: 1, max: 3 },
+  redis: {
+    since: '6.2.0',
+    group: 'hash',
+    reply: args => (args.length === 1 ? 'bulk' : args.length === 2 ? 'array' : 'field-pairs'),
+  },
+  since: 3,
+  check: args => checkChoice(args.slice(1), 'WITHVALUES'),
+  run(keyspace, [key, count, option]) {
+    const choice = count === undefined ? { count: 1, mayRepeat: false } : readChoice(count)
+    const chosen = keyspace.hashes.choose(key!, choice)
+    if (count === undefined) return valueOrNil(chosen[0]?.[0])
+    return listOf(
+      chosen,
+      ([key, value]) => (option === undefined ? { key } : { key, value }),
+      'ask for fewer',
+    )
+  },
+})
+
+export const hashCommands = [
+  hset,
+  hsetnx,
+  hget,
+  hmget,
+  hdel,
+  hgetall,
+  hkeys,
+  hvals,
+  hlen,
+  hexists,
+  hincrby,
+  hscan,
+  hmset,
+  hstrlen,
+  hincrbyfloat,
+  hrandfield,
+]

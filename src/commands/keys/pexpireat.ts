@@ -1,3 +1,0 @@
-import { expireCommand, milliseconds } from '../shared/expiry.ts'
-
-export const pexpireat = expireCommand('PEXPIREAT', { ...milliseconds, isRelative: false }, 'milliseconds')

@@ -1,0 +1,203 @@
+/** List commands. LPOS has its own file. */
+
+import type { End } from '../../keyspace/types/lists.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
+import { readPop } from '../shared/counted-keys.ts'
+import { parseInt64 } from '../shared/integer.ts'
+import { parseIndex, popCommand, pushCommand, pushIfThereCommand } from '../shared/lists.ts'
+import { moveElement } from '../shared/move-element.ts'
+import { refuseIndex, refuseNoSuchKey, refuseSyntax } from '../shared/refusals.ts'
+import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
+import { lpos } from './lpos.ts'
+
+const lpush = pushCommand('LPUSH', 'head')
+
+const rpush = pushCommand('RPUSH', 'tail')
+
+const lpop = popCommand('LPOP', 'head')
+
+const rpop = popCommand('RPOP', 'tail')
+
+const llen = read({
+  name: 'LLEN',
+  summary: 'Number of elements of a list',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'list', flags: 'fast', reply: 'integer' },
+  run: (keyspace, [key]) => count(keyspace.lists.count(key!)),
+})
+
+const lrange = read({
+  name: 'LRANGE',
+  summary: 'Elements start to stop of a list, both included; -1 is the last',
+  usage: 'key start stop',
+  redis: { since: '1.0.0', group: 'list', reply: 'array' },
+  check(args) {
+    parseIndex(args[1]!)
+    parseIndex(args[2]!)
+  },
+  run: (keyspace, [key, start, stop]) =>
+    valueList(keyspace.lists.range(key!, parseIndex(start!), parseIndex(stop!)), 'ask for a shorter range'),
+})
+
+const lindex = read({
+  name: 'LINDEX',
+  summary: 'An element of a list; 0 is the first, -1 the last',
+  usage: 'key index',
+  redis: { since: '1.0.0', group: 'list', reply: 'bulk' },
+  check: args => void parseIndex(args[1]!),
+  run: (keyspace, [key, index]) => valueOrNil(keyspace.lists.at(key!, parseIndex(index!))),
+})
+
+/**
+ * Redis's form has an index and one element. Anything else is GOKV's, all elements of the list; so a list of two whose
+ * first is an integer can't be set that way.
+ */
+const lset = write({
+  name: 'LSET',
+  summary: 'Sets an element of a list; without an index the whole list',
+  usage: 'key index element, or key element [element …]',
+  arity: { min: 2, max: Number.POSITIVE_INFINITY },
+  redis: {
+    since: '1.0.0',
+    group: 'list',
+    flags: 'denyoom',
+    reply: 'ok',
+    arity: { min: 3, max: 3 },
+    check: args => void parseIndex(args[1]!),
+  },
+  run(keyspace, [key, ...elements]) {
+    const [index, element] = elements
+    if (elements.length !== 2 || parseInt64(index!) === undefined) {
+      keyspace.lists.replace(key!, elements)
+      return done
+    }
+    const at = parseIndex(index!)
+    const outcome = keyspace.lists.setAt(key!, at, element!)
+    if (outcome === 'no-key') refuseNoSuchKey(key!)
+    if (outcome === 'out-of-range') refuseIndex(at)
+    return done
+  },
+})
+
+const ltrim = write({
+  name: 'LTRIM',
+  summary: 'Trims a list to elements start to stop, both included',
+  usage: 'key start stop',
+  redis: { since: '1.0.0', group: 'list', reply: 'ok' },
+  frees: true,
+  check(args) {
+    parseIndex(args[1]!)
+    parseIndex(args[2]!)
+  },
+  run(keyspace, [key, start, stop]) {
+    keyspace.lists.trim(key!, parseIndex(start!), parseIndex(stop!))
+    return done
+  },
+})
+
+const lrem = write({
+  name: 'LREM',
+  summary: 'Removes elements equal to one: the first count, the last if count is negative, all if it is 0',
+  usage: 'key count element',
+  redis: { since: '1.0.0', group: 'list', reply: 'integer' },
+  frees: true,
+  check: args => void parseIndex(args[1]!),
+  run: (keyspace, [key, wanted, element]) =>
+    count(keyspace.lists.removeEqual(key!, parseIndex(wanted!), element!)),
+})
+
+const lpushx = pushIfThereCommand('LPUSHX', 'head')
+
+const rpushx = pushIfThereCommand('RPUSHX', 'tail')
+
+const linsert = write({
+  name: 'LINSERT',
+  summary:
+    'Inserts an element before or after the first that equals pivot; answers the new length, -1 without a pivot',
+  usage: 'key BEFORE | AFTER pivot element',
+  redis: { since: '2.2.0', group: 'list', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  check: args => void sideOf(args),
+  run: (keyspace, args) => count(keyspace.lists.insertBeside(args[0]!, args[2]!, args[3]!, sideOf(args))),
+})
+
+/** Throws SYNTAX. */
+function sideOf([, side]: readonly Bytes[]): 'before' | 'after' {
+  const word = toLatin1(side!).toLowerCase()
+  return word === 'before' || word === 'after' ? word : refuseSyntax('BEFORE or AFTER')
+}
+
+const lmove = write({
+  name: 'LMOVE',
+  summary: 'Moves an element from an end of a list to an end of another in the same slot',
+  usage: 'source destination LEFT | RIGHT LEFT | RIGHT',
+  keys: 'pair',
+  takes: true,
+  redis: { since: '6.2.0', group: 'list', flags: 'denyoom', reply: 'bulk' },
+  since: 3,
+  check([, , from, to]) {
+    endOf(from!)
+    endOf(to!)
+  },
+  run: (keyspace, [source, destination, from, to]) =>
+    moveElement(keyspace, source!, destination!, endOf(from!), endOf(to!)),
+})
+
+/** Throws SYNTAX. */
+function endOf(text: Bytes): End {
+  const word = toLatin1(text).toUpperCase()
+  if (word === 'LEFT') return 'head'
+  return word === 'RIGHT' ? 'tail' : refuseSyntax('LEFT or RIGHT, twice')
+}
+
+const rpoplpush = write({
+  name: 'RPOPLPUSH',
+  summary: 'Moves the last element of a list to the head of another in the same slot',
+  usage: 'source destination',
+  keys: 'pair',
+  takes: true,
+  redis: { since: '1.2.0', group: 'list', flags: 'denyoom', reply: 'bulk' },
+  since: 3,
+  run: (keyspace, [source, destination]) => moveElement(keyspace, source!, destination!, 'tail', 'head'),
+})
+
+const lmpop = write({
+  name: 'LMPOP',
+  summary: 'Removes and answers elements at an end of the first list that is not empty',
+  usage: 'numkeys key [key …] LEFT | RIGHT [COUNT count]',
+  keys: 'counted',
+  takes: true,
+  redis: { since: '7.0.0', group: 'list', reply: 'popped' },
+  since: 3,
+  across: 'pop',
+  frees: true,
+  check: args => void readPop(args, ['LEFT', 'RIGHT']),
+  run(keyspace, args) {
+    const { keys, side, count } = readPop(args, ['LEFT', 'RIGHT'])
+    const key = keys.find(key => keyspace.lists.count(key) > 0)
+    if (key === undefined) return nil
+    const popped = keyspace.lists.pop(key, side === 'LEFT' ? 'head' : 'tail', count)!
+    return { kind: 'list', items: [{ key }, ...popped.map(value => ({ value }))] }
+  },
+})
+
+export const listCommands = [
+  lpush,
+  rpush,
+  lpop,
+  rpop,
+  llen,
+  lrange,
+  lindex,
+  lset,
+  ltrim,
+  lrem,
+  lpushx,
+  rpushx,
+  linsert,
+  lpos,
+  lmove,
+  rpoplpush,
+  lmpop,
+]

@@ -1,3 +1,0 @@
-import { popCommand } from '../shared/lists.ts'
-
-export const lpop = popCommand('LPOP', 'head')

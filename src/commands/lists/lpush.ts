@@ -1,3 +1,0 @@
-import { pushCommand } from '../shared/lists.ts'
-
-export const lpush = pushCommand('LPUSH', 'head')

@@ -1,3 +1,0 @@
-import { pushIfThereCommand } from '../shared/lists.ts'
-
-export const lpushx = pushIfThereCommand('LPUSHX', 'head')

@@ -1,0 +1,147 @@
+/** Commands that have no key, and the list of all server and transaction commands. */
+
+import { randomKey } from '../../keyspace/scan.ts'
+import { assert } from '../../lib/assert.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Command, type Plan, type Reply, read, write } from '../command.ts'
+import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
+import { refuseSyntax } from '../shared/refusals.ts'
+import { count, done, nil, valueOrNil } from '../shared/replies.ts'
+import { sumCounts } from '../shared/scatter.ts'
+import { atomic } from './atomic.ts'
+import { exec } from './exec.ts'
+import { guard, revision } from './guard.ts'
+import { scan } from './scan.ts'
+
+const pong = fromLatin1('PONG')
+
+const ping = read({
+  name: 'PING',
+  summary: 'Answers PONG, or the message',
+  usage: '[message]',
+  arity: { min: 0, max: 1 },
+  keys: 'none',
+  redis: {
+    since: '1.0.0',
+    group: 'connection',
+    flags: 'fast',
+    reply: args => (args.length === 0 ? 'status' : 'bulk'),
+  },
+  run: (_keyspace, [message]) => valueOrNil(message ?? pong),
+})
+
+const echo = read({
+  name: 'ECHO',
+  summary: 'Answers the message',
+  usage: 'message',
+  keys: 'none',
+  redis: { since: '1.0.0', group: 'connection', flags: 'loading stale fast', reply: 'bulk' },
+  run: (_keyspace, [message]) => valueOrNil(message),
+})
+
+/** As in Redis, a key that expired counts until the sweep has taken it. */
+const dbsize = read({
+  name: 'DBSIZE',
+  summary: 'Number of keys',
+  usage: '',
+  keys: 'every-shard',
+  redis: { since: '1.0.0', group: 'server', flags: 'fast', reply: 'integer' },
+  gather: sumCounts,
+  run: keyspace => count(keyspace.keyCount),
+})
+
+const seedMax = 2 ** 32
+
+/**
+ * Asks a random shard, and all others at once only if it has no key. Shards hold about as many keys each as hash tags let
+ * them; how chance falls within one stands in keyspace/scan.ts. The argument is between nodes: what the shard is to draw its
+ * key by.
+ */
+const randomkey = read({
+  name: 'RANDOMKEY',
+  summary: 'A random key; nothing if there are no keys',
+  usage: '',
+  arity: { min: 0, max: 1 },
+  keys: 'shard-by-shard',
+  redis: { since: '1.0.0', group: 'generic', reply: 'bulk', arity: { min: 0, max: 0 } },
+  check: ([seed]) => void (seed === undefined || parseSeed(seed)),
+  plan([given], shardCount, random) {
+    const seed = given === undefined ? random.below(seedMax) : parseSeed(given)
+    const args = [integerBytes(seed)]
+    const first = seed % shardCount
+    return {
+      ask: [{ shard: first, args }],
+      next([reply]): Plan | Reply {
+        if (reply!.kind !== 'nil' || shardCount === 1) return reply!
+        // Those behind it first: the seed chooses among the shards that have keys, too.
+        const others = Array.from({ length: shardCount - 1 }, (_, i) => (first + 1 + i) % shardCount)
+        return {
+          ask: others.map(shard => ({ shard, args })),
+          next: replies => replies.find(({ kind }) => kind !== 'nil') ?? nil,
+        }
+      },
+    }
+  },
+  run: (keyspace, [seed]) => valueOrNil(randomKey(keyspace.keys, seed === undefined ? 0 : parseSeed(seed))),
+})
+
+function parseSeed(text: Uint8Array): number {
+  const seed = parseSafeInteger(text)
+  if (seed === undefined || seed < 0 || seed >= seedMax) refuseSyntax('a seed is an integer of 32 bits')
+  return seed
+}
+
+/** Keys that one entry takes away; their elements are left to the sweep. */
+const keysAtOnce = 2_000
+
+/**
+ * Asks every shard until it has no key left. Nobody is held up for long, and keys that come meanwhile go too: so it is
+ * for a keyspace that is not written to.
+ */
+const flushall = write({
+  name: 'FLUSHALL',
+  summary: 'Deletes all keys; streams and consumer groups stay',
+  usage: '[ASYNC | SYNC]',
+  arity: { min: 0, max: 1 },
+  keys: 'shard-by-shard',
+  redis: { since: '1.0.0', group: 'server', reply: 'ok', arity: { min: 0, max: Number.POSITIVE_INFINITY } },
+  since: 3,
+  frees: true,
+  mayBeAtomic: false,
+  check,
+  plan(_args, shardCount) {
+    const ask = (shards: readonly number[]): Plan => ({
+      ask: shards.map(shard => ({ shard, args: [] })),
+      next(replies): Plan | Reply {
+        const left = shards.filter((_, i) => {
+          const reply = replies[i]!
+          assert(reply.kind === 'count', 'a shard says how many keys it has left')
+          return reply.count !== 0
+        })
+        return left.length === 0 ? done : ask(left)
+      },
+    })
+    return ask(Array.from({ length: shardCount }, (_, shard) => shard))
+  },
+  run: keyspace => count(keyspace.deleteSome(keysAtOnce)),
+})
+
+const flushdb: Command = { ...flushall, name: 'FLUSHDB' }
+
+function check([option]: readonly Bytes[]): void {
+  if (option !== undefined && !/^a?sync$/i.test(toLatin1(option))) refuseSyntax('ASYNC or SYNC')
+}
+
+export const serverCommands = [
+  ping,
+  echo,
+  dbsize,
+  scan,
+  randomkey,
+  atomic,
+  exec,
+  guard,
+  revision,
+  flushall,
+  flushdb,
+]

@@ -1,3 +1,0 @@
-import { diff, storedSetAlgebra } from '../shared/set-algebra.ts'
-
-export const sdiffstore = storedSetAlgebra('SDIFFSTORE', diff)

@@ -1,0 +1,183 @@
+/** Set commands. */
+
+import { type Bytes, equalBytes } from '../../lib/bytes.ts'
+import { read, write } from '../command.ts'
+import { readChoice } from '../shared/chosen.ts'
+import { readCountedKeys, readLimit } from '../shared/counted-keys.ts'
+import { integerBytes } from '../shared/integer.ts'
+import { checkRedisCount, parseCount } from '../shared/lists.ts'
+import { count, nameList, valueOrNil } from '../shared/replies.ts'
+import { allOf, diff, inter, intersection, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
+import { sscan } from './sscan.ts'
+
+const sadd = write({
+  name: 'SADD',
+  summary: 'Adds members to a set; answers how many were not there before',
+  usage: 'key member [member …]',
+  redis: { since: '1.0.0', group: 'set', flags: 'denyoom fast', reply: 'integer' },
+  names: args => args.slice(1),
+  run: (keyspace, [key, ...members]) => count(keyspace.sets.add(key!, members)),
+})
+
+const srem = write({
+  name: 'SREM',
+  summary: 'Removes members of a set; answers how many were there',
+  usage: 'key member [member …]',
+  redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
+  frees: true,
+  names: args => args.slice(1),
+  run: (keyspace, [key, ...members]) => count(keyspace.sets.remove(key!, members)),
+})
+
+const smembers = read({
+  name: 'SMEMBERS',
+  summary: 'All members of a set, in order',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'set', reply: 'set' },
+  run: (keyspace, [key]) => nameList(keyspace.sets.all(key!), 'ask for pages with SSCAN'),
+})
+
+const sismember = read({
+  name: 'SISMEMBER',
+  summary: 'Whether a set has a member: 1 or 0',
+  usage: 'key member',
+  redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
+  names: args => args.slice(1),
+  run: (keyspace, [key, member]) => count(keyspace.sets.has(key!, member!) ? 1 : 0),
+})
+
+const scard = read({
+  name: 'SCARD',
+  summary: 'Number of members of a set',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
+  run: (keyspace, [key]) => count(keyspace.sets.count(key!)),
+})
+
+const smismember = read({
+  name: 'SMISMEMBER',
+  summary: 'Whether a set has each of the members: 1 or 0, in order',
+  usage: 'key member [member …]',
+  redis: { since: '6.2.0', group: 'set', flags: 'fast', reply: 'integers' },
+  since: 3,
+  run: (keyspace, [key, ...members]) => ({
+    kind: 'list',
+    items: members.map(member => ({ value: integerBytes(keyspace.sets.has(key!, member) ? 1 : 0) })),
+  }),
+})
+
+const smove = write({
+  name: 'SMOVE',
+  summary: 'Moves a member to another set in the same slot: 1 if it was there',
+  usage: 'source destination member',
+  keys: 'pair',
+  redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
+  since: 3,
+  run(keyspace, [source, destination, member]) {
+    const { sets } = keyspace
+    if (!keyspace.has(source!)) return count(0)
+    // Both types count, whether there is anything to move or not.
+    sets.count(destination!)
+    if (!sets.has(source!, member!)) return count(0)
+    if (equalBytes(source!, destination!)) return count(1)
+    sets.remove(source!, [member!])
+    sets.add(destination!, [member!])
+    return count(1)
+  },
+})
+
+/** Chance is that of the entry: replicas take the same ones (keys.ts). */
+const spop = write({
+  name: 'SPOP',
+  summary: 'Removes a random member of a set, or count of them, and answers them',
+  usage: 'key [count]',
+  arity: { min: 1, max: 2 },
+  takes: true,
+  redis: {
+    since: '1.0.0',
+    group: 'set',
+    flags: 'fast',
+    reply: args => (args.length === 1 ? 'bulk' : 'set'),
+    check: checkRedisCount,
+  },
+  since: 3,
+  frees: true,
+  check: ([, count]) => void (count === undefined || parseCount(count)),
+  run(keyspace, [key, countText]) {
+    const { sets } = keyspace
+    const members = sets.count(key!)
+    const count = Math.min(members, countText === undefined ? 1 : parseCount(countText))
+    const chosen = count === members ? [...sets.all(key!)] : sets.choose(key!, { count, mayRepeat: false })
+    sets.remove(key!, chosen)
+    return countText === undefined ? valueOrNil(chosen[0]) : nameList(chosen, 'take fewer at once')
+  },
+})
+
+const srandmember = read({
+  name: 'SRANDMEMBER',
+  summary: 'A random member of a set, or count of them; they may repeat if count is negative',
+  usage: 'key [count]',
+  arity: { min: 1, max: 2 },
+  redis: { since: '1.0.0', group: 'set', reply: args => (args.length === 1 ? 'bulk' : 'array') },
+  since: 3,
+  check: ([, count]) => void (count === undefined || readChoice(count)),
+  run(keyspace, [key, count]) {
+    if (count === undefined) return valueOrNil(keyspace.sets.choose(key!, { count: 1, mayRepeat: false })[0])
+    return nameList(keyspace.sets.choose(key!, readChoice(count)), 'ask for fewer')
+  },
+})
+
+const sinter = setAlgebra('SINTER', inter)
+
+const sunion = setAlgebra('SUNION', allOf)
+
+const sdiff = setAlgebra('SDIFF', diff)
+
+const sinterstore = storedSetAlgebra('SINTERSTORE', inter)
+
+const sunionstore = storedSetAlgebra('SUNIONSTORE', allOf)
+
+const sdiffstore = storedSetAlgebra('SDIFFSTORE', diff)
+
+const sintercard = read({
+  name: 'SINTERCARD',
+  summary: 'How many members all of the sets have; counts no further than LIMIT',
+  usage: 'numkeys key [key …] [LIMIT limit]',
+  keys: 'counted',
+  redis: { since: '7.0.0', group: 'set', reply: 'integer' },
+  since: 3,
+  across: 'read',
+  check: args => void parseSintercard(args),
+  run(keyspace, args) {
+    const { keys, limit } = parseSintercard(args)
+    let found = 0
+    for (const _ of intersection(keyspace, keys)) if (++found === limit) break
+    return count(found)
+  },
+})
+
+/** Throws SYNTAX. */
+function parseSintercard(args: readonly Bytes[]) {
+  const { keys, rest } = readCountedKeys(args, "Number of keys can't be greater than number of args")
+  return { keys, limit: readLimit(rest) }
+}
+
+export const setCommands = [
+  sadd,
+  srem,
+  smembers,
+  sismember,
+  scard,
+  sscan,
+  smismember,
+  smove,
+  spop,
+  srandmember,
+  sinter,
+  sunion,
+  sdiff,
+  sinterstore,
+  sunionstore,
+  sdiffstore,
+  sintercard,
+]

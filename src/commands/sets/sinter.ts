@@ -1,3 +1,0 @@
-import { inter, setAlgebra } from '../shared/set-algebra.ts'
-
-export const sinter = setAlgebra('SINTER', inter)

@@ -1,3 +1,0 @@
-import { inter, storedSetAlgebra } from '../shared/set-algebra.ts'
-
-export const sinterstore = storedSetAlgebra('SINTERSTORE', inter)

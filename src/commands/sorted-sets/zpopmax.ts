@@ -1,3 +1,0 @@
-import { popMembersCommand } from '../shared/pop-members.ts'
-
-export const zpopmax = popMembersCommand('ZPOPMAX', 'highest')

@@ -1,3 +1,0 @@
-import { popMembersCommand } from '../shared/pop-members.ts'
-
-export const zpopmin = popMembersCommand('ZPOPMIN', 'lowest')

@@ -1,4 +1,0 @@
-import { milliseconds } from '../shared/expiry.ts'
-import { setWithExpiry } from '../shared/set-with-expiry.ts'
-
-export const psetex = setWithExpiry('PSETEX', milliseconds, 'milliseconds')

@@ -1,0 +1,326 @@
+/** String commands. SET and LCS have their own files. */
+
+import { RoundhouseError } from '../../errors.ts'
+import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { type Command, read, write } from '../command.ts'
+import {
+  absoluteMs,
+  expiryUnits,
+  milliseconds,
+  parseExpiry,
+  readAbsoluteMs,
+  seconds,
+} from '../shared/expiry.ts'
+import { addFloat, readFloat } from '../shared/float.ts'
+import { increment } from '../shared/increment.ts'
+import { int64Min, integerBytes, parseAmount } from '../shared/integer.ts'
+import { parseIndex } from '../shared/lists.ts'
+import { refuseFloat, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
+import { placeItems } from '../shared/scatter.ts'
+import { setWithExpiry } from '../shared/set-with-expiry.ts'
+import { lcs } from './lcs.ts'
+import { set } from './set.ts'
+
+export const get = read({
+  name: 'GET',
+  summary: "The key's value",
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'string', flags: 'fast', reply: 'bulk' },
+  run: (keyspace, [key]) => valueOrNil(keyspace.getString(key!)),
+})
+
+const getrev = read({
+  name: 'GETREV',
+  summary: "The key's value and the revision of its last change",
+  usage: 'key',
+  since: 3,
+  run(keyspace, [key]) {
+    const value = keyspace.getString(key!)
+    if (value === undefined) return nil
+    return { kind: 'list', items: [{ value }, { value: integerBytes(keyspace.revisionOf(key!)!) }] }
+  },
+})
+
+const getdel = write({
+  name: 'GETDEL',
+  summary: "The key's value; the key is deleted",
+  usage: 'key',
+  takes: true,
+  redis: { since: '6.2.0', group: 'string', flags: 'fast', reply: 'bulk' },
+  frees: true,
+  run(keyspace, [key]) {
+    const value = keyspace.getString(key!)
+    if (value === undefined) return nil
+    keyspace.deleteKey(key!)
+    return valueOrNil(value)
+  },
+})
+
+const mset = write({
+  name: 'MSET',
+  summary: 'Sets keys; atomic among keys of one hash tag only',
+  usage: 'key value [key value …]',
+  keys: 'alternate',
+  redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'ok' },
+  gather: () => done,
+  run(keyspace, args) {
+    for (let i = 0; i < args.length; i += 2) keyspace.putString(args[i]!, args[i + 1]!, null)
+    return done
+  },
+})
+
+const mget = read({
+  name: 'MGET',
+  summary: 'The values of keys, in order; nothing for a key that is missing or no string',
+  usage: 'key [key …]',
+  keys: 'all',
+  redis: { since: '1.0.0', group: 'string', flags: 'fast', reply: 'array' },
+  gather: placeItems,
+  run: (keyspace, keys) =>
+    valueList(
+      keys.map(key => keyspace.getIfString(key)),
+      'ask for fewer keys at once',
+    ),
+})
+
+const append = write({
+  name: 'APPEND',
+  summary: "Appends to the key's value; answers its new length in bytes",
+  usage: 'key value',
+  redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  run(keyspace, [key, tail]) {
+    const old = keyspace.getString(key!)
+    const length = old?.length ?? 0
+    const bytes = length + tail!.length
+    const max = keyspace.limits.valueBytesMax
+    if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what: 'value', bytes, max })
+    const value = new Uint8Array(bytes)
+    if (old !== undefined) value.set(old)
+    value.set(tail!, length)
+    keyspace.putString(key!, value, 'keep')
+    return count(bytes)
+  },
+})
+
+const strlen = read({
+  name: 'STRLEN',
+  summary: "Length of the key's value in bytes; 0 without the key",
+  usage: 'key',
+  redis: { since: '2.2.0', group: 'string', flags: 'fast', reply: 'integer' },
+  run: (keyspace, [key]) => count(keyspace.getString(key!)?.length ?? 0),
+})
+
+export const incr = write({
+  name: 'INCR',
+  summary: 'Adds one to an integer',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  run: (keyspace, [key]) => increment(keyspace, key!, 1n),
+})
+
+const incrby = write({
+  name: 'INCRBY',
+  summary: 'Adds to an integer',
+  usage: 'key amount',
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  check: args => void parseAmount(args[1]!),
+  run: (keyspace, [key, amount]) => increment(keyspace, key!, parseAmount(amount!)),
+})
+
+const decr = write({
+  name: 'DECR',
+  summary: 'Subtracts one from an integer',
+  usage: 'key',
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  run: (keyspace, [key]) => increment(keyspace, key!, -1n),
+})
+
+const decrby = write({
+  name: 'DECRBY',
+  summary: 'Subtracts from an integer',
+  usage: 'key amount',
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  check(args) {
+    // Its negation is no 64-bit integer; Redis refuses it whatever it would be taken from.
+    if (parseAmount(args[1]!) === int64Min)
+      throw new RoundhouseError('OVERFLOW', { what: `-(${int64Min})`, words: 'decrement would overflow' })
+  },
+  run: (keyspace, [key, amount]) => increment(keyspace, key!, -parseAmount(amount!)),
+})
+
+const setnx = write({
+  name: 'SETNX',
+  summary: 'Sets a key only if it is missing: 1 if it was',
+  usage: 'key value',
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
+  since: 3,
+  run(keyspace, [key, value]) {
+    if (keyspace.has(key!)) return count(0)
+    keyspace.putString(key!, value!, null)
+    return count(1)
+  },
+})
+
+const setex = setWithExpiry('SETEX', seconds, 'seconds')
+
+const psetex = setWithExpiry('PSETEX', milliseconds, 'milliseconds')
+
+const getset = write({
+  name: 'GETSET',
+  summary: 'Sets a key and answers the value that it had',
+  usage: 'key value',
+  takes: true,
+  redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
+  since: 3,
+  run(keyspace, [key, value]) {
+    const old = keyspace.getString(key!)
+    keyspace.putString(key!, value!, null)
+    return valueOrNil(old)
+  },
+})
+
+/** In an entry an expiry is PXAT, whichever way it was given. */
+const getex = write({
+  name: 'GETEX',
+  isReplyLong: true,
+  summary: "The key's value; sets or removes its expiry",
+  usage: 'key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]',
+  arity: { min: 1, max: 3 },
+  redis: { since: '6.2.0', group: 'string', flags: 'fast', reply: 'bulk' },
+  since: 3,
+  check(args) {
+    const option = optionOf(args)
+    if (option !== null && option !== 'PERSIST') parseExpiry('getex', args[2]!)
+  },
+  prepare(args, { wallMs }) {
+    const option = optionOf(args)
+    if (option === null || option === 'PERSIST') return args
+    const expiresAtMs = absoluteMs('getex', parseExpiry('getex', args[2]!), expiryUnits[option]!, wallMs)
+    return [args[0]!, fromLatin1('PXAT'), integerBytes(expiresAtMs)]
+  },
+  run(keyspace, args) {
+    const [key] = args as [Bytes]
+    const value = keyspace.getString(key)
+    if (value === undefined) return nil
+    const option = optionOf(args)
+    if (option === 'PERSIST') {
+      if (keyspace.expiryOf(key) !== null) keyspace.setExpiry(key, null)
+    } else if (option !== null) keyspace.setExpiry(key, readAbsoluteMs(args[2]!))
+    return valueOrNil(value)
+  },
+})
+
+/** Throws SYNTAX. */
+function optionOf(args: readonly Bytes[]): string | null {
+  if (args.length === 1) return null
+  const option = toLatin1(args[1]!).toUpperCase()
+  const isKnown = args.length === 2 ? option === 'PERSIST' : Object.hasOwn(expiryUnits, option)
+  return isKnown ? option : refuseSyntax('one expiry with its time, or PERSIST')
+}
+
+const getrange = read({
+  name: 'GETRANGE',
+  summary: "Bytes start to end of the key's value, both included; -1 is the last",
+  usage: 'key start end',
+  redis: { since: '2.4.0', group: 'string', reply: 'bulk' },
+  since: 3,
+  check(args) {
+    parseIndex(args[1]!)
+    parseIndex(args[2]!)
+  },
+  run(keyspace, [key, startText, endText]) {
+    const value = keyspace.getString(key!) ?? emptyBytes
+    const [start, end] = [parseIndex(startText!), parseIndex(endText!)]
+    const length = value.length
+    const from = Math.max(0, start < 0 ? length + start : start)
+    // An end before the beginning is the first byte, as in Redis, but where both are counted from the end.
+    const to = start < 0 && end < 0 && start > end ? 0 : Math.max(0, end < 0 ? length + end : end) + 1
+    return { kind: 'value', value: value.subarray(from, Math.max(from, to)) }
+  },
+})
+
+const substr: Command = {
+  ...getrange,
+  name: 'SUBSTR',
+  summary: 'The old name of GETRANGE',
+  redis: { ...getrange.redis!, since: '1.0.0' },
+}
+
+const setrange = write({
+  name: 'SETRANGE',
+  summary: "Overwrites the key's value from an offset on, padded with zeros; answers its length",
+  usage: 'key offset value',
+  redis: { since: '2.2.0', group: 'string', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  check([, offset]) {
+    if (parseAmount(offset!) < 0n) refuseOptions('offset is out of range')
+  },
+  run(keyspace, [key, offsetText, part]) {
+    const old = keyspace.getString(key!)
+    const length = old?.length ?? 0
+    if (part!.length === 0) return count(length)
+    const offset = parseAmount(offsetText!)
+    if (offset + BigInt(part!.length) > BigInt(keyspace.limits.valueBytesMax))
+      refuseOptions('string exceeds maximum allowed size (proto-max-bulk-len)')
+    const value = new Uint8Array(Math.max(length, Number(offset) + part!.length))
+    if (old !== undefined) value.set(old)
+    value.set(part!, Number(offset))
+    keyspace.putString(key!, value, 'keep')
+    return count(value.length)
+  },
+})
+
+const incrbyfloat = write({
+  name: 'INCRBYFLOAT',
+  summary: 'Adds to a decimal number, 0 if it is missing; answers the new one',
+  usage: 'key increment',
+  redis: { since: '2.6.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
+  since: 3,
+  check: ([, increment]) => void readFloat(increment!),
+  run(keyspace, [key, increment]) {
+    const value = addFloat(keyspace.getString(key!), increment!, refuseFloat)
+    keyspace.putString(key!, value, 'keep')
+    return { kind: 'value', value }
+  },
+})
+
+const msetnx = write({
+  name: 'MSETNX',
+  summary: 'Sets keys of one slot if none of them exists: 1 if it did',
+  usage: 'key value [key value …]',
+  keys: 'alternate',
+  redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'integer' },
+  since: 3,
+  run(keyspace, args) {
+    for (let i = 0; i < args.length; i += 2) if (keyspace.has(args[i]!)) return count(0)
+    for (let i = 0; i < args.length; i += 2) keyspace.putString(args[i]!, args[i + 1]!, null)
+    return count(1)
+  },
+})
+
+export const stringCommands = [
+  set,
+  get,
+  getrev,
+  getdel,
+  mset,
+  mget,
+  append,
+  strlen,
+  incr,
+  incrby,
+  decr,
+  decrby,
+  setnx,
+  setex,
+  psetex,
+  getset,
+  getex,
+  getrange,
+  substr,
+  setrange,
+  incrbyfloat,
+  msetnx,
+  lcs,
+]
