@@ -23,6 +23,7 @@ import { dueLookMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
 import { ThingWatches } from './geo/watches.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
+import { callPeer } from './peer-methods.ts'
 import { PeerRequests } from './peer-requests.ts'
 import type {
   Call,
@@ -248,10 +249,12 @@ export class Node implements Service, PeerService {
       controller: this.controller,
       membership: this.membership,
       verifier: this.verifier,
-      answerers: [
-        ...[this.streams, this.copies, this.watches, this.movements, this.figures],
-        this.promptExpiry,
-      ],
+      figures: this.figures,
+      copies: this.copies,
+      streams: this.streams,
+      watches: this.watches,
+      movements: this.movements,
+      promptExpiry: this.promptExpiry,
       isRegisterCurrent: () => this.isReady && !this.heartbeats.isRegisterStale(),
     })
     peers.onRefused(node => host.refused(node))
@@ -361,8 +364,7 @@ export class Node implements Service, PeerService {
   private reportFailure(node: string, group: number, receiver: number): void {
     const address = this.nodes.addressOf(node)
     if (address === null) return
-    const body = JSON.stringify({ group, receiver })
-    this.options.peers.ask(address, 'snapshot-failed', body, askTimeoutMs).catch(() => {
+    callPeer(this.options.peers, address, 'snapshot-failed', { group, receiver }, askTimeoutMs).catch(() => {
       // The sender notices by itself when the copy is not read any more.
     })
   }

@@ -3,36 +3,87 @@ import { type JoinRequest, metaCommands } from '../metadata/commands.ts'
 import { levelOfNode } from '../metadata/feature-level.ts'
 import { expectedOf, type RegisteredNode } from '../metadata/metadata.ts'
 import type { Host } from '../shard/host.ts'
+import type { ShardCopies } from './backup/shard-copies.ts'
 import type { Controller } from './cluster/controller.ts'
-import type { ClusterAnswer, JoinAnswer, Membership } from './cluster/membership.ts'
-import type { DigestRequest, Verifier } from './cluster/verifier.ts'
+import type { Membership } from './cluster/membership.ts'
+import type { Figures } from './cluster/metrics.ts'
+import type { Verifier } from './cluster/verifier.ts'
+import {
+  type ClusterAnswer,
+  isPeerMethod,
+  type JoinAnswer,
+  type PeerMethod,
+  type PeerRequest,
+  type PeerResponse,
+  parsePeerRequest,
+} from './peer-methods.ts'
 import type { Identity } from './ports.ts'
+import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
+import type { Streams } from './streams/streams.ts'
+import type { Watches } from './watch/watches.ts'
 
-/** Answers a method of its own, or gives null for one that it does not know. */
-interface Answerer {
-  answer(method: string, request: unknown): Promise<unknown> | null
+type Handlers = {
+  readonly [Name in PeerMethod]: (
+    request: PeerRequest<Name>,
+    from: Identity,
+  ) => PeerResponse<Name> | Promise<PeerResponse<Name>>
 }
+
+/** The methods that a node may call before it is a member. */
+const openMethods: ReadonlySet<string> = new Set<PeerMethod>(['cluster', 'join'])
 
 interface PeerRequestsOptions {
   readonly host: Host
   readonly controller: Controller
   readonly membership: Membership
   readonly verifier: Verifier
-  readonly answerers: readonly Answerer[]
+  readonly figures: Figures
+  readonly copies: ShardCopies
+  readonly streams: Streams
+  readonly watches: Watches
+  readonly movements: Watches
+  readonly promptExpiry: PromptExpiry
   /** Whether this node's register shows all members. */
   readonly isRegisterCurrent: () => boolean
 }
 
-/**
- * The requests of other nodes, JSON in and out, and the check of who may send them. Strangers may ask for the cluster's id and
- * to join; everything else is for members.
- */
+/** The server side of `peer-methods.ts`: checks who is calling, and runs the method's handler. */
 export class PeerRequests {
   private readonly options: PeerRequestsOptions
+  private readonly handlers: Handlers
 
   constructor(options: PeerRequestsOptions) {
     this.options = options
+    const { host, controller, verifier, copies } = options
+    this.handlers = {
+      cluster: (_, from) => this.clusterFor(from),
+      join: (request, from) => this.join(request, from),
+      meta: ({ command, request }) => {
+        if (!metaCommands.has(command)) throw new RoundhouseError('UNKNOWN_COMMAND', { command })
+        return controller.execute(command, request, 1)
+      },
+      figures: ({ after }) => options.figures.own(after),
+
+      transfer: ({ group, to }) => controller.transfer(group, to),
+      'snapshot-failed': ({ group, receiver }) => {
+        const replica = host.group(group)
+        if (replica?.isLeader) host.snapshotter.failed(replica, receiver)
+      },
+      verify: ({ group }) => verifier.verify(group, 1),
+      digest: request => verifier.digestAt(request),
+      odd: request => verifier.halt(request),
+
+      cut: ({ step }) => copies.cutHere(step),
+      'copy-shard': ({ shard, index }) => copies.makeHere(shard, index ?? null),
+      'drop-copy': ({ id }) => copies.release(id),
+
+      'STREAM.WAIT': request => options.streams.serveWait(request),
+      'WATCH.READ': request => options.watches.serveRead(request),
+      'WATCH.THINGS': request => options.movements.serveRead(request),
+
+      'KEYS.HEARD': () => options.promptExpiry.noteRemoteListeners(),
+    }
   }
 
   /** Throws when the node may not send Raft messages. */
@@ -65,55 +116,18 @@ export class PeerRequests {
   }
 
   async answer(from: Identity, method: string, body: string): Promise<string> {
-    const request = parse(body)
-    if (method === 'cluster') return JSON.stringify(this.clusterFor(from))
-    if (method === 'join') {
-      const joiner = request as JoinRequest
-      // A certificate is valid for one node only.
-      if (joiner.nodeId !== from.nodeId)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: 'join request',
-          accepted: 'the asker’s own id',
-        })
-      return JSON.stringify(await this.join(joiner))
+    if (!openMethods.has(method)) {
+      // This node may be a member that lost its volume. The error is transient, so the caller tries another node.
+      requireJoined(this.options.membership.clusterId)
+      this.checkCluster(from.clusterId)
     }
-    // It may have been a member that lost its volume: the caller asks another node soon.
-    requireJoined(this.options.membership.clusterId)
-    this.checkCluster(from.clusterId)
-    const answer = await this.answerMember(method, request)
-    return answer === undefined ? '{}' : JSON.stringify(answer)
+    if (!isPeerMethod(method)) throw new RoundhouseError('UNKNOWN_COMMAND', { command: method })
+    const response = await this.handle(method, body, from)
+    return response === undefined ? '{}' : JSON.stringify(response)
   }
 
-  private async answerMember(method: string, request: object): Promise<unknown> {
-    const { host, controller, verifier, answerers } = this.options
-    switch (method) {
-      case 'meta': {
-        const { command, request: inner } = request as { command: string; request: unknown }
-        if (!metaCommands.has(command)) throw new RoundhouseError('UNKNOWN_COMMAND', { command })
-        return controller.execute(command, inner, 1)
-      }
-      case 'verify':
-        return verifier.verify((request as { group: number }).group, 1)
-      case 'digest':
-        return verifier.digestAt(request as DigestRequest)
-      case 'odd':
-        return verifier.halt(request as DigestRequest)
-      case 'transfer': {
-        const { group, to } = request as { group: number; to: string }
-        return controller.transfer(group, to)
-      }
-      case 'snapshot-failed': {
-        const { group, receiver } = request as { group: number; receiver: number }
-        const replica = host.group(group)
-        if (replica?.isLeader) host.snapshotter.failed(replica, receiver)
-        return
-      }
-    }
-    for (const answerer of answerers) {
-      const answer = answerer.answer(method, request)
-      if (answer !== null) return answer
-    }
-    throw new RoundhouseError('UNKNOWN_COMMAND', { command: method })
+  private handle<Name extends PeerMethod>(name: Name, body: string, from: Identity): unknown {
+    return this.handlers[name](parsePeerRequest(name, body), from)
   }
 
   private clusterFor(from: Identity): ClusterAnswer {
@@ -123,16 +137,16 @@ export class PeerRequests {
     return { clusterId: membership.clusterId, hasLeft }
   }
 
-  private async join(request: JoinRequest): Promise<JoinAnswer> {
+  private async join(request: JoinRequest, from: Identity): Promise<JoinAnswer> {
     const { controller, membership } = this.options
-    requireJoined(this.options.membership.clusterId)
     const { nodeId, storeId, peerAddress, clientAddress, zone } = request
-    for (const field of [nodeId, storeId, peerAddress, clientAddress, zone])
-      if (typeof field !== 'string' || field.length > 300)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: 'join request',
-          accepted: 'node, store, addresses, zone',
-        })
+    // A certificate is valid for one node only.
+    if (nodeId !== from.nodeId)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'join request',
+        accepted: 'the caller’s own node ID',
+      })
+    requireJoined(membership.clusterId)
     const expected = expectedOf(request.expected)
     const level = levelOfNode(request)
     const joiner: JoinRequest = { nodeId, storeId, peerAddress, clientAddress, zone, level, expected }
@@ -140,12 +154,4 @@ export class PeerRequests {
     const nodes = controller.register?.nodes.filter(each => each.state !== 'left') ?? []
     return { clusterId: membership.clusterId!, node, nodes }
   }
-}
-
-function parse(body: string): object {
-  try {
-    const value: unknown = JSON.parse(body)
-    if (typeof value === 'object' && value !== null) return value
-  } catch {}
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'question', accepted: 'a JSON object' })
 }

@@ -51,8 +51,8 @@ import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
 import { WarmSegments } from '../../src/log/warm-segments.ts'
 import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
+import { parsePeerRequest } from '../../src/node/peer-methods.ts'
 import { encodeBatch, produceLimits } from '../../src/node/streams/batch.ts'
-import { readWaitRequest } from '../../src/node/streams/tails.ts'
 import { openLogs, recordPartPlace } from '../../src/storage/record-logs.ts'
 import { scrubRecords } from '../../src/storage/record-scrub.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
@@ -453,7 +453,10 @@ const waitRequests: Family = {
         // The node refuses what is no object before it looks who is to answer.
         if (typeof given !== 'object' || given === null) return 'refused'
         return decodes(['INVALID_ARGUMENT'], () => {
-          const { shard, id, partition, offset, timeoutMs } = readWaitRequest(given)
+          const { shard, id, partition, offset, timeoutMs } = parsePeerRequest(
+            'STREAM.WAIT',
+            JSON.stringify(given),
+          )
           for (const number of [shard, id, partition, offset, timeoutMs])
             if (!Number.isSafeInteger(number) || number < 0) throw new Error(`${number} is taken`)
         })

@@ -5,7 +5,8 @@ import { CopyStreamRequest } from '../../src/gen/roundhouse/v1/streams.ts'
 import { WatchRequest, WatchResponse } from '../../src/gen/roundhouse/v1/watch.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
-import { readAnswer, readChangesRequest } from '../../src/node/watch/changes-request.ts'
+import { parsePeerRequest } from '../../src/node/peer-methods.ts'
+import { readAnswer } from '../../src/node/watch/changes-request.ts'
 import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
 import { WatchHandlers, watchMethods } from '../../src/wire/grpc/watch.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
@@ -47,7 +48,9 @@ const questions: Family = {
       run: each => {
         if (each.below(2) === 0) {
           try {
-            return readAnswer(Buffer.from(answers.next(each)).toString('utf8')) === null ? 'refused' : 'taken'
+            return readAnswer(JSON.parse(Buffer.from(answers.next(each)).toString('utf8'))) === null
+              ? 'refused'
+              : 'taken'
           } catch {
             return 'refused'
           }
@@ -56,7 +59,7 @@ const questions: Family = {
         // The node refuses what is no object before it looks who is to answer.
         if (typeof given !== 'object' || given === null) return 'refused'
         return decodes(['INVALID_ARGUMENT'], () => {
-          const { shard, after, bytesMax, waitMs } = readChangesRequest(given)
+          const { shard, after, bytesMax, waitMs } = parsePeerRequest('WATCH.READ', JSON.stringify(given))
           for (const number of [shard, Math.max(0, after), bytesMax, waitMs])
             if (!Number.isSafeInteger(number) || number < 0) throw new Error(`${number} is taken`)
         })

@@ -7,16 +7,17 @@ import { metaGroup } from '../../metadata/metadata.ts'
 import type { Snapshot } from '../../shard/ports.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
+import {
+  type CutStep,
+  callPeer,
+  type LedCut,
+  type PeerMethod,
+  type PeerRequest,
+  type PeerResponse,
+} from '../peer-methods.ts'
 import type { BackupRecord, ClusterCut, CopyService, ShardCopy, ShardCut, Transfer } from '../ports.ts'
 import { requireAddress, requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
-
-/** prepare: checkpoints now, so that the next are short · hold: from now on nothing is begun · mark: the cut · release: go on */
-type CutStep = 'prepare' | 'hold' | 'mark' | 'release'
-
-interface LedCut extends ShardCut {
-  readonly shard: number
-}
 
 interface Held {
   readonly snapshot: Snapshot
@@ -88,7 +89,7 @@ export class ShardCopies implements CopyService {
     const marks = await (async () => {
       try {
         await all('hold')
-        return (await all('mark')) as LedCut[][]
+        return await all('mark')
       } finally {
         await all('release').catch(() => undefined)
       }
@@ -103,7 +104,7 @@ export class ShardCopies implements CopyService {
     return { shards, heldMs }
   }
 
-  private async cutHere(step: CutStep): Promise<readonly LedCut[]> {
+  async cutHere(step: CutStep): Promise<readonly LedCut[]> {
     const { host, nodeId, clock } = this.options
     if (step === 'prepare') await host.checkpointer.checkpointAll(clock.now() + prepareMsMax)
     else if (step === 'hold') host.hold(holdMsMax)
@@ -132,21 +133,10 @@ export class ShardCopies implements CopyService {
       })
     if (cut !== null) {
       if (cut.node === this.options.nodeId) return this.makeHere(shard, cut.index)
-      return this.askOther(
-        cut.node,
-        'copy-shard',
-        { shard, index: cut.index },
-        copyMsMax,
-      ) as Promise<ShardCopy>
+      return this.askOther(cut.node, 'copy-shard', { shard, index: cut.index }, copyMsMax)
     }
     if (this.options.host.group(shard)?.isLeader) return this.makeHere(shard)
-    return this.askOther(
-      this.options.leaderOf(shard),
-      'copy-shard',
-      { shard },
-      copyMsMax,
-      shard,
-    ) as Promise<ShardCopy>
+    return this.askOther(this.options.leaderOf(shard), 'copy-shard', { shard }, copyMsMax, shard)
   }
 
   async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
@@ -197,18 +187,6 @@ export class ShardCopies implements CopyService {
     return held.snapshot.read(part, position, length)
   }
 
-  /** What other nodes ask; null: something else. */
-  answer(method: string, request: unknown): Promise<unknown> | null {
-    if (method === 'cut') return this.cutHere((request as { step: CutStep }).step)
-    if (method === 'copy-shard') {
-      const { shard, index } = request as { shard: unknown; index?: unknown }
-      return this.makeHere(Number(shard), index === undefined ? null : Number(index))
-    }
-    if (method !== 'drop-copy') return null
-    this.release(String((request as { id: unknown }).id))
-    return Promise.resolve({})
-  }
-
   dropIdle(): void {
     const now = this.options.clock.now()
     for (const [id, { usedAtMs }] of this.copies) if (now - usedAtMs > idleMsMax) this.release(id)
@@ -219,12 +197,12 @@ export class ShardCopies implements CopyService {
     for (const id of [...this.copies.keys()]) this.release(id)
   }
 
-  private release(id: string): void {
+  release(id: string): void {
     this.copies.get(id)?.snapshot.release()
     this.copies.delete(id)
   }
 
-  private async makeHere(shard: number, at: number | null = null): Promise<ShardCopy> {
+  async makeHere(shard: number, at: number | null = null): Promise<ShardCopy> {
     const { host, nodeId, clock } = this.options
     const replica = host.group(shard)
     if (replica === undefined || (at === null && !replica.isLeader))
@@ -279,23 +257,16 @@ export class ShardCopies implements CopyService {
     }
   }
 
-  private async askOther(
+  private async askOther<Name extends PeerMethod>(
     node: string | null,
-    method: string,
-    request: unknown,
+    method: Name,
+    request: PeerRequest<Name>,
     ms: number,
     shard = 0,
-  ): Promise<unknown> {
+  ): Promise<PeerResponse<Name>> {
     const { nodeId, peers } = this.options
     if (node === null || node === nodeId)
       throw new RoundhouseError('NOT_LEADER', { shard, leader: null, address: null })
-    return JSON.parse(
-      await peers.ask(
-        requireAddress(node, this.options.addressOf(node)),
-        method,
-        JSON.stringify(request),
-        ms,
-      ),
-    ) as unknown
+    return callPeer(peers, requireAddress(node, this.options.addressOf(node)), method, request, ms)
   }
 }

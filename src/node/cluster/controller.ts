@@ -19,6 +19,7 @@ import {
 import { encodeChange } from '../../shard/configuration.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
+import { callPeer } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
 import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer.ts'
@@ -351,15 +352,13 @@ export class Controller {
       else {
         const address = addressOf(from)
         if (address === null) continue
-        peers
-          .ask(address, 'transfer', JSON.stringify({ group: shard, to }), metaTimeoutMs)
-          .catch((error: Error) => {
-            this.options.log.debug('leadership transfer not requested', {
-              group: shard,
-              to,
-              error: error.message,
-            })
+        callPeer(peers, address, 'transfer', { group: shard, to }, metaTimeoutMs).catch((error: Error) => {
+          this.options.log.debug('leadership transfer not requested', {
+            group: shard,
+            to,
+            error: error.message,
           })
+        })
       }
     }
   }
@@ -408,10 +407,9 @@ export class Controller {
     const replica = host.group(metaGroup)
     if (replica?.isLeader) return this.executeHere(replica, command, request)
     if (hops === 0) {
-      const body = JSON.stringify({ command, request })
       for (const address of this.metaAddresses(replica)) {
         try {
-          return JSON.parse(await peers.ask(address, 'meta', body, metaTimeoutMs)) as Answer
+          return (await callPeer(peers, address, 'meta', { command, request }, metaTimeoutMs)) as Answer
         } catch (error) {
           if (!mayAskAnother(error)) throw error
         }

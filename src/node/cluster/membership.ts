@@ -6,24 +6,13 @@ import { levelOfNode } from '../../metadata/feature-level.ts'
 import { differencesOf, metaGroup, type RegisteredNode } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/host.ts'
 import type { NodeOptions } from '../node-options.ts'
+import { callPeer } from '../peer-methods.ts'
 import { type Controller, isTransient } from './controller.ts'
 
 /**
  * How a node comes into a cluster: it founds one, joins one, or is a member already; and how it learns of its removal. Which
  * cluster a directory belongs to is decided once and noted durably before anything is promised in it.
  */
-export interface ClusterAnswer {
-  /** null: the node that answers belongs to none. */
-  readonly clusterId: string | null
-  /** The asker was removed from the cluster: what happened after that does not reach it any more. */
-  readonly hasLeft: boolean
-}
-
-export interface JoinAnswer {
-  readonly clusterId: string
-  readonly node: RegisteredNode
-  readonly nodes: readonly RegisteredNode[]
-}
 
 /** A member asks now and then whether it was removed while it was down; a leaving one with every heartbeat. */
 const heartbeatsBetweenRemovalChecks = 10
@@ -99,13 +88,13 @@ export class Membership {
    * answer is ignored, and so is a foreign one beside one of this cluster: addresses are reused.
    */
   async checkSeeds(): Promise<void> {
-    const asked = this.seeds().map(seed => this.options.peers.ask(seed, 'cluster', '{}', askTimeoutMs))
+    const asked = this.seeds().map(seed => callPeer(this.options.peers, seed, 'cluster', {}, askTimeoutMs))
     const answers = await Promise.allSettled(asked)
     const ours = this.clusterId
     let stranger: string | null = null
     for (const answer of answers) {
       if (answer.status === 'rejected') return
-      const theirs = (JSON.parse(answer.value) as ClusterAnswer).clusterId
+      const theirs = answer.value.clusterId
       if (theirs === ours) return
       stranger ??= theirs
     }
@@ -150,8 +139,7 @@ export class Membership {
       for (const seed of seeds) {
         if (knowNone.has(seed)) continue
         try {
-          const answer = await this.options.peers.ask(seed, 'cluster', '{}', askTimeoutMs)
-          const { clusterId } = JSON.parse(answer) as ClusterAnswer
+          const { clusterId } = await callPeer(this.options.peers, seed, 'cluster', {}, askTimeoutMs)
           if (clusterId !== null) return false
           knowNone.add(seed)
         } catch (error) {
@@ -226,13 +214,13 @@ export class Membership {
       await this.resolveName(round)
       for (const seed of this.ways()) {
         try {
-          const answer = await options.peers.ask(
+          const { clusterId, node, nodes } = await callPeer(
+            options.peers,
             seed,
             'join',
-            JSON.stringify(this.joinRequest()),
+            this.joinRequest(),
             askTimeoutMs,
           )
-          const { clusterId, node, nodes } = JSON.parse(answer) as JoinAnswer
           if (this.clusterId !== null && this.clusterId !== clusterId)
             throw new RoundhouseError('WRONG_CLUSTER', { ours: this.clusterId, theirs: clusterId })
           this.setCluster(clusterId)
@@ -341,9 +329,9 @@ export class Membership {
   checkRemoval(address: string, heartbeat: number): void {
     const own = this.controller.register?.nodes.find(node => node.nodeId === this.options.nodeId)
     if (own?.state !== 'leaving' && heartbeat % heartbeatsBetweenRemovalChecks !== 1) return
-    this.options.peers.ask(address, 'cluster', '{}', askTimeoutMs).then(
+    callPeer(this.options.peers, address, 'cluster', {}, askTimeoutMs).then(
       answer => {
-        if ((JSON.parse(answer) as ClusterAnswer).hasLeft) this.parent.onLeft()
+        if (answer.hasLeft) this.parent.onLeft()
         else this.wasMember = true
       },
       () => {

@@ -11,6 +11,7 @@ import type { CommandTable } from '../../commands/machine/machine.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
 import type { Register } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'
+import { callPeer } from '../peer-methods.ts'
 import type { FigureService, NodeFigures, Peers, RingLayout } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import type { Router } from '../routing/router.ts'
@@ -81,12 +82,7 @@ export class Figures implements FigureService {
     const { nodeId, peers, addressOf } = this.options
     if (node === nodeId) return this.own(after)
     const address = requireAddress(node, addressOf(node))
-    return JSON.parse(await peers.ask(address, 'figures', JSON.stringify({ after }), askTimeoutMs))
-  }
-
-  answer(method: string, request: unknown): Promise<unknown> | null {
-    if (method !== 'figures') return null
-    return Promise.resolve(this.own(Number((request as { after?: unknown }).after) || 0))
+    return callPeer(peers, address, 'figures', { after }, askTimeoutMs)
   }
 
   ring(): RingLayout | null {
@@ -114,7 +110,7 @@ export class Figures implements FigureService {
     return this.layout
   }
 
-  private own(after: number): NodeFigures {
+  own(after: number): NodeFigures {
     const missing = Math.min(Math.max(0, this.second - after), this.rows.length)
     return {
       second: this.second,

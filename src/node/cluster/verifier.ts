@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica.ts'
+import { callPeer, type DigestAnswer, type DigestRequest } from '../peer-methods.ts'
 import type { ReplicaDigest, VerifyResult } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 
@@ -15,21 +16,6 @@ export interface VerifierOptions extends NodeContext {
   /** Between two verifications of a shard by itself, ms; 0: never. */
   readonly intervalMs: number
 }
-
-export interface DigestRequest {
-  readonly group: number
-  readonly replica: number
-  readonly index: number
-}
-
-export type DigestAnswer =
-  | { readonly state: 'given'; readonly digest: RowsDigest }
-  /** Not applied, or not checkpointed yet. */
-  | { readonly state: 'waiting' }
-  /** It went past the entry without a digest (a snapshot, a restart), has no such replica, or has quarantined it. */
-  | { readonly state: 'passed' | 'unknown' | 'quarantined' }
-  /** The shard has no leader that could be asked. */
-  | { readonly state: 'silent' }
 
 const askTimeoutMs = 2_000
 const pollMs = 100
@@ -58,8 +44,7 @@ export class Verifier {
     const leader = leaderOf(group)
     const address = leader === null || leader === nodeId || hops > 0 ? null : addressOf(leader)
     if (address === null) throw new RoundhouseError('NOT_LEADER', { shard: group, leader, address: null })
-    const answer = await peers.ask(address, 'verify', JSON.stringify({ group }), 2 * answerMsMax)
-    return JSON.parse(answer) as VerifyResult
+    return callPeer(peers, address, 'verify', { group }, 2 * answerMsMax)
   }
 
   /** One shard at a time, each at its own hour. */
@@ -130,12 +115,8 @@ export class Verifier {
       if (node === nodeId) answer = this.digestAt(request)
       else {
         const address = addressOf(node)
-        const body = JSON.stringify(request)
         if (address === null || isDown(node)) return answer
-        answer = await peers.ask(address, 'digest', body, askTimeoutMs).then(
-          text => JSON.parse(text) as DigestAnswer,
-          () => answer,
-        )
+        answer = await callPeer(peers, address, 'digest', request, askTimeoutMs).catch(() => answer)
       }
       const now = clock.now()
       if (answer.state !== 'silent') heardMs = now
@@ -156,7 +137,7 @@ export class Verifier {
     }
     const address = addressOf(node)
     if (address === null) return
-    await peers.ask(address, 'odd', JSON.stringify({ group, replica, index }), askTimeoutMs).catch(() => {
+    await callPeer(peers, address, 'odd', { group, replica, index }, askTimeoutMs).catch(() => {
       // The next leader finds the same.
     })
   }

@@ -1,4 +1,5 @@
 import { type Clock, sleep } from '../../lib/clock.ts'
+import { callPeer } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 
 /**
@@ -16,7 +17,6 @@ export interface PromptExpiryOptions {
   readonly sweep: () => void
 }
 
-const method = 'KEYS.HEARD'
 const sweepMs = 200
 const tellMs = 1_000
 const believeMs = 3_000
@@ -32,12 +32,10 @@ export class PromptExpiry {
     this.options = options
   }
 
-  /** What other nodes say; null: something else. */
-  answer(asked: string): Promise<void> | null {
-    if (asked !== method) return null
+  /** Another node reports that it has subscribers to key notifications. */
+  noteRemoteListeners(): void {
     this.untilMs = this.options.clock.now() + believeMs
     this.start()
-    return Promise.resolve()
   }
 
   start(): void {
@@ -66,6 +64,6 @@ export class PromptExpiry {
 
   private tell(): void {
     const { others, peers } = this.options
-    for (const address of others()) peers.ask(address, method, '{}', tellMs).catch(() => {})
+    for (const address of others()) callPeer(peers, address, 'KEYS.HEARD', {}, tellMs).catch(() => {})
   }
 }

@@ -1,3 +1,4 @@
+import { callPeer, type PeerMethod, type PeerRequest, type PeerResponse } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 import type { NodeContext } from './context.ts'
 
@@ -26,13 +27,13 @@ export class LongPolls {
   }
 
   /** Asks one of the nodes that have a replica, another with each attempt. null: nobody answered. */
-  async ask(
+  async ask<Name extends PeerMethod>(
     shard: number,
     attempt: number,
-    method: string,
-    body: string,
+    method: Name,
+    request: PeerRequest<Name>,
     timeoutMs: number,
-  ): Promise<string | null> {
+  ): Promise<PeerResponse<Name> | null> {
     const { candidates, addressOf, isSilent, peers } = this.options
     const all = candidates(shard)
     const heard = all.filter(node => !isSilent(node))
@@ -41,13 +42,13 @@ export class LongPolls {
     const address = node === undefined ? null : addressOf(node)
     if (node === undefined || address === null) return null
     return new Promise(resolve => {
-      const settle = (answer: string | null) => {
+      const settle = (answer: PeerResponse<Name> | null) => {
         this.open.delete(question)
         resolve(answer)
       }
       const question = { shard, node, likeliest: all[0], giveUp: () => settle(null) }
       this.open.add(question)
-      peers.ask(address, method, body, timeoutMs).then(settle, () => settle(null))
+      callPeer(peers, address, method, request, timeoutMs).then(settle, () => settle(null))
     })
   }
 

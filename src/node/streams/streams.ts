@@ -29,6 +29,7 @@ import {
 } from '../../metadata/streams.ts'
 import type { Replica } from '../../shard/replica.ts'
 import { isTransient } from '../cluster/controller.ts'
+import type { WaitRequest } from '../peer-methods.ts'
 import {
   type Batch,
   type Call,
@@ -53,7 +54,7 @@ import { AppendQueue } from './append-queue.ts'
 import { checkKeys, encodeBatch, packBatch, partitionOfKeys, produceLimits } from './batch.ts'
 import { goneOf, keeperLimits, StreamKeeper } from './keeper.ts'
 import { named, StreamNames } from './names.ts'
-import { readWaitRequest, StreamTails } from './tails.ts'
+import { StreamTails } from './tails.ts'
 
 /**
  * Streams as wires see them: names become ids by the catalogue (the meta register, which every node follows), a record's
@@ -444,9 +445,9 @@ export class Streams implements StreamService {
     return this.tails.wait(place, offset, timeoutMs, signal)
   }
 
-  /** What other nodes ask; null: nothing of streams. */
-  answer(method: string, request: unknown): Promise<unknown> | null {
-    return method === 'STREAM.WAIT' ? this.tails.answer(readWaitRequest(request)) : null
+  /** Serves the long poll of a node that has no replica of the partition. */
+  serveWait(request: WaitRequest): Promise<{ readonly end: number }> {
+    return this.tails.answer(request)
   }
 
   /** Throws NO_SUCH_STREAM where the stream is gone, though another may have its name. */

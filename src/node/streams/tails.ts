@@ -3,6 +3,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { Host } from '../../shard/host.ts'
 import type { Replica } from '../../shard/replica.ts'
+import type { WaitRequest } from '../peer-methods.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 
@@ -21,12 +22,6 @@ export interface TailPlace {
   /** Of the stream. */
   readonly id: number
   readonly partition: number
-}
-
-/** What one node asks another. */
-export interface WaitRequest extends TailPlace {
-  readonly offset: number
-  readonly timeoutMs: number
 }
 
 export const tailLimits = {
@@ -236,28 +231,9 @@ export class StreamTails {
     const offset = Math.min(...[...waiters].map(waiter => waiter.offset))
     const { askMs, askSlackMs } = tailLimits
     const request: WaitRequest = { shard, id, partition, offset, timeoutMs: askMs }
-    const body = JSON.stringify(request)
-    const answer = await this.questions.ask(shard, attempt, 'STREAM.WAIT', body, askMs + askSlackMs)
-    if (answer === null) return null
-    try {
-      const { end } = JSON.parse(answer) as { end: unknown }
-      return Number.isSafeInteger(end) ? (end as number) : null
-    } catch {
-      return null
-    }
+    const response = await this.questions.ask(shard, attempt, 'STREAM.WAIT', request, askMs + askSlackMs)
+    return response !== null && Number.isSafeInteger(response.end) ? response.end : null
   }
-}
-
-/** Throws INVALID_ARGUMENT. */
-export function readWaitRequest(request: unknown): WaitRequest {
-  const { shard, id, partition, offset, timeoutMs } = request as Record<keyof WaitRequest, unknown>
-  const numbers = [shard, id, partition, offset, timeoutMs]
-  if (!numbers.every(each => Number.isSafeInteger(each) && (each as number) >= 0))
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'question STREAM.WAIT',
-      accepted: 'shard, id, partition, offset and timeoutMs, all integers',
-    })
-  return request as WaitRequest
 }
 
 function nameOf({ id, partition }: TailPlace): string {

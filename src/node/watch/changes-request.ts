@@ -1,4 +1,3 @@
-import { RoundhouseError } from '../../errors.ts'
 import type { Change, Target } from '../../keyspace/watch/changes.ts'
 
 /**
@@ -24,25 +23,16 @@ export interface ChangesAnswer {
   readonly upTo: number
 }
 
-/** Throws INVALID_ARGUMENT. */
-export function readChangesRequest(given: unknown): ChangesRequest {
-  const { shard, after, target, bytesMax, waitMs } = given as Record<keyof ChangesRequest, unknown>
-  const isCount = (each: unknown) => Number.isSafeInteger(each) && (each as number) >= 0
-  const { kind, key, prefix } = (target ?? {}) as Record<string, unknown>
-  const isTarget = kind === 'key' ? typeof key === 'string' : kind === 'prefix' && typeof prefix === 'string'
-  if (![shard, bytesMax, waitMs].every(isCount) || !(isCount(after) || after === -1) || !isTarget)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'request WATCH.READ',
-      accepted: 'shard, after, target, bytesMax and waitMs',
-    })
-  return given as ChangesRequest
+/** A `ChangesAnswer` as it is sent between nodes. */
+export interface ChangesJson extends Omit<ChangesAnswer, 'changes'> {
+  readonly changes: readonly (Omit<Change, 'value'> & { readonly value?: string })[]
 }
 
 /**
  * Keys and values in base64. Keys are texts with a char a byte, of which JSON would make up to six: an entry's changes go
  * into one answer, and 4 MiB of them must fit into a message between nodes.
  */
-export function writeAnswer({ changes, ...rest }: ChangesAnswer): unknown {
+export function writeAnswer({ changes, ...rest }: ChangesAnswer): ChangesJson {
   return {
     ...rest,
     changes: changes.map(({ key, value, ...change }) => ({
@@ -53,16 +43,14 @@ export function writeAnswer({ changes, ...rest }: ChangesAnswer): unknown {
   }
 }
 
-/** null where it is none. */
-export function readAnswer(text: string): ChangesAnswer | null {
-  const given = JSON.parse(text) as Record<keyof ChangesAnswer, unknown>
-  const { start, end, upTo, changes } = given
+/** Returns null for a malformed response. */
+export function readAnswer({ start, end, upTo, changes }: ChangesJson): ChangesAnswer | null {
   if (![start, end, upTo].every(Number.isSafeInteger) || !Array.isArray(changes)) return null
   return {
-    start: start as number,
-    end: end as number,
-    upTo: upTo as number,
-    changes: (changes as (Omit<Change, 'value'> & { value?: string })[]).map(({ key, value, ...change }) => ({
+    start,
+    end,
+    upTo,
+    changes: (changes as ChangesJson['changes']).map(({ key, value, ...change }) => ({
       ...change,
       key: Buffer.from(key, 'base64').toString('latin1'),
       value: value === undefined ? null : Buffer.from(value, 'base64'),

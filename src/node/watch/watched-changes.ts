@@ -3,7 +3,7 @@ import type { Replica } from '../../shard/replica.ts'
 
 /** What can be watched: where a replica notes it, and by which method nodes ask each other for it. */
 export interface WatchedChanges {
-  readonly method: string
+  readonly method: 'WATCH.READ' | 'WATCH.THINGS'
   readonly ringOf: (replica: Replica) => ChangeRing
 }
 

@@ -4,6 +4,7 @@ import { emptyBytes } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import type { Host } from '../../shard/host.ts'
 import type { Replica } from '../../shard/replica.ts'
+import { callPeer } from '../peer-methods.ts'
 import { plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
@@ -11,9 +12,9 @@ import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 import type { Router } from '../routing/router.ts'
 import {
   type ChangesAnswer,
+  type ChangesJson,
   type ChangesRequest,
   readAnswer,
-  readChangesRequest,
   writeAnswer,
 } from './changes-request.ts'
 import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
@@ -233,11 +234,9 @@ export class Watches implements WatchService, WatchOwner {
       this.watched.ringOf(replica).limit(watchLimits.nodeBytesMax / replicas.length)
   }
 
-  /** What other nodes ask; null: nothing of watches. */
-  answer(method: string, request: unknown): Promise<unknown> | null {
-    return method === this.watched.method
-      ? this.answerRead(readChangesRequest(request)).then(writeAnswer)
-      : null
+  /** Serves a node that has no replica of the shard. */
+  serveRead(request: ChangesRequest): Promise<ChangesJson> {
+    return this.answerRead(request).then(writeAnswer)
   }
 
   stop(): void {
@@ -370,13 +369,7 @@ export class Watches implements WatchService, WatchOwner {
       }
       const timeoutMs = askMs + askSlackMs
       const answer = readOrNull(
-        await this.questions.ask(
-          feed.shard,
-          attempt,
-          this.watched.method,
-          JSON.stringify(question),
-          timeoutMs,
-        ),
+        await this.questions.ask(feed.shard, attempt, this.watched.method, question, timeoutMs),
       )
       if (!isWanted()) break
       if (answer === null) {
@@ -414,7 +407,7 @@ export class Watches implements WatchService, WatchOwner {
   ): Promise<ChangesAnswer | null> {
     const address = this.options.addressOf(node)
     if (address === null) return null
-    const answer = this.options.peers.ask(address, this.watched.method, JSON.stringify(question), timeoutMs)
+    const answer = callPeer(this.options.peers, address, this.watched.method, question, timeoutMs)
     return readOrNull(await answer.catch(() => null))
   }
 
@@ -459,7 +452,7 @@ export class Watches implements WatchService, WatchOwner {
 }
 
 /** null: nobody answered, or not in a way that this release reads. */
-function readOrNull(answer: string | null): ChangesAnswer | null {
+function readOrNull(answer: ChangesJson | null): ChangesAnswer | null {
   try {
     return answer === null ? null : readAnswer(answer)
   } catch {

@@ -145,7 +145,8 @@ describe('expired keys', () => {
     const nodes = new Map<string, PromptExpiry>()
     const peers: Pick<Peers, 'ask'> = {
       ask: async (address, method) => {
-        if (nodes.get(address)!.answer(method) === null) throw new Error(`${method}?`)
+        assert.equal(method, 'KEYS.HEARD')
+        nodes.get(address)!.noteRemoteListeners()
         return '{}'
       },
     }

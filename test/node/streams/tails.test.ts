@@ -3,12 +3,8 @@ import { describe, it } from 'node:test'
 import type { Command } from '../../../src/commands/command.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import type { Keyspace } from '../../../src/keyspace/keyspace.ts'
-import {
-  readWaitRequest,
-  StreamTails,
-  tailLimits,
-  type WaitRequest,
-} from '../../../src/node/streams/tails.ts'
+import { parsePeerRequest, type WaitRequest } from '../../../src/node/peer-methods.ts'
+import { StreamTails, tailLimits } from '../../../src/node/streams/tails.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
 import { HandClock, settle } from '../../lib/hand-clock.ts'
 
@@ -26,7 +22,7 @@ class Bench {
     peers: {
       ask: async (address, method, body) => {
         assert.equal(method, 'STREAM.WAIT')
-        const request = readWaitRequest(JSON.parse(body))
+        const request = parsePeerRequest(method, body)
         this.asked.push({ address, request })
         return JSON.stringify(await this.onAsk(request))
       },
@@ -243,7 +239,7 @@ describe('waiting at the tail, without a replica here', () => {
   it('takes no question that is none', () => {
     for (const wrong of [{}, { shard: 1, id: 7, partition: 0, offset: -1, timeoutMs: 1 }, { shard: '1' }])
       assert.throws(
-        () => readWaitRequest(wrong),
+        () => parsePeerRequest('STREAM.WAIT', JSON.stringify(wrong)),
         (error: RoundhouseError) => error.code === 'INVALID_ARGUMENT',
       )
   })

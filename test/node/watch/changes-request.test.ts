@@ -17,7 +17,7 @@ describe('an answer to WATCH.READ', () => {
       change('k', null, 1),
       change('', Buffer.of(), 2),
     )
-    assert.deepEqual(readAnswer(JSON.stringify(writeAnswer(given))), given)
+    assert.deepEqual(readAnswer(JSON.parse(JSON.stringify(writeAnswer(given)))), given)
   })
 
   it('fits into a message between nodes, though the ring is full of keys that JSON would blow up', () => {

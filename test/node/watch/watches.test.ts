@@ -7,6 +7,7 @@ import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { encodeHeader, prefixes } from '../../../src/keyspace/rows/rows.ts'
 import { type Change, ChangeRing } from '../../../src/keyspace/watch/changes.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { parsePeerRequest } from '../../../src/node/peer-methods.ts'
 import type { OpenWatch, WatchOptions } from '../../../src/node/watch/ports.ts'
 import { Watches, watchLimits } from '../../../src/node/watch/watches.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
@@ -41,12 +42,12 @@ class Bench {
           all: () => this.copies.filter(each => each !== null) as unknown as Iterable<Replica>,
         },
         peers: {
-          ask: async (address, method, body) => {
+          ask: async (address, _method, body) => {
             this.asked++
             const other = Number(address)
             await settle()
             if (this.isCut[other]) throw new Error('cut off')
-            const answer = await this.nodes[other]!.answer(method, JSON.parse(body))
+            const answer = await this.nodes[other]!.serveRead(parsePeerRequest('WATCH.READ', body))
             if (this.isCut[other]) throw new Error('cut off')
             return JSON.stringify(answer)
           },

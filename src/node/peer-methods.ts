@@ -1,0 +1,191 @@
+/**
+ * The JSON methods that nodes call on each other, with their request and response types. `peer-requests.ts` has a handler for
+ * each; `callPeer` is the client side.
+ *
+ * Names and fields are a protocol between releases: never rename one, and make a new field optional. A node of an earlier
+ * release rejects a method that it does not know with UNKNOWN_COMMAND.
+ */
+import { RoundhouseError } from '../errors.ts'
+import type { JoinRequest } from '../metadata/commands.ts'
+import type { RegisteredNode } from '../metadata/metadata.ts'
+import type { RowsDigest } from '../shard/ports.ts'
+import type { NodeFigures, Peers, ShardCopy, ShardCut, VerifyResult } from './ports.ts'
+import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
+
+export interface ClusterAnswer {
+  /** null: the responding node belongs to no cluster. */
+  readonly clusterId: string | null
+  /** The caller was removed from the cluster, so it no longer receives metadata entries. */
+  readonly hasLeft: boolean
+}
+
+export interface JoinAnswer {
+  readonly clusterId: string
+  readonly node: RegisteredNode
+  readonly nodes: readonly RegisteredNode[]
+}
+
+export interface DigestRequest {
+  readonly group: number
+  readonly replica: number
+  readonly index: number
+}
+
+export type DigestAnswer =
+  | { readonly state: 'given'; readonly digest: RowsDigest }
+  /** The entry is not yet applied or not yet checkpointed. */
+  | { readonly state: 'waiting' }
+  /** The node passed the entry without a digest (a snapshot, a restart), has no such replica, or has quarantined it. */
+  | { readonly state: 'passed' | 'unknown' | 'quarantined' }
+  /** The node did not respond. */
+  | { readonly state: 'silent' }
+
+/** The steps of a backup barrier: checkpoint in advance, hold new calls, propose the marker entries, resume. */
+const cutSteps = ['prepare', 'hold', 'mark', 'release'] as const
+export type CutStep = (typeof cutSteps)[number]
+
+export interface LedCut extends ShardCut {
+  readonly shard: number
+}
+
+/** A long poll for the records of a partition after `offset`. */
+export interface WaitRequest {
+  readonly shard: number
+  /** The stream's ID. */
+  readonly id: number
+  readonly partition: number
+  readonly offset: number
+  readonly timeoutMs: number
+}
+
+type Check = (value: unknown) => boolean
+type Empty = Record<never, never>
+
+interface Method<Request, Response> {
+  /** A check for each field of the request. Other fields are ignored: a later release may have added them. */
+  readonly fields: { readonly [Field in keyof Request]-?: Check }
+  /** Never set; it only carries the types. */
+  readonly types?: { readonly request: Request; readonly response: Response }
+}
+
+/** Without `Response`, the handler returns nothing and the caller receives `{}`. */
+function method<Request, Response = void>(
+  fields: Method<Request, Response>['fields'],
+): Method<Request, Response> {
+  return { fields }
+}
+
+const nameLengthMax = 300
+
+const isInteger: Check = Number.isSafeInteger
+const isCount: Check = value => isInteger(value) && (value as number) >= 0
+const isString: Check = value => typeof value === 'string'
+const isName: Check = value => typeof value === 'string' && value.length <= nameLengthMax
+const checkedByHandler: Check = () => true
+const optional =
+  (check: Check): Check =>
+  value =>
+    value === undefined || check(value)
+
+const replicaAtIndex = { group: isInteger, replica: isInteger, index: isCount }
+
+const readChanges = method<ChangesRequest, ChangesJson>({
+  shard: isCount,
+  after: value => value === -1 || isCount(value),
+  target: value => {
+    const { kind, key, prefix } = (value ?? {}) as Record<string, unknown>
+    return kind === 'key' ? isString(key) : kind === 'prefix' && isString(prefix)
+  },
+  bytesMax: isCount,
+  waitMs: isCount,
+})
+
+const peerMethods = {
+  // Membership and metadata
+  cluster: method<Empty, ClusterAnswer>({}),
+  join: method<JoinRequest, JoinAnswer>({
+    nodeId: isName,
+    storeId: isName,
+    peerAddress: isName,
+    clientAddress: isName,
+    zone: isName,
+    level: checkedByHandler,
+    expected: checkedByHandler,
+  }),
+  meta: method<{ command: string; request: unknown }, unknown>({
+    command: isString,
+    request: checkedByHandler,
+  }),
+  figures: method<{ after: number }, NodeFigures>({ after: Number.isFinite }),
+
+  // Replicas
+  transfer: method<{ group: number; to: string }>({ group: isInteger, to: isName }),
+  'snapshot-failed': method<{ group: number; receiver: number }>({ group: isInteger, receiver: isInteger }),
+  verify: method<{ group: number }, VerifyResult>({ group: isInteger }),
+  digest: method<DigestRequest, DigestAnswer>(replicaAtIndex),
+  /** Quarantines a replica whose digest differs from the majority's. */
+  odd: method<DigestRequest>(replicaAtIndex),
+
+  // Backups
+  cut: method<{ step: CutStep }, readonly LedCut[]>({ step: value => cutSteps.includes(value as CutStep) }),
+  'copy-shard': method<{ shard: number; index?: number }, ShardCopy>({
+    shard: isCount,
+    index: optional(isCount),
+  }),
+  'drop-copy': method<{ id: string }>({ id: isString }),
+
+  // Streams and watches
+  'STREAM.WAIT': method<WaitRequest, { readonly end: number }>({
+    shard: isCount,
+    id: isCount,
+    partition: isCount,
+    offset: isCount,
+    timeoutMs: isCount,
+  }),
+  'WATCH.READ': readChanges,
+  'WATCH.THINGS': readChanges,
+
+  // Pub/sub
+  /** The caller has subscribers to key notifications, so expired keys must be swept promptly. */
+  'KEYS.HEARD': method<Empty>({}),
+}
+
+export type PeerMethod = keyof typeof peerMethods
+type TypesOf<Name extends PeerMethod> = NonNullable<(typeof peerMethods)[Name]['types']>
+export type PeerRequest<Name extends PeerMethod> = TypesOf<Name>['request']
+export type PeerResponse<Name extends PeerMethod> = TypesOf<Name>['response']
+
+export function isPeerMethod(name: string): name is PeerMethod {
+  return Object.hasOwn(peerMethods, name)
+}
+
+/** Parses and checks the body of a request. Throws INVALID_ARGUMENT. */
+export function parsePeerRequest<Name extends PeerMethod>(name: Name, body: string): PeerRequest<Name> {
+  const request = parseObject(body)
+  const what = `peer request ${name}`
+  if (request === null) throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted: 'a JSON object' })
+  for (const [field, isValid] of Object.entries<Check>(peerMethods[name].fields))
+    if (!isValid(request[field]))
+      throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted: `a valid field "${field}"` })
+  return request as PeerRequest<Name>
+}
+
+/** Calls a method on the node at `address`. Rejects as `Peers.ask` does. */
+export async function callPeer<Name extends PeerMethod>(
+  peers: Pick<Peers, 'ask'>,
+  address: string,
+  name: Name,
+  request: PeerRequest<Name>,
+  timeoutMs: number,
+): Promise<PeerResponse<Name>> {
+  return JSON.parse(await peers.ask(address, name, JSON.stringify(request), timeoutMs)) as PeerResponse<Name>
+}
+
+function parseObject(body: string): Record<string, unknown> | null {
+  try {
+    const value: unknown = JSON.parse(body)
+    return typeof value === 'object' ? (value as Record<string, unknown> | null) : null
+  } catch {
+    return null
+  }
+}
