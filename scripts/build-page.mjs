@@ -24,7 +24,11 @@ const { outputFiles, metafile } = await esbuild.build({
 await esbuild.stop()
 
 const nameOf = source =>
-  basename(Object.entries(metafile.outputs).find(([, output]) => output.entryPoint === source || (source in output.inputs && source.endsWith('.svg')))[0])
+  basename(
+    Object.entries(metafile.outputs).find(
+      ([, output]) => output.entryPoint === source || (source in output.inputs && source.endsWith('.svg')),
+    )[0],
+  )
 const page = readFileSync(join(root, 'src/web/index.html'), 'utf8').replace(
   /"(?:\.\/)([\w.]+)"/g,
   (_, source) => `"/page/files/${nameOf(`src/web/${source}`)}"`,

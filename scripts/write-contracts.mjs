@@ -17,10 +17,16 @@ for (const [source, target] of [
   ['log/v1/log.proto', 'roundhouse/v1/log.proto'],
 ]) {
   let text = readFileSync(`${folder}/${source}`, 'utf8')
-    .replace(/^package .*;\n\n(import .*;\n\n)?/m, (_, imports = '') => `package roundhouse.v1;\n\n${imports}${options}\n\n`)
+    .replace(
+      /^package .*;\n\n(import .*;\n\n)?/m,
+      (_, imports = '') => `package roundhouse.v1;\n\n${imports}${options}\n\n`,
+    )
     .replace('import "log/v1/log.proto";', 'import "roundhouse/v1/log.proto";')
     .replaceAll('log.v1.Record', 'Record')
-    .replace('syntax = "proto3";\n', `// Code generated from ${source} by scripts/write-contracts.mjs. DO NOT EDIT.\n\nsyntax = "proto3";\n`)
+    .replace(
+      'syntax = "proto3";\n',
+      `// Code generated from ${source} by scripts/write-contracts.mjs. DO NOT EDIT.\n\nsyntax = "proto3";\n`,
+    )
   for (const [pattern, replacement] of renamed) text = text.replace(pattern, replacement)
   writeFileSync(`${folder}/${target}`, text)
 }

@@ -4,9 +4,13 @@ import { writeFileSync } from 'node:fs'
 
 const [target] = process.argv.slice(2)
 if (target === undefined) throw new Error('usage: node scripts/write-image.mjs TARGET')
-const image = execFileSync('npx', ['buf', 'build', '--as-file-descriptor-set', '--exclude-source-info', '-o', '-'], {
-  stdio: ['ignore', 'pipe', 'inherit'],
-})
+const image = execFileSync(
+  'npx',
+  ['buf', 'build', '--as-file-descriptor-set', '--exclude-source-info', '-o', '-'],
+  {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  },
+)
 const lines = image.toString('base64').match(/.{1,100}/g)
 writeFileSync(
   target,

@@ -94,13 +94,19 @@ export async function bundle(files) {
       ...{ format: 'esm', platform: 'node', target: 'node20' },
       ...{ sourcemap: true, sourcesContent: false, logLevel: 'error' },
     })
-  const flat = file => ({ in: file, out: relative(root, resolve(root, file)).replace(/\.ts$/, '').replaceAll(sep, '.') })
+  const flat = file => ({
+    in: file,
+    out: relative(root, resolve(root, file)).replace(/\.ts$/, '').replaceAll(sep, '.'),
+  })
   const named = files.map(flat)
   const beside = threads.map(file => ({ in: file, out: file.replace(/^.*\/|\.ts$/g, '') }))
   await Promise.all([
     compile('program', [{ in: 'src/main.ts', out: 'main' }], { external: installed, banner: { js: banner } }),
     compile('program', beside, { external: installed, banner: { js: banner }, splitting: false }),
-    compile('tests', [...named, ...programs.map(flat)], { external: [...installed, ...ofTests], banner: { js: banner } }),
+    compile('tests', [...named, ...programs.map(flat)], {
+      external: [...installed, ...ofTests],
+      banner: { js: banner },
+    }),
     compile('tests', beside, { external: installed, banner: { js: banner }, splitting: false }),
   ])
   await esbuild.stop()

@@ -1,4 +1,4 @@
-/** Logs much more than a pipe holds, says that it is through, and ends when it is asked to: for logger.test.ts. */
+/** Logs much more than a pipe holds, says that it is through, and ends when it is asked to: for logger.integration.test.ts. */
 import { createLogger } from '../../src/lib/logger.ts'
 
 const logger = createLogger({ level: 'info', pretty: process.argv[2] === 'pretty' })

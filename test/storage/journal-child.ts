@@ -1,5 +1,5 @@
 /**
- * The process that journal-kill.test.ts kills: writes batches to a real disk as fast as they become durable and prints
+ * The process that journal-kill.integration.test.ts kills: writes batches to a real disk as fast as they become durable and prints
  * `batch term` for each that was acknowledged. Arguments: the directory, the first batch's number.
  */
 import { writeSync } from 'node:fs'

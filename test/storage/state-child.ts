@@ -4,7 +4,7 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
 
 /**
- * Runs in a process of its own that is killed, made to fail, or given a damaged file (state-process.test.ts).
+ * Runs in a process of its own that is killed, made to fail, or given a damaged file (state-process.integration.test.ts).
  *
  *     write DIR           checkpoints for ever, printing the index of each one that was acknowledged
  *     install DIR         installs snapshots of replica 1 into replica 2 for ever, printing their index
