@@ -95,6 +95,13 @@ groups:
           summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}'
           action: 'Mend time synchronization (NTP) on that machine. Expiry goes by the time of the cluster, so no data is at risk.'
 
+      - alert: RoundhouseCertificateExpiresSoon
+        expr: roundhouse_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: 'A TLS certificate of {{ $labels.instance }} has {{ $value | humanizeDuration }} left'
+          action: 'Replace the file that the log of the node names. The node reloads it without a restart.'
+
       - alert: RoundhouseConsumerLag
         expr: >-
           roundhouse_cluster_consumer_lag_records > 10000

@@ -50,6 +50,8 @@ export interface MemberDetails {
   readonly redisClusterPort?: number
   /** Digest of its rules for users. Absent: it has none. */
   readonly rules?: string
+  /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
+  readonly certificateExpiresMs?: number
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -105,6 +107,7 @@ export function isWellFormed(record: MemberRecord): boolean {
       each => Number.isFinite(each) && each >= 0,
     ) &&
     isCount(record.redisClusterPort ?? 0) &&
+    isCount(record.certificateExpiresMs ?? 0) &&
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
     leads.length <= leadsMax &&
@@ -135,6 +138,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     diskStates.indexOf(a.disk ?? 'ok') - diskStates.indexOf(b.disk ?? 'ok') ||
     Number(a.isStopping ?? false) - Number(b.isStopping ?? false) ||
     (a.redisClusterPort ?? 0) - (b.redisClusterPort ?? 0) ||
+    (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
     compareTexts(a.rules ?? '', b.rules ?? '')
   )
 }

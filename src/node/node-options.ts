@@ -24,6 +24,8 @@ export interface NodeOptions {
   readonly redisClusterPort?: number
   /** Digest of the rules for users as they are now; empty, or absent: there are none. */
   readonly rules?: () => string
+  /** When the first of the current TLS certificates expires, in ms since 1970. Absent without TLS. */
+  readonly certificateExpiresMs?: () => number
   /** Addresses of nodes to ask for a cluster. */
   readonly seeds: readonly string[]
   readonly isBootstrap: boolean

@@ -199,7 +199,7 @@ export class Node implements Service, PeerService {
     })
     this.verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
     this.copies = new ShardCopies(context)
-    this.view = new ClusterView(host, this.controller, this.detector, clock)
+    this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock)
     this.heartbeats = new Heartbeats({
       node: options,
       host,
@@ -257,7 +257,10 @@ export class Node implements Service, PeerService {
       promptExpiry: this.promptExpiry,
       isRegisterCurrent: () => this.isReady && !this.heartbeats.isRegisterStale(),
     })
-    peers.onRefused(node => host.refused(node))
+    peers.onRefused(node => {
+      host.refused(node)
+      this.view.noteRefused(node)
+    })
   }
 
   // --- Start and stop -----------------------------------------------------------------------------------------------

@@ -182,6 +182,7 @@ export interface ClusterStatus {
   /** The cluster's time, ms since 1970; 0: this node does not know it yet. */
   readonly timeMs: number
   readonly shardCount: number
+  readonly replicationFactor?: number
   readonly nodes: readonly NodeStatus[]
   readonly shards: readonly ShardStatus[]
   readonly meta: ShardStatus
@@ -225,6 +226,12 @@ export interface NodeStatus {
   readonly redisClusterPort?: number
   /** Digest of its rules for users; empty or absent: it has none. */
   readonly rules?: string
+  /** The node refuses connections. This is known before gossip suspects the node. */
+  readonly isUnreachable?: boolean
+  /** How far the node's wall clock is ahead of the cluster time. */
+  readonly clockAheadMs?: number
+  /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
+  readonly certificateExpiresMs?: number
 }
 
 /** Knows the time by the machine's clock since its boot: over a restart of the process, and over a sleep of the machine. */
@@ -246,6 +253,8 @@ export interface ShardStatus {
   readonly slots: readonly [from: number, to: number]
   readonly term: number
   readonly leader: string | null
+  /** How long this node has known no leader. Absent while it knows one. */
+  readonly leaderlessMs?: number
   readonly voters: readonly string[]
   readonly learners: readonly string[]
   readonly applied: number

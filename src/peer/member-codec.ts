@@ -3,7 +3,8 @@
  *
  *   {"load":[replicas, leaders, storedBytes, freeBytes, operationsPerSecond],"leads":[shard, term, shard, term, …],
  *    "disk":"full" where it is not ok, "stops":true where it is about to,
- *    "redis":port where it speaks Redis Cluster, "rules":digest where it has some}
+ *    "redis":port where it speaks Redis Cluster, "rules":digest where it has some,
+ *    "expires":ms since 1970 at which its first TLS certificate expires}
  *
  * Broken hints cost only themselves. A record without a state (the predecessors' heartbeats) or with a broken one is left
  * out; whether the others are well formed and members is gossip's to judge.
@@ -43,6 +44,7 @@ export function writeMember(record: MemberRecord): Node {
       ...(isStopping ? { stops: true } : {}),
       ...(redisClusterPort === 0 ? {} : { redis: redisClusterPort }),
       ...(rules === '' ? {} : { rules }),
+      expires: record.certificateExpiresMs,
     }),
   }
 }
@@ -96,11 +98,18 @@ function readHints(text: string): Omit<MemberDetails, 'peerAddress' | 'clientAdd
     ...(hints?.stops === true ? { isStopping: true } : {}),
     ...(isPort(hints?.redis) ? { redisClusterPort: hints.redis } : {}),
     ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
+    ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
   }
 }
 
 function isDigest(value: unknown): value is string {
   return typeof value === 'string' && value.length > 0 && value.length <= rulesCharsMax
+}
+
+function isTime(value: unknown): value is number {
+  return (
+    Number.isInteger(value) && (value as number) > 0 && !Number.isNaN(new Date(value as number).getTime())
+  )
 }
 
 function isPort(value: unknown): value is number {

@@ -22,7 +22,7 @@ import { isBtrfs, totalBytes } from '../log/free-bytes.ts'
 import type { ClusterSettings } from '../metadata/metadata.ts'
 import { CertificateWatch } from '../net/tls/certificate-watch.ts'
 import { namesHost } from '../net/tls/certificates.ts'
-import { loadNodeCertificates, pathsOf } from '../net/tls/node-certificates.ts'
+import { firstExpiryMs, loadNodeCertificates, pathsOf } from '../net/tls/node-certificates.ts'
 import { tlsProblem } from '../net/tls/problem.ts'
 import { Node } from '../node/node.ts'
 import { ClusterName } from '../peer/cluster-name.ts'
@@ -198,6 +198,7 @@ async function bind(
     peerAddress: settings.advertiseAddr,
     clientAddress: settings.advertiseClientAddr,
     rules: () => access.digest(),
+    ...(tls === null ? {} : { certificateExpiresMs: () => firstExpiryMs(tls.server.current) }),
     seeds: settings.seed,
     ...(clusterName === null ? {} : { discoverSeeds: () => addressesBehind(clusterName) }),
     isBootstrap: settings.bootstrap === true || settings.bootstrap === settings.nodeId,

@@ -39,17 +39,6 @@ export function durationText(ms: number): string {
   return `${Math.round(seconds / 86_400)} days`
 }
 
-/** `1 shard`, `3 shards`. */
-export function amount(count: number, word: string): string {
-  return `${count.toLocaleString('en')} ${word}${count === 1 ? '' : 's'}`
-}
-
-/** `a`, `a and b`, `a, b and 3 more`. */
-export function listText(words: readonly string[], max = 3): string {
-  if (words.length > max + 1) return `${words.slice(0, max).join(', ')} and ${words.length - max} more`
-  return words.length < 2 ? (words[0] ?? '') : `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`
-}
-
 function shortened(value: number): string {
   return value >= 99.95 ? Math.round(value).toLocaleString('en') : value.toFixed(1).replace(/\.0$/, '')
 }

@@ -51,8 +51,8 @@ describe('the page in a browser', { skip }, () => {
         body: '<b>1</b>',
       })
       const page = await open(address)
-      await page.getByRole('heading', { name: 'All well.' }).waitFor()
-      await page.getByText('3 of 3 nodes up · 32 of 32 shards with a leader').waitFor()
+      await page.getByRole('heading', { name: 'Healthy' }).waitFor()
+      await page.getByText('3 of 3 nodes up, 32 of 32 shards available').waitFor()
       await page.getByRole('link', { name: 'Keys' }).click()
       await page.getByRole('link', { name: hostileKey }).click()
       const value = page.getByRole('textbox', { name: 'Value' })
@@ -86,7 +86,7 @@ describe('the page in a browser', { skip }, () => {
       await page.getByRole('heading', { name: /^Shard 1 is led by node\d/ }).waitFor()
       /** By what each shows when all of it is there. */
       const views = {
-        ...{ '#/': 'All well.', '#/nodes/node2': 'node2 is up.', '#/streams': 'orders' },
+        ...{ '#/': 'Healthy', '#/nodes/node2': 'node2 is up.', '#/streams': 'orders' },
         ...{ '#/streams/orders': hostileKey, '#/keys': hostileKey, '#/places': 'Nothing has a position yet' },
       }
       for (const [hash, text] of Object.entries(views)) {
@@ -107,11 +107,11 @@ describe('the page in a browser', { skip }, () => {
       const joining = (await cluster.add()).start()
       const row = page.getByRole('row').filter({ hasText: joining.id })
       await row.getByText(/of 2\d/).waitFor()
-      await page.getByText('Every replica is where it belongs.').waitFor()
+      await page.getByText('No replicas are moving.').waitFor()
 
       await cluster.node(2).kill()
-      await page.getByRole('heading', { name: /node2 silent for \d+ s/ }).waitFor()
-      await page.getByText('32 of 32 shards with a leader').waitFor()
+      await page.getByRole('heading', { name: 'Degraded: node2 is down' }).waitFor()
+      await page.getByText('32 of 32 shards available').waitFor()
 
       // The one that is asked: the page stays, and says who else can be asked.
       await cluster.node(1).kill()

@@ -2,6 +2,9 @@
  * What the page gets of the cluster, by `/page/events`: a message a second, of which a reader gets all parts at first and
  * then those that have changed. `src/web` reads it, `src/wire/http/page` writes it.
  */
+import type { ShardState } from '../health/availability.ts'
+import type { Verdict } from '../health/verdict.ts'
+
 export interface Picture {
   readonly cluster: ClusterPart
   /** By shard. Nodes are named by their place in `cluster.nodes`; a leader of -1: there is none. */
@@ -15,6 +18,7 @@ export interface Picture {
 }
 
 export interface ClusterPart {
+  readonly verdict: Verdict
   readonly clusterId: string
   /** Of the node that tells it. */
   readonly nodeId: string
@@ -33,8 +37,6 @@ export interface ClusterPart {
   }
   /** Of consumer groups, the furthest behind first. */
   readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
-  /** Clients are refused until a restore has ended. */
-  readonly isRestoring: boolean
   /** Of those that nodes make by themselves: when the latest complete one ended, and why the latest failed. null: there is none. */
   readonly backup: { readonly completeMs: number | null; readonly error: string } | null
 }
@@ -50,8 +52,7 @@ export interface PageNode {
   readonly replicas: number
   readonly leaders: number
   readonly silentMs: number
-  /** Its port is closed: that is known before gossip has waited long enough to suspect it. */
-  readonly isUnreachable: boolean
+  readonly isDown: boolean
   /** What it says of itself; null: it has not answered for a while. */
   readonly own: {
     readonly operations: number
@@ -70,6 +71,7 @@ export type ShardRow = readonly [
   voters: readonly number[],
   learners: readonly number[],
   term: number,
+  state: ShardState,
 ]
 
 /** Latencies in ms; null: nothing was asked in that second. */

@@ -1,4 +1,4 @@
-/** A cluster's status in JSON: what `status -o json` and its kin print and HTTP answers. */
+/** The JSON form of the cluster status, shared by the CLI (`-o json`) and the HTTP API. */
 import type {
   Backup,
   NodeStatus,
@@ -6,10 +6,12 @@ import type {
   ShardStatus,
   StatusResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
+import { verdictOf } from '../health/verdict.ts'
 import { snakeJson } from './snake.ts'
 
 export function statusJson(status: StatusResponse): Record<string, unknown> {
   return {
+    verdict: verdictOf(status),
     cluster_id: status.clusterId,
     epoch: Number(status.epoch),
     feature_level: status.featureLevel,
@@ -36,7 +38,12 @@ function backupJson(backup: Backup): Record<string, unknown> {
 }
 
 export function nodeJson(node: NodeStatus): Record<string, unknown> {
-  return { ...snakeJson(node), rules: node.rules || null }
+  const { certificateExpiresMs: expiresMs, ...plain } = node
+  return {
+    ...snakeJson(plain),
+    rules: node.rules || null,
+    certificate_expires: expiresMs === undefined ? null : new Date(Number(expiresMs)).toISOString(),
+  }
 }
 
 export function shardJson(shard: ShardStatus): Record<string, unknown> {

@@ -1,4 +1,6 @@
-/** A cluster's status, for people. */
+/** Formats the cluster status as text. */
+import { downNodes, isAvailable, shardState } from '../../api/health/availability.ts'
+import { type Verdict, verdictOf } from '../../api/health/verdict.ts'
 import type {
   Backup,
   NodeStatus,
@@ -6,6 +8,8 @@ import type {
   ShardStatus,
   StatusResponse,
 } from '../../gen/roundhouse/v1/admin.ts'
+import { amount } from '../../lib/plural.ts'
+import { shellWords } from '../../lib/shell-words.ts'
 import type { Colors } from '../core/colors.ts'
 import { bytesText } from '../core/print.ts'
 import { detailOf } from '../core/progress.ts'
@@ -13,27 +17,51 @@ import { table } from '../core/table.ts'
 
 export function statusText(colors: Colors, status: StatusResponse, showShards: boolean): string {
   const lines = [
+    verdictText(colors, verdictOf(status)),
+    '',
     `cluster ${status.clusterId === '' ? '(none yet)' : status.clusterId}, epoch ${status.epoch}${levelText(colors, status)}`,
     '',
     nodesTable(colors, status.nodes),
     '',
-    `shards     ${shardsText(colors, status.shards)}`,
+    `shards     ${shardsText(colors, status)}`,
     `meta       ${status.meta === undefined ? colors.red('unknown') : metaText(colors, status.meta)}`,
     `rebalance  ${status.rebalance === undefined ? colors.red('unknown') : rebalanceText(colors, status.rebalance)}`,
   ]
-  if (status.restoring)
-    lines.push(
-      `restore    ${colors.yellow('under way: clients are refused until "roundhouse restore" has ended')}`,
-    )
   const [latest] = status.backups
   const complete = status.backups.find(({ error }) => error === '')
   if (latest !== undefined) lines.push(`backup     ${backupText(colors, latest)}`)
   if (complete !== undefined && complete !== latest)
-    lines.push(`           the latest complete one: ${backupText(colors, complete)}`)
-  const rules = rulesText(status.nodes)
-  if (rules !== null) lines.push(`rules      ${colors.red(rules)}`)
+    lines.push(`           latest complete backup: ${backupText(colors, complete)}`)
+  const expiry = certificateText(status)
+  if (expiry !== null) lines.push(`tls        ${expiry}`)
   if (showShards) lines.push('', shardsTable(colors, status.shards))
   return lines.join('\n')
+}
+
+/** The state and its counts on the first line, then each finding with its actions. */
+export function verdictText(colors: Colors, { state, summary, findings }: Verdict): string {
+  const color = {
+    healthy: colors.green,
+    warning: colors.yellow,
+    degraded: colors.yellow,
+    unavailable: colors.red,
+  }
+  const lines = [`${colors.bold(color[state](state))}: ${summary}`]
+  for (const { severity, message, actions } of findings) {
+    lines.push(`  ${color[severity](severity === 'warning' ? `warning: ${message}` : message)}`)
+    for (const { text, command } of actions)
+      lines.push(`    ${text}${command === undefined ? '' : ` roundhouse ${shellWords(command)}`}`)
+  }
+  return lines.join('\n')
+}
+
+/** Describes the certificate that expires first. Returns null without TLS. */
+function certificateText({ nodes }: StatusResponse): string | null {
+  const [first] = nodes
+    .filter(node => node.certificateExpiresMs !== undefined)
+    .sort((a, b) => Number(a.certificateExpiresMs! - b.certificateExpiresMs!))
+  if (first === undefined) return null
+  return `earliest certificate expiry ${new Date(Number(first.certificateExpiresMs)).toISOString()} on ${first.nodeId}`
 }
 
 function backupText(colors: Colors, { nodeId, directory, finishedMs, bytes, error }: Backup): string {
@@ -57,7 +85,7 @@ export function nodeCells(colors: Colors, node: NodeStatus) {
   return [nodeId, clientAddress, address, stateText(colors, node), zone || '-', replicas, leaders]
 }
 
-/** The nodes that hold the level back: nothing newer is written until they run the release of the others. */
+/** The feature level, and the nodes whose older release keeps it from rising. */
 function levelText(colors: Colors, { featureLevel, nodes }: StatusResponse): string {
   if (featureLevel === 0) return ''
   const newest = Math.max(featureLevel, ...nodes.map(node => node.featureLevel))
@@ -66,46 +94,41 @@ function levelText(colors: Colors, { featureLevel, nodes }: StatusResponse): str
   return `, feature level ${behind.length === 0 ? featureLevel : colors.yellow(held)}`
 }
 
-/** The nodes whose users and rules differ from those of most; null: all have the same. */
-function rulesText(nodes: readonly NodeStatus[]): string | null {
-  const byRules = new Map<string, string[]>()
-  for (const { nodeId, rules, state } of nodes)
-    if (state !== 'dead' && state !== 'left') byRules.set(rules, [...(byRules.get(rules) ?? []), nodeId])
-  const [most, ...others] = [...byRules].sort(([, a], [, b]) => b.length - a.length)
-  if (most === undefined || others.length === 0) return null
-  const where = others.map(([rules, ids]) => `${rules === '' ? 'none' : 'others'} on ${ids.join(', ')}`)
-  return `${where.join(', ')}; the same on ${most[1].join(', ')}`
-}
-
-/** With the state of its disk, unless that is ok. */
-export function stateText(colors: Colors, { state, disk }: NodeStatus): string {
+/** The state of a node, followed by the state of its disk unless that is ok. */
+export function stateText(colors: Colors, { state, disk, unreachable }: NodeStatus): string {
+  if (unreachable === true && state === 'alive') return colors.red('unreachable')
   const color =
     state === 'alive' ? colors.green : state === 'dead' || state === 'left' ? colors.red : colors.yellow
   return color(state) + diskText(colors, disk)
 }
 
-/** What an operator must see to; an older node says nothing. */
+/** A node of an older release reports an empty disk state. */
 function diskText(colors: Colors, disk: string): string {
   return disk === '' || disk === 'ok' ? '' : colors.red(`, disk ${disk.replace('_', ' ')}`)
 }
 
-/** `64: all have a leader; 3 voters on 64`, with what is missing in red. */
-function shardsText(colors: Colors, shards: readonly ShardStatus[]): string {
+/** `64: all have a leader; 3 voters on 64`, with problems in red. */
+function shardsText(colors: Colors, status: StatusResponse): string {
+  const { shards } = status
   if (shards.length === 0) return '0'
-  const leaderless = shards.filter(shard => shard.leader === '')
+  const down = downNodes(status)
+  const failed = shards.filter(shard => !isAvailable(shardState(shard, down)))
+  const electing = shards.filter(shard => shardState(shard, down) === 'electing').length
+  let leaders = electing === 0 ? 'all have a leader' : `${electing} electing a leader`
+  if (failed.length > 0) leaders = colors.red(`${failed.length} without a leader (${listOf(failed)})`)
   const byVoters = new Map<number, number>()
   for (const shard of shards) byVoters.set(shard.voters.length, (byVoters.get(shard.voters.length) ?? 0) + 1)
-  const voters = [...byVoters].sort(([a], [b]) => b - a).map(([count, on]) => `${voterWord(count)} on ${on}`)
+  const voters = [...byVoters]
+    .sort(([a], [b]) => b - a)
+    .map(([count, on]) => `${amount(count, 'voter')} on ${on}`)
   const learners = shards.reduce((sum, shard) => sum + shard.learners.length, 0)
+  const degraded = shards.filter(shard => shard.voters.some(node => down.has(node))).length
   return [
-    `${shards.length}: ${leaderless.length === 0 ? 'all have a leader' : colors.red(`${leaderless.length} without a leader (${listOf(leaderless)})`)}`,
+    `${shards.length}: ${leaders}`,
     voters.join(', '),
-    ...(learners > 0 ? [`${learners} learner${learners === 1 ? '' : 's'}`] : []),
+    ...(degraded > 0 ? [colors.red(`${degraded} with a voter down`)] : []),
+    ...(learners > 0 ? [amount(learners, 'learner')] : []),
   ].join('; ')
-}
-
-function voterWord(count: number): string {
-  return `${count} voter${count === 1 ? '' : 's'}`
 }
 
 function listOf(shards: readonly ShardStatus[]): string {

@@ -67,3 +67,17 @@ function strangers(server: Certificates, peer: Certificates, nodeId: string): st
     wrong.push(`${server.files.cert}: is not signed by the CA in ${peer.files.ca}`)
   return wrong
 }
+
+/**
+ * When the first certificate that the node depends on expires, in ms since 1970. A CA file may keep retired CAs during a
+ * rotation, so only the longest-lived CA that issued the node's chain counts.
+ */
+export function firstExpiryMs({ server, peer }: NodeCertificates): number {
+  const expiryOf = ({ validTo }: { readonly validTo: string }) => Date.parse(validTo)
+  const authorities = [...server.authorities, ...peer.authorities]
+  const expiries = [server, peer].flatMap(({ chain }) => {
+    const issuers = authorities.filter(authority => chain.at(-1)?.checkIssued(authority))
+    return [...chain.map(expiryOf), ...(issuers.length === 0 ? [] : [Math.max(...issuers.map(expiryOf))])]
+  })
+  return Math.min(...expiries)
+}

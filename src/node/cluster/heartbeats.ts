@@ -43,7 +43,9 @@ export class Heartbeats {
     const { node, detector, nodes, membership, view } = this.options
     const disk = nodes.diskOf(node.nodeId)
     const rules = node.rules?.() ?? ''
-    nodes.logChanges(detector.update({ load: this.load(), leads: this.leads(), disk, rules }))
+    const tls = node.certificateExpiresMs && { certificateExpiresMs: node.certificateExpiresMs() }
+    nodes.logChanges(detector.update({ load: this.load(), leads: this.leads(), disk, rules, ...tls }))
+    view.checkLeaders()
     const { probe, changes } = detector.tick(node.clock.now())
     nodes.logChanges(changes)
     for (const nodeId of probe) {

@@ -1,45 +1,92 @@
 import { slotsOfShard } from '../../api/slot.ts'
 import type { Detector } from '../../gossip/detector.ts'
+import type { MemberRecord } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
 import { membersOf, metaGroup, type Register, storeExpected } from '../../metadata/metadata.ts'
 import { type Configuration, nodesOf } from '../../shard/configuration.ts'
 import type { Host } from '../../shard/host.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
+import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 
-/** Silence after which a voter without a leader takes another node for unreachable. */
+/** Missed heartbeats after which a voter without a leader considers another node unreachable. */
 const silentHeartbeatsMax = 3
+/** Heartbeats of a stopped node that gossip may still deliver through other nodes. */
+const lateHeartbeatsMax = 3
+/** The limit of the uint32 that carries the duration. */
+const leaderlessMsMax = 2 ** 32 - 1
 
-/** The cluster as this node sees it: its own replicas first, then gossip's hints, then the register. */
+/** The cluster as this node sees it. Sources, in order of precedence: local replicas, gossip, cluster metadata. */
 export class ClusterView {
   private readonly host: Host
   private readonly controller: Controller
   private readonly detector: Detector
   private readonly clock: Clock
-  /** Of the rebalance under way: where it began. */
+  private readonly clusterClock: ClusterClock
+  /** For each group without a known leader, when that was first observed. */
+  private readonly leaderlessSince = new Map<number, number>()
+  /** For each node that refused a connection, its gossip record at that time. */
+  private readonly refused = new Map<string, MemberRecord>()
+  /** The starting point of the rebalancing in progress. */
   private run: { readonly startedMs: number; readonly doneBefore: number; readonly epoch: number } | null =
     null
 
-  constructor(host: Host, controller: Controller, detector: Detector, clock: Clock) {
+  constructor(
+    host: Host,
+    controller: Controller,
+    detector: Detector,
+    clock: Clock,
+    clusterClock: ClusterClock,
+  ) {
     this.host = host
     this.controller = controller
     this.detector = detector
     this.clock = clock
+    this.clusterClock = clusterClock
   }
 
-  /** Who leads a group, and in which term, as far as this node knows. */
+  /** Called once per heartbeat, so that the status can tell an election from an outage. */
+  checkLeaders(): void {
+    for (const group of this.controller.register?.shards.keys() ?? []) this.usableLeaderOf(group)
+    for (const node of this.refused.keys()) if (!this.isUnreachable(node)) this.refused.delete(node)
+  }
+
+  noteRefused(node: string): void {
+    const member = this.detector.view.member(node)
+    if (member !== undefined) this.refused.set(node, member)
+  }
+
+  /** Whether the node refused a connection and has shown no sign of life since. */
+  private isUnreachable(node: string): boolean {
+    const before = this.refused.get(node)
+    const member = this.detector.view.member(node)
+    if (before === undefined || member === undefined) return false
+    return (
+      member.incarnation === before.incarnation && member.heartbeat <= before.heartbeat + lateHeartbeatsMax
+    )
+  }
+
+  /** The leader of a group whose quorum is reachable. Also records since when there has been none. */
+  private usableLeaderOf(group: number): ReturnType<ClusterView['leaderOf']> {
+    const leader = this.hasQuorum(group) ? this.leaderOf(group) : null
+    if (leader !== null) this.leaderlessSince.delete(group)
+    else if (!this.leaderlessSince.has(group)) this.leaderlessSince.set(group, this.clock.now())
+    return leader
+  }
+
+  /** The leader of a group and its term, as far as this node knows. */
   leaderOf(group: number): { readonly nodeId: string; readonly term: number } | null {
     const replica = this.host.group(group)
     const hint = this.detector.view.leaderHint(group)
     if (replica === undefined || replica.halted !== null) return hint
     const nodeId = replica.leaderNode
     const own = nodeId === null ? null : { nodeId, term: replica.raft.term }
-    // A hint of a later term than this replica's knows of an election that has not come here yet.
+    // A hint with a later term reports an election that this replica has not seen yet.
     return hint !== null && hint.term > (own?.term ?? replica.raft.term) ? hint : own
   }
 
-  /** Nodes that may lead `shard`, the likeliest first, without this one. */
+  /** Other nodes that may lead `shard`, most likely first. */
   candidates(shard: number): string[] {
     const self = this.detector.view.self.nodeId
     const leader = this.leaderOf(shard)?.nodeId
@@ -51,8 +98,8 @@ export class ClusterView {
   }
 
   /**
-   * Whether this node can reach enough of a group's voters for an answer. A voter without a leader has waited out an election
-   * already, so a short silence of the others is enough; else gossip's own time-out counts.
+   * Whether this node can reach a majority of a group's voters. A voter without a leader has already waited for an election
+   * timeout, so a short silence of the others is conclusive. Otherwise the gossip timeout applies.
    */
   hasQuorum(group: number): boolean {
     const replica = this.host.group(group)
@@ -64,7 +111,7 @@ export class ClusterView {
     return voters.length === 0 || heard.length > voters.length / 2
   }
 
-  /** Whether it can reach a quorum of the meta shard or of any other. */
+  /** Whether this node can reach a quorum of any shard, including the meta shard. */
   hasAnyQuorum(): boolean {
     const groups = this.controller.register?.shards.keys() ?? []
     return this.hasQuorum(metaGroup) || [...groups].some(group => this.hasQuorum(group))
@@ -79,6 +126,7 @@ export class ClusterView {
       epoch: register?.epoch ?? 0,
       level: register?.level ?? 0,
       shardCount,
+      replicationFactor: register?.settings.replicationFactor ?? 0,
       nodes: this.nodes(register, shards),
       shards,
       meta: this.shardStatus(metaGroup, register),
@@ -88,7 +136,7 @@ export class ClusterView {
     }
   }
 
-  /** Of a group's members, by the newer of two sources: its replica here, or the register. */
+  /** The local replica's configuration, or null if there is none or the cluster metadata is newer. */
   private configurationOf(group: number): Configuration | null {
     const configuration = this.host.group(group)?.configuration
     const index = this.controller.register?.shards.get(group)?.index ?? 0
@@ -106,7 +154,8 @@ export class ClusterView {
   private shardStatus(group: number, register: Register | null): ShardStatus {
     const replica = this.host.group(group)
     const record = register?.shards.get(group)
-    const leader = this.hasQuorum(group) ? this.leaderOf(group) : null
+    const leader = this.usableLeaderOf(group)
+    const since = this.leaderlessSince.get(group)
     const isMeta = group === metaGroup || register === null
     const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, register.settings.shardCount)
     const configuration = this.configurationOf(group)
@@ -115,6 +164,9 @@ export class ClusterView {
       slots: [from, to],
       term: leader?.term ?? replica?.raft.term ?? 0,
       leader: leader?.nodeId ?? null,
+      ...(since === undefined
+        ? {}
+        : { leaderlessMs: Math.min(Math.round(this.clock.now() - since), leaderlessMsMax) }),
       voters: this.votersOf(group),
       learners:
         configuration === null
@@ -129,7 +181,7 @@ export class ClusterView {
     return registered.map(node => {
       const { nodeId, storeId, state } = node
       const member = this.detector.view.member(nodeId)
-      // Where it says that it is: the register hears of it by a quorum.
+      // Gossip reports a new address sooner than the cluster metadata, which needs a quorum.
       const { peerAddress, clientAddress, zone } = member ?? node
       const heard = member?.state ?? 'joining'
       const seen = storeId === storeExpected ? 'dead' : heard
@@ -149,6 +201,9 @@ export class ClusterView {
         redisClusterPort: member?.redisClusterPort ?? 0,
         rules: member?.rules ?? '',
         level: levelOfNode(node),
+        isUnreachable: state !== 'joining' && this.isUnreachable(nodeId),
+        clockAheadMs: this.clusterClock.offMs(nodeId),
+        ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
       }
     })
   }
@@ -157,7 +212,7 @@ export class ClusterView {
     const plan = this.controller.plan()
     const { register } = this.controller
     if (plan === null || register === null) {
-      return { ...idle, state: 'blocked', blockedBy: 'the meta register is not known yet' }
+      return { ...idle, state: 'blocked', blockedBy: 'the cluster metadata is not known yet' }
     }
     const isOpen = [...register.shards.values()].some(record => record.operation !== null)
     const isDraining = register.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
@@ -185,7 +240,7 @@ export class ClusterView {
     }
   }
 
-  /** What a replica holds on average, by what the nodes say of themselves. */
+  /** The average size of a replica, according to gossip. */
   private bytesPerReplica(): number {
     let replicas = 0
     let bytes = 0

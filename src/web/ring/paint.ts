@@ -1,6 +1,5 @@
 /** Draws the ring on a canvas whose middle is 0, 0 and whose radius is 1. */
 import type { Picture } from '../../api/json/cluster-view.ts'
-import { isDown } from '../health.ts'
 import { bands, type Hub, onCircle, seedRadius } from './geometry.ts'
 import type { Replicas } from './replicas.ts'
 import type { SlotBand, Theme } from './slots.ts'
@@ -116,7 +115,7 @@ function paintHub(
 ): void {
   const { picture, theme } = scene
   const node = picture.cluster.nodes[place]!
-  const isGone = isDown(node)
+  const isGone = node.isDown
   context.strokeStyle = isGone ? theme.bad : theme.line
   context.lineWidth = (isGone ? 2 : 1) * pixel
   context.setLineDash(isGone ? [6 * pixel, 4 * pixel] : [])
@@ -161,7 +160,7 @@ function paintReplicas(context: CanvasRenderingContext2D, scene: Scene, pixel: n
   const { picture, hubs, theme, replicas, shard: chosen } = scene
   const { nodes } = picture.cluster
   const places = new Map(nodes.map(({ nodeId }, i) => [nodeId, i]))
-  const down = new Set(nodes.filter(isDown).map(({ nodeId }) => nodeId))
+  const down = new Set(nodes.filter(node => node.isDown).map(({ nodeId }) => nodeId))
   const most = Math.max(...nodes.map(({ replicas: count }) => count))
   for (const { shard, node, x, y, size, role } of replicas.dots.values()) {
     const place = places.get(node)

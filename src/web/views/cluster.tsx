@@ -1,19 +1,21 @@
 /** The first view: a sentence, what to do, then figures, the ring and the nodes. */
 
+import type { Action } from '../../api/health/findings.ts'
 import { addHeat } from '../../api/heat.ts'
 import type { Picture } from '../../api/json/cluster-view.ts'
 import { slotCount, slotsOfShard } from '../../api/slot.ts'
+import { amount } from '../../lib/plural.ts'
 import { call } from '../api.ts'
 import { Chart } from '../chart.tsx'
 import { isOfCheckout } from '../command-line.ts'
-import { amount, bytesText, countText, durationText, latencyText } from '../format.ts'
-import { healthOf, isDown, type Step } from '../health.ts'
-import { Command, Heads, Meter, NodeName, Trouble, useAction } from '../parts.tsx'
+import { bytesText, countText, durationText, latencyText } from '../format.ts'
+import { Heads, Meter, NodeName, Trouble, useAction } from '../parts.tsx'
 import { Ring } from '../ring/ring.tsx'
+import { VerdictBanner } from '../verdict.tsx'
 
 const busiestMax = 5
 /** For who has just started it. */
-const firstSteps: readonly Step[] = [
+const firstSteps: readonly Action[] = [
   {
     text: 'Nobody uses it yet. Store something:',
     command: ['set', 'greeting', 'hello'],
@@ -24,28 +26,10 @@ const firstSteps: readonly Step[] = [
 ]
 
 export function ClusterView({ picture }: { readonly picture: Picture }) {
-  const { sentence, detail, level, steps: todo } = healthOf(picture)
   const isUnused = picture.seconds.every(([, reads, writes]) => reads + writes === 0)
-  const steps = level === 'good' && isUnused ? firstSteps : todo
   return (
     <>
-      {/* Read aloud when it changes, but not because a node is silent for one more second. */}
-      <p class="unseen" role="status">
-        {sentence.replaceAll(/ for \d+ \w+/g, '')}
-      </p>
-      <section class={`statement ${level}`}>
-        <h1>{sentence}.</h1>
-        <p>{detail}</p>
-        {steps.length > 0 && (
-          <ul class="steps">
-            {steps.map(({ text, command }) => (
-              <li key={text}>
-                {text} {command !== undefined && <Command words={command} />}
-              </li>
-            ))}
-          </ul>
-        )}
-      </section>
+      <VerdictBanner verdict={picture.cluster.verdict} hints={isUnused ? firstSteps : []} />
       <Rates picture={picture} />
       {picture.shards.length > 0 && (
         <section class="turntable">
@@ -148,7 +132,7 @@ function Moves({ picture: { cluster } }: { readonly picture: Picture }) {
     call(`/rebalance/${isPaused ? 'resume' : 'pause'}`, { method: 'POST' }),
   )
   const what = {
-    idle: 'Every replica is where it belongs.',
+    idle: 'No replicas are moving.',
     running: `${movesDone} of ${amount(movesTotal, 'replica')} moved${etaSeconds === null ? '' : `, about ${durationText(etaSeconds * 1_000)} left`}${bytesPerSecond > 0 ? `, ${bytesText(Math.round(bytesPerSecond))}/s` : ''}.`,
     paused:
       movesTotal > movesDone
@@ -227,8 +211,8 @@ export function Nodes({ picture: { cluster } }: { readonly picture: Picture }) {
                 <th scope="row">
                   <NodeName nodes={cluster.nodes} name={nodeId} />
                 </th>
-                <td class={isDown(node) ? 'bad' : ''}>
-                  {isDown(node) ? `silent ${durationText(node.silentMs)}` : state === 'alive' ? 'up' : state}
+                <td class={node.isDown ? 'bad' : ''}>
+                  {node.isDown ? `silent ${durationText(node.silentMs)}` : state === 'alive' ? 'up' : state}
                 </td>
                 <td class="number">
                   {leaders}

@@ -1,8 +1,8 @@
 /** Keys by their beginning, and beside them the one that was chosen. */
 import { useEffect, useState } from 'preact/hooks'
 import type { JsonBytes } from '../../api/json/bytes.ts'
+import { amount } from '../../lib/plural.ts'
 import { type Problem, problemOf, run } from '../api.ts'
-import { amount } from '../format.ts'
 import { Trouble } from '../parts.tsx'
 import { keyAddress, patternOf, textOf } from '../text.ts'
 import { KeyView } from './key.tsx'

@@ -1,7 +1,6 @@
 /** One node: how it is, and what it holds. */
 import type { Picture } from '../../api/json/cluster-view.ts'
 import { bytesText, countText, durationText } from '../format.ts'
-import { isDown } from '../health.ts'
 import { Command, Facts, Meter } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
 
@@ -24,10 +23,10 @@ export function NodeView({ name, picture }: { readonly name: string; readonly pi
   const color = theme.nodeColor(place)
   return (
     <>
-      <div class={`statement ${isDown(node) ? 'bad' : 'good'}`}>
+      <div class={`statement ${node.isDown ? 'bad' : 'good'}`}>
         <h1>
           {name}{' '}
-          {isDown(node)
+          {node.isDown
             ? `has been silent for ${durationText(silentMs)}`
             : state === 'alive'
               ? 'is up'
@@ -37,7 +36,7 @@ export function NodeView({ name, picture }: { readonly name: string; readonly pi
         <p>
           Leads {leaders} of the {replicas} shards that it holds
           {metaLeader === name ? ', and the meta shard' : ''}.
-          {name !== asked && !isDown(node) && clientAddress !== '' && (
+          {name !== asked && !node.isDown && clientAddress !== '' && (
             <>
               {' '}
               <a href={`${location.protocol}//${clientAddress}/`}>Its own page</a>
@@ -90,10 +89,10 @@ export function NodeView({ name, picture }: { readonly name: string; readonly pi
       <p class="caption">Filled: it leads. Outlined: it follows. Dashed: it is being copied.</p>
       <h2>To take it out</h2>
       <p>
-        {isDown(node)
+        {node.isDown
           ? 'Give it up, if its disk or machine is lost, and have its replicas rebuilt: '
           : 'Its replicas move to the others first: '}
-        <Command words={isDown(node) ? ['replace', name, 'NEW-NODE'] : ['leave', name]} />
+        <Command words={node.isDown ? ['replace', name, 'NEW-NODE'] : ['leave', name]} />
       </p>
     </>
   )

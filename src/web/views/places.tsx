@@ -1,8 +1,8 @@
 /** Things with a position on a map: all of a namespace, as far as a picture can show them. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { JsonBytes } from '../../api/json/bytes.ts'
+import { amount } from '../../lib/plural.ts'
 import { type Reply, run } from '../api.ts'
-import { amount } from '../format.ts'
 import { Command, Trouble, useLoaded } from '../parts.tsx'
 import { textOf } from '../text.ts'
 

@@ -1,8 +1,9 @@
 /** One stream: its partitions, who reads it and how far, and its last records as they come. */
 import { useState } from 'preact/hooks'
 import type { GroupView, StreamView as View } from '../../api/json/stream-view.ts'
+import { amount } from '../../lib/plural.ts'
 import { call, get } from '../api.ts'
-import { amount, bytesText, countText, durationText } from '../format.ts'
+import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
 import { Command, Form, Heads, NodeName, Trouble, useAction, useLoaded } from '../parts.tsx'
 import { keptText } from './streams.tsx'

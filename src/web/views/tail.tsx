@@ -5,8 +5,8 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { JsonBytes } from '../../api/json/bytes.ts'
 import type { StreamView } from '../../api/json/stream-view.ts'
+import { amount } from '../../lib/plural.ts'
 import { call, type Problem, problemOf } from '../api.ts'
-import { amount } from '../format.ts'
 import { Trouble } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
 

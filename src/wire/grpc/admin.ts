@@ -172,6 +172,8 @@ export function statusMessage(status: ClusterStatus): StatusResponse {
     meta: writeShard(status.meta),
     rebalance: writeRebalance(status.rebalance),
     restoring: status.isRestoring,
+    timeMs: BigInt(status.timeMs),
+    replicationFactor: status.replicationFactor,
     backups: status.backups.map(({ startedMs, finishedMs, keys, records, bytes, ...backup }) => ({
       ...backup,
       ...{ startedMs: BigInt(startedMs), finishedMs: BigInt(finishedMs) },
@@ -185,7 +187,17 @@ function hex8(value: number): string {
 }
 
 function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): WireNode {
-  return { ...node, disk, rules, featureLevel: level }
+  const { isUnreachable, clockAheadMs, certificateExpiresMs, ...plain } = node
+  return {
+    ...plain,
+    disk,
+    rules,
+    featureLevel: level,
+    unreachable: isUnreachable,
+    // `| 0` keeps the value within sint32, whatever the clock says.
+    clockOffsetS: clockAheadMs === undefined ? undefined : Math.round(clockAheadMs / 1_000) | 0,
+    certificateExpiresMs: certificateExpiresMs === undefined ? undefined : BigInt(certificateExpiresMs),
+  }
 }
 
 function writeShard(shard: ShardStatus): WireShard {
@@ -196,6 +208,7 @@ function writeShard(shard: ShardStatus): WireShard {
     slotTo,
     term: BigInt(shard.term),
     leader: shard.leader ?? '',
+    leaderlessMs: shard.leaderlessMs,
     voters: [...shard.voters],
     learners: [...shard.learners],
     applied: BigInt(shard.applied),

@@ -412,6 +412,11 @@ describe('status', () => {
     const shard = { term: 3, leader: 'n1', voters: ['n1'], learners: [], applied: 12 }
     assert.equal(code, 0)
     assert.deepEqual(json(), {
+      verdict: {
+        state: 'healthy',
+        summary: '1 of 1 node up, 2 of 2 shards available, 1 voter per shard',
+        findings: [],
+      },
       cluster_id: 'c1',
       epoch: 5,
       feature_level: 1,
@@ -427,6 +432,7 @@ describe('status', () => {
           disk: 'ok',
           feature_level: 1,
           rules: null,
+          certificate_expires: null,
         },
       ],
       shards: [
@@ -447,6 +453,23 @@ describe('status', () => {
       restoring: false,
       backups: [],
     })
+  })
+
+  it('starts with the verdict and shows the earliest certificate expiry', async () => {
+    const cluster = statusOf({ n1: '', n2: '', n3: '' })
+    const changes = [
+      { certificateExpiresMs: 2_000_000_000_000n },
+      { state: 'dead' },
+      { certificateExpiresMs: 1_900_000_000_000n },
+    ]
+    const nodes = cluster.nodes.map((node, i) => ({ ...node, ...changes[i] }))
+    const { out } = await roundhouse([await start({ status: () => ({ ...cluster, nodes }) })], 'status')
+    assert.match(
+      out,
+      /^degraded: 2 of 3 nodes up, .*\n {2}n2 is down\n {4}Restart n2 .*\n.* roundhouse replace n2 n2\n/,
+    )
+    assert.match(out, /2 with a voter down/)
+    assert.match(out, /^tls +earliest certificate expiry 2030-03-17T17:46:40.000Z on n3$/m)
   })
 
   it('shows a shard without a leader as null to tools and by its number to people', async () => {
@@ -613,7 +636,7 @@ describe('nodes', () => {
       },
     })
     const { out } = await roundhouse([node], 'status')
-    assert.match(out, /^rules {6}others on n3, none on n4; the same on n1, n2$/m)
+    assert.match(out, /^ {2}warning: the access rules on n3 and n4 differ from those on n1 and n2$/m)
   })
 
   it('shows a disk that somebody must see to', async () => {

@@ -7,7 +7,7 @@ import { GrpcReflection } from 'grpc-js-reflection-client'
 import { isError } from '../../../src/errors.ts'
 import type { HeartbeatResponse } from '../../../src/gen/clusterpb/cluster.ts'
 import { CommandRequest, type CommandResponse, HeartbeatRequest } from '../../../src/gen/clusterpb/cluster.ts'
-import type { StatusResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { NodeStatus, type StatusResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
 import type { MemberRecord } from '../../../src/gossip/member.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { writeMessage } from '../../../src/net/grpc/frame.ts'
@@ -274,7 +274,7 @@ describe('the gRPC server', () => {
       const answer = await promised<StatusResponse>(done => h.admin.status({}, done as never))
       const { level: featureLevel, ...node } = someStatus.nodes[0]!
       assert.deepEqual([answer.clusterId, answer.epoch, answer.featureLevel], ['c1', 7n, 1])
-      assert.deepEqual(answer.nodes, [{ ...node, featureLevel, rules: '' }])
+      assert.deepEqual(answer.nodes, [NodeStatus.fromPartial({ ...node, featureLevel })])
       assert.deepEqual(
         answer.shards.map(s => [s.shardId, s.slotFrom, s.slotTo, s.term, s.leader, s.learners, s.applied]),
         [

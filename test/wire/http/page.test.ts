@@ -89,12 +89,13 @@ describe('the page', () => {
     const [first, second] = readers[0]!.messages
     assert.deepEqual(Object.keys(first!), ['cluster', 'shards', 'seconds', 'heat', 'ring'])
     assert.deepEqual(first!.shards, [
-      [0, [0], [], 3],
-      [-1, [0], [], 4],
+      [0, [0], [], 3, 'serving'],
+      [-1, [0], [], 4, 'no_leader'],
     ])
+    assert.deepEqual(first!.cluster!.verdict, JSON.parse((await h.call('GET', '/status')).text).verdict)
     assert.equal(second!.shards, undefined)
     // One more to tell which names the cluster has.
-    assert.ok(looks <= 5, `${looks} looks for two or three messages`)
+    assert.ok(looks <= 6, `${looks} looks for two or three messages`)
     h.service.status = status
   })
 

@@ -37,6 +37,9 @@ export interface StatusResponse {
   restoring: boolean;
   /** Of those that nodes made by themselves, the latest first. */
   backups: Backup[];
+  /** The cluster time, in ms since 1970. 0: not known yet. */
+  timeMs?: bigint | undefined;
+  replicationFactor?: number | undefined;
 }
 
 export interface NodeStatus {
@@ -54,6 +57,16 @@ export interface NodeStatus {
   featureLevel: number;
   /** Tells the rules for users of two nodes apart; empty: it has none. */
   rules: string;
+  /** The node refuses connections. This is known before gossip suspects the node. */
+  unreachable?:
+    | boolean
+    | undefined;
+  /** How far the node's wall clock is ahead of the cluster time, in whole seconds. */
+  clockOffsetS?:
+    | number
+    | undefined;
+  /** When the first of the node's TLS certificates or their issuers expires, in ms since 1970. Absent without TLS. */
+  certificateExpiresMs?: bigint | undefined;
 }
 
 export interface ShardStatus {
@@ -66,6 +79,8 @@ export interface ShardStatus {
   voters: string[];
   learners: string[];
   applied: bigint;
+  /** How long the responding node has known no leader. Absent while it knows one. */
+  leaderlessMs?: number | undefined;
 }
 
 export interface RebalanceStatus {
@@ -303,6 +318,8 @@ function createBaseStatusResponse(): StatusResponse {
     featureLevel: 0,
     restoring: false,
     backups: [],
+    timeMs: undefined,
+    replicationFactor: undefined,
   };
 }
 
@@ -337,6 +354,15 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     }
     for (const v of message.backups) {
       Backup.encode(v!, writer.uint32(74).fork()).join();
+    }
+    if (message.timeMs !== undefined) {
+      if (BigInt.asUintN(64, message.timeMs) !== message.timeMs) {
+        throw new globalThis.Error("value provided for field message.timeMs of type uint64 too large");
+      }
+      writer.uint32(160).uint64(message.timeMs);
+    }
+    if (message.replicationFactor !== undefined) {
+      writer.uint32(168).uint32(message.replicationFactor);
     }
     return writer;
   },
@@ -426,6 +452,22 @@ export const StatusResponse: MessageFns<StatusResponse> = {
             message.backups.push(Backup.decode(reader, reader.uint32()));
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.timeMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.replicationFactor = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -456,6 +498,8 @@ export const StatusResponse: MessageFns<StatusResponse> = {
     message.featureLevel = object.featureLevel ?? 0;
     message.restoring = object.restoring ?? false;
     message.backups = object.backups?.map((e) => Backup.fromPartial(e)) || [];
+    message.timeMs = (object.timeMs !== undefined && object.timeMs !== null) ? BigInt(object.timeMs) : undefined;
+    message.replicationFactor = object.replicationFactor ?? undefined;
     return message;
   },
 };
@@ -472,6 +516,9 @@ function createBaseNodeStatus(): NodeStatus {
     disk: "",
     featureLevel: 0,
     rules: "",
+    unreachable: undefined,
+    clockOffsetS: undefined,
+    certificateExpiresMs: undefined,
   };
 }
 
@@ -506,6 +553,18 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.rules !== "") {
       writer.uint32(82).string(message.rules);
+    }
+    if (message.unreachable !== undefined) {
+      writer.uint32(160).bool(message.unreachable);
+    }
+    if (message.clockOffsetS !== undefined) {
+      writer.uint32(168).sint32(message.clockOffsetS);
+    }
+    if (message.certificateExpiresMs !== undefined) {
+      if (BigInt.asUintN(64, message.certificateExpiresMs) !== message.certificateExpiresMs) {
+        throw new globalThis.Error("value provided for field message.certificateExpiresMs of type uint64 too large");
+      }
+      writer.uint32(176).uint64(message.certificateExpiresMs);
     }
     return writer;
   },
@@ -603,6 +662,30 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.rules = reader.string();
             continue;
           }
+          case 20: {
+            if (tag !== 160) {
+              break;
+            }
+
+            message.unreachable = reader.bool();
+            continue;
+          }
+          case 21: {
+            if (tag !== 168) {
+              break;
+            }
+
+            message.clockOffsetS = reader.sint32();
+            continue;
+          }
+          case 22: {
+            if (tag !== 176) {
+              break;
+            }
+
+            message.certificateExpiresMs = reader.uint64() as bigint;
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -630,12 +713,27 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.disk = object.disk ?? "";
     message.featureLevel = object.featureLevel ?? 0;
     message.rules = object.rules ?? "";
+    message.unreachable = object.unreachable ?? undefined;
+    message.clockOffsetS = object.clockOffsetS ?? undefined;
+    message.certificateExpiresMs = (object.certificateExpiresMs !== undefined && object.certificateExpiresMs !== null)
+      ? BigInt(object.certificateExpiresMs)
+      : undefined;
     return message;
   },
 };
 
 function createBaseShardStatus(): ShardStatus {
-  return { shardId: 0, slotFrom: 0, slotTo: 0, term: 0n, leader: "", voters: [], learners: [], applied: 0n };
+  return {
+    shardId: 0,
+    slotFrom: 0,
+    slotTo: 0,
+    term: 0n,
+    leader: "",
+    voters: [],
+    learners: [],
+    applied: 0n,
+    leaderlessMs: undefined,
+  };
 }
 
 export const ShardStatus: MessageFns<ShardStatus> = {
@@ -669,6 +767,9 @@ export const ShardStatus: MessageFns<ShardStatus> = {
         throw new globalThis.Error("value provided for field message.applied of type uint64 too large");
       }
       writer.uint32(64).uint64(message.applied);
+    }
+    if (message.leaderlessMs !== undefined) {
+      writer.uint32(72).uint32(message.leaderlessMs);
     }
     return writer;
   },
@@ -750,6 +851,14 @@ export const ShardStatus: MessageFns<ShardStatus> = {
             message.applied = reader.uint64() as bigint;
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.leaderlessMs = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -775,6 +884,7 @@ export const ShardStatus: MessageFns<ShardStatus> = {
     message.voters = object.voters?.map((e) => e) || [];
     message.learners = object.learners?.map((e) => e) || [];
     message.applied = (object.applied !== undefined && object.applied !== null) ? BigInt(object.applied) : 0n;
+    message.leaderlessMs = object.leaderlessMs ?? undefined;
     return message;
   },
 };

@@ -85,6 +85,11 @@ export const families: readonly Family[] = [
     'How far this machine’s clock is ahead of the cluster’s time.',
     ({ status, wallMs }) => (status.timeMs === 0 ? null : (wallMs - status.timeMs) / 1_000),
   ),
+  gauge(
+    'certificate_expiry_timestamp_seconds',
+    'When the first of this node’s TLS certificates or their issuers expires. Absent without TLS.',
+    ({ own }) => (own?.certificateExpiresMs === undefined ? null : own.certificateExpiresMs / 1_000),
+  ),
 
   gauge('replicas', 'Replicas of shards on this node.', ({ own }) => own?.replicas ?? null),
   gauge('leaders', 'Shards that this node leads.', ({ own }) => own?.leaders ?? null),

@@ -4,12 +4,15 @@
  * the picture that shows it.
  */
 
+import { downNodes, shardState } from '../../../api/health/availability.ts'
+import { verdictOf } from '../../../api/health/verdict.ts'
 import { addHeat, packHeat } from '../../../api/heat.ts'
 import type { ClusterPart, PageNode, Picture, ShardRow } from '../../../api/json/cluster-view.ts'
 import { slotCount } from '../../../api/slot.ts'
-import { isError } from '../../../errors.ts'
+import type { StatusResponse } from '../../../gen/roundhouse/v1/admin.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { ClusterStatus, NodeFigures, NodeStatus, Service } from '../../../node/ports.ts'
+import { statusMessage } from '../../grpc/admin.ts'
 import type { HttpAnswer, Outlet } from '../exchange.ts'
 import { GroupLags } from '../metrics/group-lag.ts'
 import { Seconds } from './seconds.ts'
@@ -53,7 +56,8 @@ export class Feed {
   private readonly seconds = new Seconds()
   private readonly told = new Map<string, Told>()
   private readonly asked = new Set<string>()
-  private readonly unreachable = new Set<string>()
+  /** The last known leader of each shard. */
+  private readonly leaders = new Map<number, string>()
   /** As they were sent last. */
   private parts = new Map<Part, string>()
   private madeMs = Number.NEGATIVE_INFINITY
@@ -145,9 +149,10 @@ export class Feed {
     this.seconds.keep(members)
     for (const node of this.told.keys()) if (!members.has(node)) this.told.delete(node)
     for (const { nodeId, state } of nodes) if (state !== 'dead') this.ask(nodeId)
+    const message = statusMessage(status)
     const next: Readonly<Record<Part, string>> = {
-      cluster: JSON.stringify(this.cluster(status, nowMs)),
-      shards: JSON.stringify(shardRows(status)),
+      cluster: JSON.stringify(this.cluster(status, message, nowMs)),
+      shards: JSON.stringify(this.shardRows(message)),
       seconds: this.secondsText(settlingSeconds),
       heat: JSON.stringify(this.heat(nowMs)),
       ring: JSON.stringify(this.service.figures.ring()),
@@ -175,15 +180,11 @@ export class Feed {
           const cpu =
             before === undefined ? 0 : Math.max(0, (spent * 1_000) / Math.max(1, atMs - before.atMs))
           this.told.set(node, { figures, atMs, cpu })
-          this.unreachable.delete(node)
           this.seconds.add(node, figures.second, figures.rows)
           if (figures.rows.length > settlingSeconds) for (const reader of this.readers) reader.isBehind = true
         },
         // It is down, or of a release without figures: the picture shows it without figures.
-        error => {
-          if (isError(error, 'UNREACHABLE')) this.unreachable.add(node)
-          else this.unreachable.delete(node)
-        },
+        () => {},
       )
       .finally(() => this.asked.delete(node))
   }
@@ -197,29 +198,42 @@ export class Feed {
     return packHeat(rates)
   }
 
-  private cluster(status: ClusterStatus, nowMs: number): ClusterPart {
-    const { clusterId, timeMs, level, nodes, meta, rebalance, isRestoring, backups } = status
+  private cluster(status: ClusterStatus, message: StatusResponse, nowMs: number): ClusterPart {
+    const down = downNodes(message)
+    const { clusterId, timeMs, level, nodes, meta, rebalance, backups } = status
     const completeMs = backups.find(({ error }) => error === '')?.finishedMs ?? null
     const { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy } = rebalance
     return {
       ...{ clusterId, nodeId: this.service.nodeId, timeMs, level, metaLeader: meta.leader },
-      nodes: nodes.map(node => this.node(node, nowMs)),
+      nodes: nodes.map(node => this.node(node, down.has(node.nodeId), nowMs)),
       rebalance: { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy },
       lags: [...this.lags.read()].sort((a, b) => b.records - a.records).slice(0, lagsMax),
-      isRestoring,
+      verdict: verdictOf(message),
       backup: backups[0] === undefined ? null : { completeMs, error: backups[0].error },
     }
   }
 
-  private node(node: NodeStatus, nowMs: number): PageNode {
+  /** A shard that is electing keeps its previous leader, so that the ring does not flicker during a leadership transfer. */
+  private shardRows(status: StatusResponse): ShardRow[] {
+    const down = downNodes(status)
+    const indexes = new Map(status.nodes.map(({ nodeId }, i) => [nodeId, i]))
+    const indexesOf = (ids: readonly string[]) => ids.flatMap(id => indexes.get(id) ?? [])
+    return status.shards.map(shard => {
+      const state = shardState(shard, down)
+      if (state !== 'electing') this.leaders.set(shard.shardId, state === 'serving' ? shard.leader : '')
+      const leader = indexes.get(this.leaders.get(shard.shardId) ?? '')
+      return [leader ?? -1, indexesOf(shard.voters), indexesOf(shard.learners), Number(shard.term), state]
+    })
+  }
+
+  private node(node: NodeStatus, isDown: boolean, nowMs: number): PageNode {
     const { nodeId, clientAddress, address, zone, state, disk = 'ok', level, replicas, leaders } = node
     const told = this.told.get(nodeId)
-    const isUnreachable = this.unreachable.has(nodeId)
-    const isFresh = told !== undefined && nowMs - told.atMs < freshMs && !isUnreachable
+    const isFresh = told !== undefined && nowMs - told.atMs < freshMs && !isDown
     return {
       ...{ nodeId, clientAddress, address, zone, state, disk, level, replicas, leaders },
       silentMs: Math.round(node.silentMs ?? 0),
-      isUnreachable,
+      isDown,
       own: isFresh ? ownOf(told) : null,
     }
   }
@@ -236,15 +250,4 @@ function ownOf({ figures: { rows, stats, clockAheadMs }, cpu }: Told): PageNode[
     diskTotalBytes: stats.disk_total_bytes ?? 0,
     clockAheadMs,
   }
-}
-
-function shardRows({ shards, nodes }: ClusterStatus): ShardRow[] {
-  const places = new Map(nodes.map(({ nodeId }, i) => [nodeId, i]))
-  const placesOf = (ids: readonly string[]) => ids.flatMap(id => places.get(id) ?? [])
-  return shards.map(({ leader, voters, learners, term }) => [
-    leader === null ? -1 : (places.get(leader) ?? -1),
-    placesOf(voters),
-    placesOf(learners),
-    term,
-  ])
 }

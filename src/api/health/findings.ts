@@ -1,0 +1,267 @@
+/**
+ * The checks behind the verdict. To add one, write a function from the status to its findings and list it in `checks`. If it
+ * needs a new fact, add an `optional` field to admin.proto, because nodes of an older release do not send it.
+ *
+ * A message contains nothing that changes every second, so that `status --watch` and screen readers report only real changes.
+ */
+import type { NodeStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import { amount, listText } from '../../lib/plural.ts'
+import { downNodes, hasQuorumWithout, isAvailable, isDown, shardState } from './availability.ts'
+
+/**
+ * `unavailable`: some requests fail. `degraded`: requests succeed, but a part of the cluster has failed. `warning`: the
+ * cluster is healthy, but something needs attention.
+ */
+export const severities = ['unavailable', 'degraded', 'warning'] as const
+
+export interface Finding {
+  /** A stable identifier for scripts. */
+  readonly code: string
+  readonly severity: (typeof severities)[number]
+  /** What is wrong, as a clause without a capital letter or a period. */
+  readonly message: string
+  readonly actions: readonly Action[]
+}
+
+export interface Action {
+  /** A full sentence. It ends with a colon if a command follows. */
+  readonly text: string
+  /** The arguments of a `roundhouse` command. */
+  readonly command?: readonly string[]
+}
+
+/** Findings of equal severity are reported in this order. */
+export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
+  unavailableShards,
+  restore,
+  nodesDown,
+  metaShard,
+  disks,
+  missingReplicas,
+  accessRules,
+  certificates,
+  rebalancing,
+  clocks,
+  featureLevel,
+  backup,
+]
+
+const clockOffsetSecondsMax = 5
+/** The node's log and the shipped alert rule start to warn at the same time. */
+const certificateWarningMs = 14 * 86_400_000
+
+function unavailableShards(status: StatusResponse): Finding[] {
+  const down = downNodes(status)
+  const failed = status.shards.filter(shard => !isAvailable(shardState(shard, down)))
+  if (failed.length === 0) return []
+  const subject = `${failed.length} of ${amount(status.shards.length, 'shard')} ${failed.length === 1 ? 'has' : 'have'}`
+  if (failed.some(shard => shardState(shard, down) === 'no_quorum'))
+    return [
+      {
+        code: 'no_quorum',
+        severity: 'unavailable',
+        message: `${subject} no quorum`,
+        actions: [
+          { text: 'A shard serves again as soon as a majority of its voters is up and connected.' },
+          { text: 'Only if that majority is permanently lost, see:', command: ['recover', '--help'] },
+        ],
+      },
+    ]
+  return [
+    {
+      code: 'no_leader',
+      severity: 'unavailable',
+      message: `${subject} no leader`,
+      actions: [
+        {
+          text: 'Check the network and the load on the voters of these shards:',
+          command: ['shards', '--leaderless'],
+        },
+      ],
+    },
+  ]
+}
+
+function restore({ restoring }: StatusResponse): Finding[] {
+  if (!restoring) return []
+  return [
+    {
+      code: 'restoring',
+      severity: 'unavailable',
+      message: 'client requests are rejected while a backup is being restored',
+      actions: [{ text: 'If the restore was interrupted, run the same command again to resume it.' }],
+    },
+  ]
+}
+
+function nodesDown({ nodes }: StatusResponse): Finding[] {
+  return nodes.filter(isDown).map(({ nodeId }) => ({
+    code: 'node_down',
+    severity: 'degraded',
+    message: `${nodeId} is down`,
+    actions: [
+      { text: `Restart ${nodeId} with its data directory; it catches up automatically.` },
+      { text: 'Only if its data is lost, run:', command: ['replace', nodeId, nodeId] },
+    ],
+  }))
+}
+
+function metaShard(status: StatusResponse): Finding[] {
+  const { meta } = status
+  if (meta === undefined || isAvailable(shardState(meta, downNodes(status)))) return []
+  return [
+    {
+      code: 'meta_unavailable',
+      severity: 'degraded',
+      message: 'the meta shard has no leader, so membership and placement cannot change',
+      actions: [{ text: `Check that a majority of ${listText(meta.voters, 5)} is up and connected.` }],
+    },
+  ]
+}
+
+function disks(status: StatusResponse): Finding[] {
+  const findings: Finding[] = []
+  const full = new Set<string>()
+  for (const { nodeId, disk } of liveNodes(status)) {
+    if (disk === 'hung')
+      findings.push({
+        code: 'disk_hung',
+        severity: 'degraded',
+        message: `the disk of ${nodeId} is not responding`,
+        actions: [{ text: `Check the disk of ${nodeId}. Other nodes lead its shards until it responds.` }],
+      })
+    if (disk !== 'full' && disk !== 'nearly_full') continue
+    full.add(nodeId)
+    findings.push({
+      code: 'disk_full',
+      severity: 'degraded',
+      message: `the disk of ${nodeId} is ${disk === 'full' ? 'full' : 'nearly full'}`,
+      actions: [{ text: `Free space on the data disk of ${nodeId}, or add a node.` }],
+    })
+  }
+  const readOnly = status.shards.filter(shard => shard.voters.length > 0 && !hasQuorumWithout(shard, full))
+  if (readOnly.length > 0)
+    findings.push({
+      code: 'writes_rejected',
+      severity: 'unavailable',
+      message: `writes to ${amount(readOnly.length, 'shard')} are rejected for lack of disk space`,
+      actions: [{ text: 'Reads and deletions still work. Writes resume when there is free space.' }],
+    })
+  return findings
+}
+
+/** Missing replicas are normal while the rebalancer is creating them. */
+function missingReplicas({ nodes, shards, rebalance, replicationFactor = 0 }: StatusResponse): Finding[] {
+  if (rebalance?.state === 'running') return []
+  const wanted = Math.min(replicationFactor, nodes.filter(({ state }) => state !== 'joining').length)
+  const count = shards.filter(({ voters, learners }) => voters.length + learners.length < wanted).length
+  if (count === 0) return []
+  return [
+    {
+      code: 'under_replicated',
+      severity: 'degraded',
+      message: `${amount(count, 'shard')} ${count === 1 ? 'has' : 'have'} fewer than ${wanted} replicas`,
+      actions: [{ text: 'See what rebalancing is waiting for:', command: ['rebalance'] }],
+    },
+  ]
+}
+
+function accessRules(status: StatusResponse): Finding[] {
+  const byDigest = new Map<string, string[]>()
+  for (const { nodeId, rules, state } of liveNodes(status))
+    if (state !== 'joining') byDigest.set(rules, [...(byDigest.get(rules) ?? []), nodeId])
+  const [majority = [], ...others] = [...byDigest.values()].sort((a, b) => b.length - a.length)
+  if (others.length === 0) return []
+  return [
+    {
+      code: 'rules_differ',
+      severity: 'warning',
+      message: `the access rules on ${listText(others.flat())} differ from those on ${listText(majority)}`,
+      actions: [{ text: 'Give every node the same users and policy files.' }],
+    },
+  ]
+}
+
+/** Includes nodes that are down, because an expired certificate may be the reason. */
+function certificates({ nodes, timeMs = 0n }: StatusResponse): Finding[] {
+  return nodes.flatMap(({ nodeId, certificateExpiresMs }): Finding[] => {
+    if (certificateExpiresMs === undefined || timeMs === 0n) return []
+    const leftMs = Number(certificateExpiresMs - timeMs)
+    if (leftMs > certificateWarningMs) return []
+    const when = new Date(Number(certificateExpiresMs)).toISOString().slice(0, 10)
+    return [
+      {
+        code: leftMs > 0 ? 'certificate_expiring' : 'certificate_expired',
+        severity: leftMs > 0 ? 'warning' : 'degraded',
+        message: `a TLS certificate of ${nodeId} ${leftMs > 0 ? 'expires' : 'expired'} on ${when}`,
+        actions: [{ text: `Replace the file that the log of ${nodeId} names. No restart is needed.` }],
+      },
+    ]
+  })
+}
+
+function rebalancing({ rebalance }: StatusResponse): Finding[] {
+  if (rebalance?.state === 'blocked')
+    return [
+      {
+        code: 'rebalance_blocked',
+        severity: 'warning',
+        message: `rebalancing is blocked: ${rebalance.blockedBy}`,
+        actions: [{ text: 'Rebalancing continues automatically when the cause is resolved.' }],
+      },
+    ]
+  if (rebalance?.state !== 'paused') return []
+  const left = rebalance.movesTotal - rebalance.movesDone
+  return [
+    {
+      code: 'rebalance_paused',
+      severity: 'warning',
+      message: `rebalancing is paused${left > 0 ? ` with ${amount(left, 'replica')} to move` : ''}`,
+      actions: [{ text: 'To resume it, run:', command: ['rebalance', 'resume'] }],
+    },
+  ]
+}
+
+function clocks(status: StatusResponse): Finding[] {
+  return liveNodes(status).flatMap(({ nodeId, clockOffsetS = 0 }): Finding[] => {
+    if (Math.abs(clockOffsetS) <= clockOffsetSecondsMax) return []
+    return [
+      {
+        code: 'clock_offset',
+        severity: 'warning',
+        message: `the clock of ${nodeId} is ${Math.abs(clockOffsetS)} s ${clockOffsetS > 0 ? 'ahead' : 'behind'}`,
+        actions: [{ text: `Synchronize the clock of ${nodeId} with NTP.` }],
+      },
+    ]
+  })
+}
+
+function featureLevel({ nodes }: StatusResponse): Finding[] {
+  const newest = Math.max(...nodes.map(node => node.featureLevel))
+  const older = nodes.filter(node => node.featureLevel < newest).map(({ nodeId }) => nodeId)
+  if (older.length === 0) return []
+  return [
+    {
+      code: 'older_release',
+      severity: 'warning',
+      message: `${listText(older)} ${older.length === 1 ? 'runs' : 'run'} an older release`,
+      actions: [{ text: `Upgrade ${listText(older)}. Features of the new release are disabled until then.` }],
+    },
+  ]
+}
+
+function backup({ backups: [latest] }: StatusResponse): Finding[] {
+  if (latest === undefined || latest.error === '') return []
+  return [
+    {
+      code: 'backup_failed',
+      severity: 'warning',
+      message: `the latest backup failed on ${latest.nodeId}: ${latest.error}`,
+      actions: [{ text: 'Fix the cause. The backup is retried within ten minutes.' }],
+    },
+  ]
+}
+
+function liveNodes({ nodes }: StatusResponse): NodeStatus[] {
+  return nodes.filter(node => !isDown(node) && node.state !== 'left')
+}

@@ -1,0 +1,113 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { electionMsMax } from '../../../src/api/health/availability.ts'
+import { verdictOf } from '../../../src/api/health/verdict.ts'
+import {
+  Backup,
+  type NodeStatus,
+  type ShardStatus,
+  type StatusResponse,
+} from '../../../src/gen/roundhouse/v1/admin.ts'
+import { rebalanceOf, statusOf } from '../../cli/fake-cluster.ts'
+
+const nowMs = Date.UTC(2030, 0, 1)
+const dayMs = 86_400_000
+
+/** Three nodes and two shards. `nodes` and `shards` hold changes by position. */
+function verdict(
+  nodes: readonly Partial<NodeStatus>[] = [],
+  shards: readonly Partial<ShardStatus>[] = [],
+  more: Partial<StatusResponse> = {},
+) {
+  const status = statusOf(
+    { n1: '', n2: '', n3: '' },
+    { timeMs: BigInt(nowMs), replicationFactor: 3, ...more },
+  )
+  const found = verdictOf({
+    ...status,
+    nodes: status.nodes.map((node, i) => ({ ...node, ...nodes[i] })),
+    shards: status.shards.map((shard, i) => ({ ...shard, ...shards[i] })),
+  })
+  return { ...found, brief: [found.state, ...found.findings.map(({ message }) => message)] }
+}
+
+describe('the verdict', () => {
+  it('is healthy when all nodes are up and all shards have a leader', () => {
+    assert.deepEqual(verdict().brief, ['healthy'])
+    assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
+  })
+
+  it('is degraded when a node is down, and says what to do', () => {
+    for (const down of [{ state: 'dead' }, { state: 'suspect' }, { unreachable: true }]) {
+      const { brief, summary, findings } = verdict([{}, down])
+      assert.deepEqual(brief, ['degraded', 'n2 is down'])
+      assert.equal(summary, '2 of 3 nodes up, 2 of 2 shards available, 2 live voters per shard')
+      assert.deepEqual(findings[0]!.actions[1]!.command, ['replace', 'n2', 'n2'])
+    }
+  })
+
+  it('does not change during a leadership transfer', () => {
+    assert.deepEqual(verdict([], [{ leader: '', leaderlessMs: electionMsMax - 1 }]), verdict())
+  })
+
+  it('is unavailable when an election takes too long, or an older node reports no leader', () => {
+    for (const shard of [{ leader: '', leaderlessMs: electionMsMax }, { leader: '' }])
+      assert.deepEqual(verdict([], [shard]).brief, ['unavailable', '1 of 2 shards has no leader'])
+  })
+
+  it('is unavailable as soon as a majority is down, even if a leader is still known', () => {
+    const { brief } = verdict([{}, { unreachable: true }, { state: 'dead' }])
+    assert.deepEqual(brief.slice(0, 4), [
+      'unavailable',
+      '2 of 2 shards have no quorum',
+      'n2 is down',
+      'n3 is down',
+    ])
+  })
+
+  it('is unavailable before the node has joined and during a restore', () => {
+    assert.deepEqual(verdict([], [], { shards: [] }).brief, [
+      'unavailable',
+      'this node has not joined a cluster yet',
+    ])
+    assert.equal(verdict([], [], { restoring: true }).state, 'unavailable')
+  })
+
+  it('is degraded by one full disk and unavailable when a majority is full', () => {
+    const full = { disk: 'nearly_full' }
+    assert.deepEqual(verdict([full]).brief, ['degraded', 'the disk of n1 is nearly full'])
+    assert.equal(verdict([full, full]).findings[0]!.code, 'writes_rejected')
+  })
+
+  it('reports missing replicas unless they are being created', () => {
+    const short = [{ voters: ['n1'] }]
+    assert.deepEqual(verdict([], short).brief, ['degraded', '1 shard has fewer than 3 replicas'])
+    assert.deepEqual(verdict([], short, { rebalance: rebalanceOf({ state: 'running' }) }).brief, ['healthy'])
+  })
+
+  it('warns two weeks before a certificate expires', () => {
+    const expiring = (days: number) => verdict([{ certificateExpiresMs: BigInt(nowMs + days * dayMs) }]).brief
+    assert.deepEqual(expiring(15), ['healthy'])
+    assert.deepEqual(expiring(13), ['healthy', 'a TLS certificate of n1 expires on 2030-01-14'])
+    assert.deepEqual(expiring(-1), ['degraded', 'a TLS certificate of n1 expired on 2029-12-31'])
+  })
+
+  it('stays healthy with warnings', () => {
+    const { brief } = verdict(
+      [{ clockOffsetS: -61, featureLevel: 2 }, { featureLevel: 2 }, { rules: 'a' }],
+      [],
+      {
+        rebalance: rebalanceOf({ state: 'paused', movesDone: 1, movesTotal: 3 }),
+        backups: [Backup.fromPartial({ nodeId: 'n2', error: 'no space' })],
+      },
+    )
+    assert.deepEqual(brief, [
+      'healthy',
+      'the access rules on n3 differ from those on n1 and n2',
+      'rebalancing is paused with 2 replicas to move',
+      'the clock of n1 is 61 s behind',
+      'n3 runs an older release',
+      'the latest backup failed on n2: no space',
+    ])
+  })
+})
