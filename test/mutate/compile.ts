@@ -20,8 +20,8 @@ process.on('exit', () => rmSync(home, { recursive: true, force: true }))
 /** Each file as it was first read: edits during a long run do not count. */
 const sources = new Map<string, string>()
 
-/** Compiles hunt.ts and answers the path of the program, which the next call for a bug replaces. */
-export async function compileHunt(mutation: Mutation | null): Promise<string> {
+/** Compiles search-child.ts and answers the path of the program, which the next call for a bug replaces. */
+export async function compileSimulator(mutation: Mutation | null): Promise<string> {
   const outfile = join(home, mutation === null ? 'clean.mjs' : 'with-bug.mjs')
   const load = ({ path }: Esbuild.OnLoadArgs): Esbuild.OnLoadResult => {
     const source = sources.get(path) ?? readFileSync(path, 'utf8')
@@ -30,7 +30,7 @@ export async function compileHunt(mutation: Mutation | null): Promise<string> {
     return { contents: isMutated ? applyMutation(mutation, source) : source, loader: 'ts' }
   }
   await esbuild.build({
-    entryPoints: [join(import.meta.dirname, 'hunt.ts')],
+    entryPoints: [join(import.meta.dirname, 'search-child.ts')],
     outfile,
     plugins: [{ name: 'mutation', setup: build => build.onLoad({ filter: /\.ts$/ }, load) }],
     ...{ bundle: true, packages: 'external', format: 'esm', platform: 'node', target: 'node20' },

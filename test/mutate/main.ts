@@ -1,192 +1,133 @@
 /**
- * `npm run mutate`: is the simulator any good? Each deliberate bug of mutations.ts is compiled into a simulator of its own,
- * which runs seeds until one fails. A bug that no seed catches is a hole in the simulator.
- *
- * Control: a seed counts only if the source without the bug passes it. One child at a time, and nice: it may take hours.
+ * `npm run mutate` tests the simulator. Each mutation of mutations.ts is compiled into its own simulator, which runs
+ * seeds until one fails. A seed counts only if the unmodified source passes it. A survivor is a gap in the simulator.
  */
-import { spawn } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { parseCommandLine, usage } from '../command-line.ts'
 import { applyMutation } from './apply.ts'
-import { compileHunt, root } from './compile.ts'
+import { compileSimulator, root } from './compile.ts'
 import { type Mutation, mutations } from './mutations.ts'
+import { type Failure, firstFailure } from './search.ts'
+import { readSeeds, recordSeed, sample } from './seeds.ts'
 import { mutationsTable } from './table.ts'
 
-/** A child that finishes no seed for this long is in a loop that a bug made. */
-const seedMsMax = 120_000
 const defaultSeeds = 1_000
-const defaultControl = 10
+const messageCharsMax = 140
 
 const help = `Usage: npm run mutate -- [options]
 
-Compiles each deliberate bug into a simulator of its own and simulates until a seed fails.
+Compiles each mutation into its own simulator and runs seeds until one fails, starting with the
+seed recorded in test/mutate/seeds.json.
 
-  --only NAME[,NAME]   only these bugs
-  --list               what there is, and why it is wrong
-  --seeds N            give up after so many seeds (${defaultSeeds})
-  --from K             the first seed (1)
-  --control N          first run so many seeds without any bug (${defaultControl})
-  -o, --output json    one JSON document in place of the table
+  --list               list the mutations and what each one breaks
+  --only NAME[,NAME]   run only these mutations
+  --sample N           run N of the mutations that are quick to catch, chosen by --key
+  --key TEXT           any text, such as a commit hash
+  --seeds N            number of seeds after which a mutation has survived (${defaultSeeds})
+  --from N             first seed (1)
+  --record             update seeds.json after each verdict
+  --resume             skip the mutations that have a recorded seed
+  -o, --output json    print one JSON document instead of the table
   -h, --help
 
-Exit status: 0 all were caught, 1 one survived or the source fails by itself, 2 usage.`
+Exit status: 0 if all were caught, 1 if one survived or the unmodified source failed, 2 for a usage error.`
 
 interface Verdict {
   readonly name: string
-  /** null: it survived. */
+  /** The violation that the simulator reported; null if the mutation survived. */
   readonly caughtBy: string | null
   readonly seed: number | null
-  /** Those that were tried, the one that failed included. */
-  readonly seeds: number
   readonly seconds: number
 }
 
-interface Hunt {
-  readonly seed: number | null
-  readonly failure: string | null
-}
-
 const values = parseCommandLine(help, {
-  only: { type: 'string' },
   list: { type: 'boolean', default: false },
+  only: { type: 'string' },
+  sample: { type: 'string' },
+  key: { type: 'string', default: '' },
   seeds: { type: 'string', default: String(defaultSeeds) },
   from: { type: 'string', default: '1' },
-  control: { type: 'string', default: String(defaultControl) },
+  record: { type: 'boolean', default: false },
+  resume: { type: 'boolean', default: false },
   output: { type: 'string', short: 'o', default: 'table' },
 })
-const number = (name: 'seeds' | 'from' | 'control', least: number): number => {
-  const value = Number(values[name])
-  if (!Number.isSafeInteger(value) || value < least) usage(`--${name}: a whole number from ${least} up`)
-  return value
-}
 if (values.list) {
   console.log(mutationsTable())
   process.exit(0)
 }
-if (values.output !== 'table' && values.output !== 'json') usage('-o: json')
-const from = number('from', 1)
-const seedsMax = number('seeds', 1)
-const controlSeeds = number('control', 0)
-const names = values.only?.split(',') ?? null
-const unknown = names?.filter(name => !mutations.some(each => each.name === name)) ?? []
-if (unknown.length > 0) usage(`no such bug: ${unknown.join(', ')}`)
-const wanted = mutations.filter(({ name }) => names === null || names.includes(name))
+if (values.output !== 'table' && values.output !== 'json') usage('--output: expected table or json')
+const from = positiveInteger('from')
+const end = from + positiveInteger('seeds')
+const hints = readSeeds()
+const selected = select()
+// Fail now, not hours into the run, if a mutation no longer fits the source.
+for (const mutation of selected) applyMutation(mutation, readFileSync(join(root, mutation.file), 'utf8'))
 
-const clean = await compileHunt(null)
-
-let running: ReturnType<typeof spawn> | null = null
-process.on('exit', () => running?.kill('SIGKILL'))
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => process.exit(130))
+const unmodified = await compileSimulator(null)
+/** The result of each seed that was run on the unmodified source. */
+const controls = new Map<number, Failure | null>()
 
-/** Runs seeds until one fails. */
-function hunt(program: string, first: number, count: number): Promise<Hunt> {
-  return new Promise((resolve, reject) => {
-    const node = ['--max-old-space-size=2048', '--max-semi-space-size=64', '--enable-source-maps', program]
-    const args = ['-n', '15', process.execPath, ...node, '--from', String(first), '--seeds', String(count)]
-    const child = spawn('nice', args, { stdio: ['ignore', 'pipe', 'pipe'] })
-    running = child
-    let begun: number | null = null
-    let found: Hunt = { seed: null, failure: null }
-    let rest = ''
-    let errors = ''
-    let isHung = false
-    const hung = () => {
-      isHung = true
-      child.kill('SIGKILL')
-    }
-    let timer = setTimeout(hung, seedMsMax)
-    child.stderr.on('data', (data: Buffer) => {
-      errors = (errors + data.toString()).slice(-10_000)
-    })
-    child.stdout.on('data', (data: Buffer) => {
-      const lines = (rest + data.toString()).split('\n')
-      rest = lines.pop() ?? ''
-      for (const line of lines) {
-        const { begin, seed, failure } = JSON.parse(line) as { begin?: number } & Partial<Hunt>
-        if (begin !== undefined) {
-          begun = begin
-          clearTimeout(timer)
-          timer = setTimeout(hung, seedMsMax)
-        } else {
-          begun = null
-          if (typeof failure === 'string') found = { seed: seed ?? null, failure }
-        }
-      }
-    })
-    child.on('error', reject)
-    child.on('close', (code, signal) => {
-      running = null
-      clearTimeout(timer)
-      if (begun === null && code === 0) return resolve(found)
-      const why = isHung
-        ? `no end within ${seedMsMax / 1000} s`
-        : (errors.match(/^.*(?:Error|BrokenInvariant|FATAL).*$/m)?.[0] ??
-          `the process ended: ${signal ?? code}`)
-      if (begun === null) return reject(new Error(`the simulator does not start: ${why}\n${errors}`))
-      resolve({ seed: begun, failure: why })
-    })
-  })
-}
-
-/** Seeds that fail without any bug, and those that pass. */
-const control = new Map<number, string | null>()
-
-async function isClean(seed: number): Promise<boolean> {
-  if (!control.has(seed)) control.set(seed, (await hunt(clean, seed, 1)).failure)
-  return control.get(seed) === null
-}
-
-async function judge(mutation: Mutation): Promise<Verdict> {
-  const started = Date.now()
-  const program = await compileHunt(mutation)
-  for (let first = from; first < from + seedsMax; ) {
-    const found = await hunt(program, first, from + seedsMax - first)
-    if (found.seed === null) break
-    if (await isClean(found.seed)) {
-      const seconds = (Date.now() - started) / 1000
-      const caughtBy = (found.failure ?? '').replace(/^\d+ ms: /, '')
-      return { name: mutation.name, caughtBy, seed: found.seed, seeds: found.seed - from + 1, seconds }
-    }
-    // It fails anyway: no proof of anything.
-    first = found.seed + 1
-  }
-  const seconds = (Date.now() - started) / 1000
-  return { name: mutation.name, caughtBy: null, seed: null, seeds: seedsMax, seconds }
-}
-
-function row({ name, caughtBy, seeds, seconds }: Verdict): string {
-  const by = caughtBy === null ? '**survived**' : short(caughtBy)
-  return `| ${name} | ${by.replaceAll('|', '\\|')} | ${seeds} | ${seconds.toFixed(0)} |`
-}
-
-function short(text: string): string {
-  return text.length > 140 ? `${text.slice(0, 139)}…` : text
-}
-
-// Before hours of work: all of them fit the source.
-for (const mutation of wanted) applyMutation(mutation, readFileSync(join(root, mutation.file), 'utf8'))
-const seedsFailed: { seed: number; failure: string }[] = []
-for (let first = from; first < from + controlSeeds; ) {
-  const { seed, failure } = await hunt(clean, first, from + controlSeeds - first)
-  for (let passed = first; passed < (seed ?? from + controlSeeds); passed++) control.set(passed, null)
-  if (seed === null) break
-  control.set(seed, failure)
-  first = seed + 1
-}
 const verdicts: Verdict[] = []
-for (const mutation of wanted) {
-  const verdict = await judge(mutation)
+if (values.output === 'table') console.log('| mutation | caught by | seed | s |\n|---|---|---:|---:|')
+for (const mutation of selected) {
+  const verdict = await verdictOf(mutation)
   verdicts.push(verdict)
-  process.stderr.write(`${row(verdict)}\n`)
+  if (values.record) recordSeed(verdict.name, verdict.seed)
+  if (values.output === 'table') console.log(row(verdict))
 }
-for (const [seed, failure] of control) if (failure !== null) seedsFailed.push({ seed, failure })
-if (values.output === 'json')
-  console.log(JSON.stringify({ mutations: verdicts, withoutAny: seedsFailed }, null, 2))
+const caught = verdicts.filter(({ seed }) => seed !== null).length
+const failedControls = [...controls.values()].filter(failure => failure !== null)
+if (values.output === 'json') console.log(JSON.stringify({ mutations: verdicts, failedControls }, null, 2))
 else {
-  console.log('| mutation | caught by | seeds | s |\n|---|---|---:|---:|')
-  for (const verdict of verdicts) console.log(row(verdict))
-  console.log(`\n${verdicts.filter(({ caughtBy }) => caughtBy !== null).length} of ${verdicts.length} caught`)
-  for (const { seed, failure } of seedsFailed) console.log(`seed ${seed} fails without any bug: ${failure}`)
+  console.log(`\n${caught} of ${verdicts.length} caught`)
+  for (const { seed, message } of failedControls)
+    console.log(`seed ${seed} fails without a mutation: ${message}`)
 }
-process.exit(verdicts.some(({ caughtBy }) => caughtBy === null) || seedsFailed.length > 0 ? 1 : 0)
+process.exit(caught === verdicts.length && failedControls.length === 0 ? 0 : 1)
+
+function positiveInteger(name: 'seeds' | 'from' | 'sample'): number {
+  const value = Number(values[name])
+  if (!Number.isSafeInteger(value) || value < 1) usage(`--${name}: expected a positive integer`)
+  return value
+}
+
+function select(): readonly Mutation[] {
+  const names = values.only?.split(',')
+  const unknown = names?.filter(name => !mutations.some(each => each.name === name)) ?? []
+  if (unknown.length > 0) usage(`--only: there is no mutation ${unknown.join(', ')}; see --list`)
+  const wanted = mutations
+    .filter(({ name }) => names?.includes(name) ?? true)
+    .filter(({ name }) => !values.resume || hints[name] === undefined)
+  return values.sample === undefined ? wanted : sample(wanted, hints, positiveInteger('sample'), values.key)
+}
+
+/** The first seed from `first` up to but excluding `last` that fails only with the mutation. */
+async function search(program: string, first: number, last: number): Promise<Failure | null> {
+  const failure = first < last ? await firstFailure(program, first, last - first) : null
+  if (failure === null) return null
+  const { seed } = failure
+  if (!controls.has(seed)) controls.set(seed, await firstFailure(unmodified, seed, 1))
+  return controls.get(seed) === null ? failure : search(program, seed + 1, last)
+}
+
+async function verdictOf(mutation: Mutation): Promise<Verdict> {
+  const startMs = performance.now()
+  const program = await compileSimulator(mutation)
+  const hint = hints[mutation.name]
+  const hinted = hint === undefined ? null : await search(program, hint, hint + 1)
+  const failure = hinted ?? (await search(program, from, end))
+  return {
+    name: mutation.name,
+    caughtBy: failure?.message ?? null,
+    seed: failure?.seed ?? null,
+    seconds: Math.round((performance.now() - startMs) / 1000),
+  }
+}
+
+function row({ name, caughtBy, seed, seconds }: Verdict): string {
+  const text = caughtBy ?? `**survived** seeds ${from} to ${end - 1}`
+  const short = text.length > messageCharsMax ? `${text.slice(0, messageCharsMax - 1)}…` : text
+  return `| ${name} | ${short.replaceAll('|', '\\|')} | ${seed ?? ''} | ${seconds} |`
+}

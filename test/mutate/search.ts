@@ -1,0 +1,57 @@
+/** Runs a compiled simulator (compile.ts) in a child process, seed after seed, until one fails. */
+import { spawn } from 'node:child_process'
+import { createInterface } from 'node:readline'
+
+/** A child that finishes no seed for this long is stuck in a loop. Generous, because a timeout counts as a failure. */
+const seedMsMax = 600_000
+const stderrCharsMax = 10_000
+
+export interface Failure {
+  readonly seed: number
+  readonly message: string
+}
+
+/** Returns the first of `count` seeds that fails, or null if all pass. */
+export function firstFailure(program: string, from: number, count: number): Promise<Failure | null> {
+  const flags = ['--max-old-space-size=2048', '--max-semi-space-size=64', '--enable-source-maps']
+  const args = [...flags, program, '--from', String(from), '--seeds', String(count)]
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] })
+  const kill = () => child.kill('SIGKILL')
+  process.on('exit', kill)
+  let running: number | null = null
+  let found: Failure | null = null
+  let stderr = ''
+  let isHung = false
+  const watchdog = setTimeout(() => {
+    isHung = true
+    kill()
+  }, seedMsMax)
+
+  child.stderr.on('data', (data: Buffer) => {
+    stderr = (stderr + data.toString()).slice(-stderrCharsMax)
+  })
+  createInterface({ input: child.stdout }).on('line', line => {
+    const { begin, seed, failure } = JSON.parse(line) as {
+      begin?: number
+      seed: number
+      failure?: string | null
+    }
+    watchdog.refresh()
+    running = begin ?? null
+    if (typeof failure === 'string') found = { seed, message: failure.replace(/^\d+ ms: /, '') }
+  })
+  return new Promise((resolve, reject) => {
+    child.on('error', reject)
+    child.on('close', (code, signal) => {
+      process.off('exit', kill)
+      clearTimeout(watchdog)
+      if (running === null && code === 0) return resolve(found)
+      const crash = stderr.match(/^.*(?:Error|BrokenInvariant|FATAL).*$/m)?.[0]
+      const message = isHung
+        ? `did not finish within ${seedMsMax / 1000} s`
+        : (crash ?? `the process exited: ${signal ?? code}`)
+      if (running === null) reject(new Error(`the simulator failed outside a seed: ${message}\n${stderr}`))
+      else resolve({ seed: running, message })
+    })
+  })
+}
