@@ -72,6 +72,15 @@ const places = {
   },
 }
 
+/** Gives tests the seeded fast-check of runner/fast-check.mjs, which itself imports the installed package. */
+const seededProperties = {
+  name: 'seeded properties',
+  setup(build) {
+    const path = join(root, 'test', 'runner', 'fast-check.mjs')
+    build.onResolve({ filter: /^fast-check$/ }, ({ importer }) => (importer === path ? null : { path }))
+  },
+}
+
 /**
  * Compiles the program and these test files into `directory`; `sources` gives the source of each compiled file. What was made goes when the
  * process does. Rejects, the mistakes told on stderr, where sources can't be compiled.
@@ -90,7 +99,7 @@ export async function bundle(files) {
       entryPoints: entries,
       outdir: join(home, 'dist', folder),
       absWorkingDir: root,
-      ...{ bundle: true, splitting: true, plugins: [places], ...more },
+      ...{ bundle: true, splitting: true, plugins: [places, seededProperties], ...more },
       ...{ format: 'esm', platform: 'node', target: 'node20' },
       ...{ sourcemap: true, sourcesContent: false, logLevel: 'error' },
     })

@@ -73,7 +73,7 @@ process.execArgv.push('--enable-source-maps', '--import', preload)
 
 const batches = writeBatches(compiled)
 const report = new Report({
-  title: hasNamedFiles ? 'tests' : `${values.tier} tests`,
+  title: hasNamedFiles ? 'tests' : values.tier,
   batches,
   isVerbose: values.verbose,
   showsOutput: hasNamedFiles || values.verbose,

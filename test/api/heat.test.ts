@@ -22,7 +22,7 @@ describe('the heat of slots as a text', () => {
           else assert.ok(Math.abs(Math.log2(found[slot]! / rate)) < 0.17, `${rate} became ${found[slot]}`)
         })
       }),
-      { seed: 18, numRuns: 50 },
+      { numRuns: 50 },
     )
   })
 
@@ -33,7 +33,7 @@ describe('the heat of slots as a text', () => {
         addHeat(text, found)
         assert.ok(found.every(rate => Number.isFinite(rate) && rate >= 0))
       }),
-      { seed: 18, numRuns: 200 },
+      { numRuns: 200 },
     )
   })
 

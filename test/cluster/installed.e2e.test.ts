@@ -128,7 +128,7 @@ describe('the installed package', () => {
     await tryIt(app)
   })
 
-  it('does so from a repository', { skip: !isFull }, async () => {
+  it('does so from a repository', { skip: !isFull && 'npm run test:full' }, async () => {
     const app = appOf('from-git')
     await installFromGit(app)
     await tryIt(app)

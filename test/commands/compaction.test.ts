@@ -202,7 +202,7 @@ describe('a compacted partition', () => {
         for (const entry of shard.entries) other.apply(entry)
         assert.deepEqual(other.dump(), shard.dump())
       }),
-      { numRuns: 150, seed: 1 },
+      { numRuns: 150 },
     )
   })
 })

@@ -94,7 +94,7 @@ describe('KEY.LOAD', () => {
           if (!(error instanceof Malformed)) throw error
         }
       }),
-      { numRuns: 2_000, seed: 1 },
+      { numRuns: 2_000 },
     )
   })
 })

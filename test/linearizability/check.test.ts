@@ -128,7 +128,8 @@ describe('the checker', () => {
         }),
         { numRuns: 3000 },
       )
-      assert.ok(seen.right > 100 && seen.wrong > 100, JSON.stringify(seen))
+      const rarer = Math.min(seen.right, seen.wrong)
+      assert.ok(rarer > (seen.right + seen.wrong) / 30, JSON.stringify(seen))
     })
   }
 

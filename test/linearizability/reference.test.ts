@@ -32,5 +32,5 @@ if (existsSync(join(reference, 'expected.json'))) {
     })
   }
 } else {
-  it.skip(`no public histories at ${reference}`)
+  it('the public histories', { skip: 'set ROUNDHOUSE_REFERENCE to their folder' }, () => {})
 }

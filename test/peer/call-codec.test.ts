@@ -100,7 +100,7 @@ describe('a long request', () => {
         if (read === 'refused' && (before.isDamaged || after.isDamaged)) return
         assert.deepEqual(read, decodeMessage(CommandRequest, request))
       }),
-      { numRuns: 1_000, seed: 1 },
+      { numRuns: 1_000 },
     )
   })
 })

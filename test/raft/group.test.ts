@@ -94,8 +94,7 @@ describe('a group on a network that drops, repeats and reorders, with replicas t
         },
       ),
       {
-        // The same runs every time; whoever asks for a number of them gets others.
-        ...(asked === undefined ? { seed: 1, numRuns: 300 } : { numRuns: Number(asked) }),
+        numRuns: Number(asked ?? 300),
         includeErrorInReport: true,
         endOnFailure: true,
       },

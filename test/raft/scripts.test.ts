@@ -10,7 +10,7 @@ const reference = resolve(root, process.env.ROUNDHOUSE_REFERENCE ?? '../shared/r
 for (const folder of ['quorum', 'confchange', 'interaction']) {
   const path = join(reference, folder)
   if (!existsSync(path)) {
-    it.skip(`no public ${folder} scripts at ${path}`)
+    it(`the public ${folder} scripts`, { skip: 'set ROUNDHOUSE_REFERENCE to their folder' }, () => {})
     continue
   }
   describe(`the public ${folder} scripts`, () => {

@@ -24,7 +24,10 @@ class Resource extends AsyncResource {
 
 function withoutHook({ init }) {
   belongs = init
-  const note = () => {
+  const note = error => {
+    // If the test has already ended, `node:test` reports nothing, so the process itself must fail.
+    console.error('Uncaught:', error)
+    process.exitCode = 1
     if (last !== null) belongs(executionAsyncId(), 'Test', 0, last)
   }
   process.on('uncaughtException', note)

@@ -68,7 +68,7 @@ export class Report {
     const counts = `${this.#passed} passed, ${this.#failures.length} failed, ${this.#skips.length} skipped`
     const cpuMs = times.reduce((sum, time) => sum + time.cpuMs, 0)
     const duration = `${seconds(performance.now())} s (${seconds(cpuMs)} s of CPU)`
-    this.#print(`\n${title}: ${counts}; ${times.length} files in ${duration}`)
+    this.#print(`\n${times.length} files in ${duration}\n${title}: ${counts}`)
     return this.#failures.length === 0
   }
 

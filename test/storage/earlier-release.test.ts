@@ -3,7 +3,6 @@
  * killed: a key, a hash and 20 records from before the stop, a key from after it. What it wrote must open for ever.
  */
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,13 +14,14 @@ import { examineCrash } from '../../src/storage/crash-examination.ts'
 import { openDataDirectory } from '../../src/storage/data-directory.ts'
 import { Journal } from '../../src/storage/journal.ts'
 import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
+import { extractArchive } from '../lib/archive.ts'
 
 const path = mkdtempSync(join(tmpdir(), 'earlier-release-'))
 after(() => rmSync(path, { recursive: true }))
 
 describe('the data directory of an earlier release', () => {
   it('opens, with all that was in it', async () => {
-    execFileSync('tar', ['-xzf', join(import.meta.dirname, 'earlier-release.tgz'), '-C', path])
+    await extractArchive(join(import.meta.dirname, 'earlier-release.tgz'), path)
     const directory = await openDataDirectory({ path, nodeId: 'node1', random: systemRandom })
     assert.deepEqual([directory.identity.startCount, directory.wasClean], [3, false])
     const disk = new FileDisk(path)

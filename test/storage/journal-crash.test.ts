@@ -320,7 +320,6 @@ describe('the journal under random work and crashes', () => {
         run.crash()
       }),
       {
-        seed: 1,
         numRuns: Number(process.env.JOURNAL_RUNS ?? 100),
         includeErrorInReport: true,
         endOnFailure: true,

@@ -48,7 +48,7 @@ describe('replies of a Redis', () => {
           assert.deepEqual(parse(Buffer.concat(replies.map(encode)), cuts), replies)
         },
       ),
-      { numRuns: 300, seed: 1 },
+      { numRuns: 300 },
     )
   })
 

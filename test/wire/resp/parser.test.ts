@@ -31,7 +31,7 @@ describe('commands of a Redis client', () => {
         const expected = commands.map(each => each.map(word => Buffer.from(word).toString('latin1')))
         assert.deepEqual(parse(Buffer.concat(commands.map(encode)), cut), expected)
       }),
-      { numRuns: 300, seed: 1 },
+      { numRuns: 300 },
     )
   })
 
@@ -76,7 +76,7 @@ describe('commands of a Redis client', () => {
           assert.ok(error instanceof ProtocolError)
         }
       }),
-      { numRuns: 500, seed: 2 },
+      { numRuns: 500 },
     )
   })
 })
