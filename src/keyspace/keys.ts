@@ -2,6 +2,7 @@ import { RoundhouseError } from '../errors.ts'
 import { Arena } from '../lib/arena.ts'
 import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
+import { Absences } from './absences.ts'
 import {
   firstLimits,
   type JudgedLimits,
@@ -43,6 +44,7 @@ type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>
  */
 export class Keys {
   readonly rows: RowStore
+  readonly absences: Absences
   /** The log clock, ms since 1970. While an entry is applied: its own stamp counts already. */
   logNowMs = 0
   /** The leader's wall clock for a linearizable read, ms since 1970; null for writes and stale reads. */
@@ -76,6 +78,7 @@ export class Keys {
 
   constructor(rows: RowStore) {
     this.rows = rows
+    this.absences = new Absences(rows)
   }
 
   beginEntry(revision: number, logNowMs: number, term: number, level = 1): void {
@@ -239,6 +242,8 @@ export class Keys {
   private unname(name: string, header: Header): void {
     const row = this.rowOf(name)
     this.rows.delete(row)
+    // A header without a revision was never stored: a command created an empty collection and discarded it.
+    if (header.revision !== 0) this.absences.drop(name)
     const isOver = header.expiresAtMs !== null && header.expiresAtMs <= this.logNowMs
     this.onKey(row, isOver ? 'expire' : 'delete')
     if (header.expiresAtMs !== null) this.rows.delete(dueKey(header.expiresAtMs, 'key', name))

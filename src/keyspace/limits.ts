@@ -31,6 +31,8 @@ export const limits = {
   scanBytesMax: 4 * 1024 * 1024,
   scanStepsMax: 2_000_000,
   patternBytesMax: 1024,
+  /** How long WATCH of a missing key stays valid; after that, EXEC aborts. Entries depend on it. */
+  missingKeyWatchMs: 600_000,
   sweepRowsMax: 1_000,
   /** A sweep ends once it has read so many: elements may be a mebibyte each. */
   sweepBytesMax: 8 * 1024 * 1024,

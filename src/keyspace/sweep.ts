@@ -72,6 +72,9 @@ export class Sweeper {
       else if (kind === 'thing') {
         this.places.sweep(name)
         swept++
+      } else if (kind === 'absence') {
+        keys.absences.drop(name)
+        swept++
       } else if (kind === 'fields') {
         const header = keys.load(name)
         assert(header?.type === 'hash', 'due row of fields of a key that is no hash')

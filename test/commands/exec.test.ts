@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { atomicReply, repliesOf } from '../../src/commands/server/atomic.ts'
 import { refusalIn } from '../../src/commands/server/exec.ts'
+import { commands } from '../../src/commands/table.ts'
+import { limits } from '../../src/keyspace/limits.ts'
+import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
 import { plain, Shard, sessionId } from './shard.ts'
 
@@ -62,6 +66,87 @@ describe('a transaction', () => {
       [1, 'NOT_INTEGER'],
       [1, 'NOT_INTEGER'],
     ])
+  })
+})
+
+describe('a guard on a missing key', () => {
+  const run = (shard: Shard, line: string) => shard.call(...(line.split(' ') as [string]))
+  const passes = (shard: Shard, token: unknown) =>
+    exec(shard, [`KEY.GUARD {t}k ${token}`, 'INCR {t}n']) !== 'CONDITION_NOT_MET'
+
+  it('fails once the key has existed, however it disappeared', () => {
+    const histories = [
+      ['SET {t}k v'],
+      ['SET {t}k v', 'DEL {t}k'],
+      ['SET {t}k v PX 5'],
+      ['SET {t}k v', 'FLUSHALL'],
+      ['RPUSH {t}k a', 'LPOP {t}k'],
+      ['SADD {t}k a', 'SREM {t}k a'],
+      ['SET {t}o v', 'RENAME {t}o {t}k', 'RENAME {t}k {t}o'],
+      ['SET {t}k v', 'DEL {t}k', 'KEY.WATCH {t}k'],
+      ['SET {t}k v PX 5', 'KEY.WATCH {t}k'],
+    ]
+    for (const history of histories)
+      for (const isSwept of [false, true]) {
+        const shard = new Shard()
+        const token = run(shard, 'KEY.WATCH {t}k')
+        for (const line of history) {
+          run(shard, line)
+          shard.nowMs += 10
+        }
+        if (isSwept) shard.sweep()
+        assert.equal(passes(shard, token), false, history.join('; '))
+      }
+  })
+
+  it('fails if one transaction creates and deletes the key', () => {
+    const shard = new Shard()
+    const token = run(shard, 'KEY.WATCH {t}k')
+    exec(shard, ['SET {t}k v', 'DEL {t}k'])
+    assert.equal(passes(shard, token), false)
+  })
+
+  it('passes after writes to other keys, other watchers, and commands that create nothing', () => {
+    const shard = new Shard()
+    run(shard, 'SET {t}k expired PX 5')
+    shard.nowMs += 10
+    const token = run(shard, 'KEY.WATCH {t}k')
+    const lines = [
+      'SET {t}o v',
+      'DEL {t}o {t}k',
+      'KEY.WATCH {t}k',
+      'ZADD {t}k XX 1 a',
+      'LPUSHX {t}k a',
+      'FLUSHALL',
+    ]
+    for (const line of lines) run(shard, line)
+    shard.sweep()
+    assert.deepEqual([run(shard, 'DBSIZE'), passes(shard, token)], [0, true])
+  })
+
+  it('gives the same result on a replica that starts from a snapshot', () => {
+    for (const later of [[], ['SET {t}k v', 'DEL {t}k']]) {
+      const shard = new Shard()
+      const token = run(shard, 'KEY.WATCH {t}k')
+      const rows = new MemoryRows()
+      for (const [row, value] of shard.rows.range('', '\u00ff')) rows.put(row, value)
+      for (const line of later) run(shard, line)
+      assert.equal(passes(shard, token), later.length === 0)
+      const replica = new StateMachine(rows, commands)
+      for (let i = 1; i < shard.entries.length; i++) replica.apply(i + 1, shard.entries[i]!)
+      assert.deepEqual([...rows.range('', '\u00ff')], [...shard.rows.range('', '\u00ff')])
+    }
+  })
+
+  it('fails after the time limit, and leaves no rows behind', () => {
+    const shard = new Shard()
+    const token = run(shard, 'KEY.WATCH {t}k')
+    shard.nowMs += limits.missingKeyWatchMs - 1
+    assert.equal(run(shard, 'KEY.WATCH {t}k'), token)
+    shard.nowMs += limits.missingKeyWatchMs - 1
+    assert.equal(shard.sweep(), 0)
+    shard.nowMs += 1
+    assert.deepEqual([shard.sweep(), passes(shard, token), Object.keys(shard.dump())], [1, false, ['cclock']])
   })
 })
 

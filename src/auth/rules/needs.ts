@@ -62,7 +62,7 @@ const plain: ReadonlyMap<string, readonly Action[]> = new Map(
 
 /** What a command does with its only key, without options. */
 function actionsOn({ name, access }: Command): readonly Action[] {
-  if (access === 'read' || name === 'KEY.GUARD') return ['read']
+  if (access === 'read' || name === 'KEY.GUARD' || name === 'KEY.WATCH') return ['read']
   return writeOnlyCommands.has(name) ? writing : ['read', 'write']
 }
 
@@ -104,7 +104,8 @@ function keyNeeds(command: Command, args: readonly Bytes[]): Need[] {
   const looksElsewhere =
     name.startsWith('SORT') && args.slice(1).some(arg => ['BY', 'GET'].includes(wordOf(arg)))
   const elsewhere = looksElsewhere ? needs(['read'], [allKeys]) : []
-  if (access === 'read' || name === 'KEY.GUARD') return [...needs(['read'], names), ...elsewhere]
+  if (access === 'read' || name === 'KEY.GUARD' || name === 'KEY.WATCH')
+    return [...needs(['read'], names), ...elsewhere]
   const [first, ...others] = names
   if (first === undefined) return needs(['read', 'write'], [allKeys])
   if (keys === 'stored') return [...needs(['read'], [first]), ...needs(['write'], others), ...elsewhere]

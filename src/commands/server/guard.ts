@@ -1,10 +1,20 @@
+/**
+ * The commands behind WATCH. A client reads a token for a key, and puts KEY.GUARD with that token into its transaction.
+ *
+ * | token | from | the guard passes if |
+ * |---|---|---|
+ * | above 0 | KEY.REVISION, KEY.WATCH | the key still has this revision |
+ * | 0 | KEY.REVISION | the key is missing now, whatever happened in between |
+ * | below 0 | KEY.WATCH | the key has been missing the whole time (keyspace/absences.ts) |
+ */
 import { RoundhouseError } from '../../errors.ts'
+import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 import { refuseSyntax } from '../shared/refusals.ts'
 import { count, done } from '../shared/replies.ts'
 
-/** What WATCH notes of a key: the entry that changed it last, 0 without the key. */
 export const revision = read({
   name: 'KEY.REVISION',
   summary: 'The revision of a key: higher after each change, 0 without the key',
@@ -13,7 +23,23 @@ export const revision = read({
   run: (keyspace, [key]) => count(keyspace.revisionOf(key!) ?? 0),
 })
 
-/** Refuses its whole entry where a key changed, came or went since its revision was read. */
+export const watch = write({
+  name: 'KEY.WATCH',
+  summary:
+    'The revision of a key; for a missing key, a negative token with which KEY.GUARD detects any later write',
+  usage: 'key',
+  since: 4,
+  run(keyspace, [key]) {
+    const current = keyspace.revisionOf(key!)
+    if (current !== null) return count(current)
+    const { keys } = keyspace
+    const name = toLatin1(key!)
+    // An expired key may still have its header. Sweeping it later would drop the marker and abort the transaction.
+    keys.clear(name)
+    return count(-keys.absences.mark(name, keys.revision, keys.logNowMs))
+  },
+})
+
 export const guard = write({
   name: 'KEY.GUARD',
   summary: 'Lets the other commands of its entry be applied only if a key still has a revision',
@@ -23,8 +49,16 @@ export const guard = write({
   frees: true,
   check: ([, text]) => void (parseSafeInteger(text!) ?? refuseSyntax('a revision is an integer')),
   run(keyspace, [key, text]) {
-    if ((keyspace.revisionOf(key!) ?? 0) !== parseSafeInteger(text!))
+    if (!isUnchanged(keyspace, key!, parseSafeInteger(text!)!))
       throw new RoundhouseError('CONDITION_NOT_MET', { operation: 1, command: 'KEY.GUARD' })
     return done
   },
 })
+
+function isUnchanged(keyspace: Keyspace, key: Bytes, token: number): boolean {
+  if (token >= 0) return (keyspace.revisionOf(key) ?? 0) === token
+  // Below feature level 4 there are no markers, so a negative token fails, as it does in earlier releases.
+  const name = toLatin1(key)
+  // `load` also finds a key that was created and has expired, but is not yet swept.
+  return keyspace.keys.absences.since(name) === -token && keyspace.keys.load(name, false) === undefined
+}

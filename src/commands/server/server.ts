@@ -10,7 +10,7 @@ import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
 import { exec } from './exec.ts'
-import { guard, revision } from './guard.ts'
+import { guard, revision, watch } from './guard.ts'
 import { scan } from './scan.ts'
 
 const pong = fromLatin1('PONG')
@@ -142,6 +142,7 @@ export const serverCommands = [
   exec,
   guard,
   revision,
+  watch,
   flushall,
   flushdb,
 ]

@@ -22,6 +22,7 @@ import type { RowStore } from './row-store.ts'
  *  'e' due(8) 'o' group            –   see group-rows.ts
  *  'e' due(8) 's' session(16)      –   see sessions.ts
  *  'e' due(8) 't' thing            –   see places.ts
+ *  'e' due(8) 'w' key              –   see absences.ts
  *  'f' generation(12) element      of a hash: flags(1) [expiry ms(8)] [name bytes(4) name] value
  *                                  of a set: [name]   of a sorted set: score(8, a double) [name]
  *                                  (a long element's whole name, see element-names.ts)
@@ -41,6 +42,7 @@ import type { RowStore } from './row-store.ts'
  *  'o' …                           consumer groups, see group-rows.ts
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
  *  's' …                           sessions, see sessions.ts
+ *  'w' key                         a watched key that is missing, see absences.ts
  *  'x' generation(12) due(8) field –   a field's own expiry, in order within its hash
  * ```
  *
@@ -53,6 +55,7 @@ import type { RowStore } from './row-store.ts'
  * so that deleting a hash leaves no more than one row there to delete.
  */
 export const prefixes = {
+  absence: 'w',
   thing: 'a',
   cell: 'b',
   clock: 'c',
@@ -146,7 +149,7 @@ export function writeCount(rows: RowStore, key: string, count: number): void {
 
 // --- Keys -------------------------------------------------------------------------------------------------------------
 
-const dueChars = { fields: 'f', group: 'o', key: 'k', session: 's', thing: 't' } as const
+const dueChars = { absence: 'w', fields: 'f', group: 'o', key: 'k', session: 's', thing: 't' } as const
 export type DueKind = keyof typeof dueChars
 const dueKinds = new Map(Object.entries(dueChars).map(([kind, char]) => [char as string, kind as DueKind]))
 

@@ -3,14 +3,15 @@
  * itself; nobody sees what is between them. What WATCH noted are revisions, which the entry checks before all else. What has
  * no key (PUBLISH, CONFIG, DBSIZE) runs after the entry, FLUSHALL before it where it came first.
  */
+import type { Command } from '../../commands/command.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, refusalIn } from '../../commands/server/exec.ts'
-import { guard, revision } from '../../commands/server/guard.ts'
+import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseCall } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
-import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { Conversation } from './conversation.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
@@ -96,8 +97,11 @@ export class Transaction {
     const run = async (command: Queued) => {
       if (command.kind === 'single') answers.set(command, await this.orError(async () => command.run()))
     }
-    for (const command of commands.filter(isAhead)) await run(command)
-    if (!(await this.runKeyed(watched, answers))) return changed
+    const flushes = commands.filter(isAhead)
+    // A leading FLUSHALL must not run in an aborted transaction, and must not abort its own transaction.
+    if (flushes.length > 0 && !(await this.areUnchanged(watched))) return changed
+    for (const command of flushes) await run(command)
+    if (!(await this.runKeyed(flushes.length > 0 ? new Map() : watched, answers))) return changed
     for (const command of commands.filter((each, i) => !isAhead(each, i))) await run(command)
     return { kind: 'array', items: commands.map(command => answers.get(command)!) }
   }
@@ -121,10 +125,7 @@ export class Transaction {
         answers.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
       }
     }
-    const guards = [...watched].map(([key, revision]) => ({
-      command: guard.name,
-      args: [fromLatin1(key), fromLatin1(String(revision))],
-    }))
+    const guards = [...watched].map(([key, token]) => ({ command: guard.name, args: guardArgs(key, token) }))
     if (sound.length === 0) return this.areUnchanged(watched)
     const found = sound.map(each => ({ ...each, command: dispatcher.find(each.name, each.args) }))
     const operations = found.map(({ command, args }) => ({ command: command.name, args }))
@@ -148,8 +149,18 @@ export class Transaction {
   }
 
   private async areUnchanged(watched: ReadonlyMap<string, number>): Promise<boolean> {
-    const now = await revisionsOf(this.conversation, [...watched.keys()].map(fromLatin1))
-    return [...watched].every(([key, revision]) => now.get(key) === revision)
+    const { conversation } = this
+    const isUnchanged = async ([key, token]: readonly [string, number]) => {
+      if (token >= 0) return (await countOf(conversation, revision, fromLatin1(key))) === token
+      try {
+        await conversation.dispatcher.call(conversation, guard, guardArgs(key, token))
+        return true
+      } catch (error) {
+        if (hasCode(error, 'CONDITION_NOT_MET')) return false
+        throw error
+      }
+    }
+    return (await Promise.all([...watched].map(isUnchanged))).every(Boolean)
   }
 
   private async orError(run: () => Promise<RedisValue>): Promise<RedisValue> {
@@ -161,18 +172,34 @@ export class Transaction {
   }
 }
 
-/** What WATCH notes: the revision of each key, 0 of one that there is not. */
+/** Returns the token that WATCH records for each key (commands/server/guard.ts). */
 export async function revisionsOf(
   conversation: Conversation,
   keys: readonly Bytes[],
 ): Promise<ReadonlyMap<string, number>> {
-  const replies = await Promise.all(
-    keys.map(key => conversation.dispatcher.call(conversation, revision, [key])),
-  )
   return new Map(
-    keys.map((key, i) => {
-      const reply = replies[i]!
-      return [Buffer.from(key).toString('latin1'), reply.kind === 'count' ? Number(reply.count) : 0]
-    }),
+    await Promise.all(keys.map(async key => [toLatin1(key), await tokenOf(conversation, key)] as const)),
   )
+}
+
+/** Watching an existing key is a read. Only a missing key costs a write. */
+async function tokenOf(conversation: Conversation, key: Bytes): Promise<number> {
+  const current = await countOf(conversation, revision, key)
+  if (current !== 0) return current
+  try {
+    return await countOf(conversation, watch, key)
+  } catch (error) {
+    // Below feature level 4, EXEC can only check that the key is still missing.
+    if (hasCode(error, 'LEVEL_TOO_LOW') || hasCode(error, 'UNKNOWN_COMMAND')) return 0
+    throw error
+  }
+}
+
+async function countOf(conversation: Conversation, command: Command, key: Bytes): Promise<number> {
+  const reply = await conversation.dispatcher.call(conversation, command, [key])
+  return reply.kind === 'count' ? Number(reply.count) : 0
+}
+
+function guardArgs(key: string, token: number): readonly Bytes[] {
+  return [fromLatin1(key), fromLatin1(String(token))]
 }

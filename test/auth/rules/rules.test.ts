@@ -74,6 +74,7 @@ describe('what a command needs', () => {
     DBSIZE: 'read key:*',
     RANDOMKEY: 'read key:*',
     FLUSHALL: 'write key:*',
+    'KEY.WATCH k': 'read key:k',
     'KEY.GUARD k 1': 'read key:k',
     PING: '',
   }
