@@ -279,7 +279,9 @@ const definitions = {
     'precondition',
     f =>
       `ERR ${f.command} needs feature level ${f.needed}, this cluster is at ${f.level}: ` +
-      (f.behind === '' ? 'all nodes support it, it rises in a moment' : `upgrade ${f.behind}`),
+      (f.behind === ''
+        ? 'all nodes support it, it rises in a moment'
+        : `upgrade ${f.behind}, or remove feature_level_max there`),
   ),
   RELEASE_TOO_OLD: define<{ node: string; supported: number; level: number }>(
     'precondition',

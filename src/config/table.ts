@@ -263,6 +263,13 @@ export const table = {
     15 * 60_000,
     'The replicas of a node that is dead for longer are rebuilt on other nodes, if there are enough.',
   ),
+  featureLevelMax: setting(
+    'feature_level_max',
+    integer(3, 255),
+    255,
+    'Holds the cluster at this feature level, so that an upgrade can be rolled back. Remove it from all nodes to finalize the upgrade.',
+    { fallbackText: 'no limit' },
+  ),
   verifyIntervalMs: setting(
     'verify_interval',
     duration('1m', '720h', 'never'),

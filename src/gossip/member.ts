@@ -48,6 +48,8 @@ export interface MemberDetails {
   readonly isStopping?: boolean
   /** Where it speaks Redis Cluster. Absent: nowhere. */
   readonly redisClusterPort?: number
+  /** The feature level of its release, if `feature_level_max` makes it register a lower one. */
+  readonly releaseLevel?: number
   /** Digest of its rules for users. Absent: it has none. */
   readonly rules?: string
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
@@ -108,6 +110,7 @@ export function isWellFormed(record: MemberRecord): boolean {
     ) &&
     isCount(record.redisClusterPort ?? 0) &&
     isCount(record.certificateExpiresMs ?? 0) &&
+    isCount(record.releaseLevel ?? 0) &&
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
     leads.length <= leadsMax &&
@@ -139,6 +142,7 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     Number(a.isStopping ?? false) - Number(b.isStopping ?? false) ||
     (a.redisClusterPort ?? 0) - (b.redisClusterPort ?? 0) ||
     (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
+    (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
     compareTexts(a.rules ?? '', b.rules ?? '')
   )
 }

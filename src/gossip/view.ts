@@ -48,7 +48,7 @@ export class View {
   private hints: Map<number, { nodeId: string; term: number }> | null = null
 
   /** `incarnation` should be above that of earlier lives (a start counter); if it is not, the first answer raises it. */
-  constructor(self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort'>) {
+  constructor(self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel'>) {
     this.own = { ...self, heartbeat: 0, state: 'joining', load: noLoad, leads: [] }
     assert(isWellFormed(this.own), `this node's own record is malformed: ${JSON.stringify(this.own)}`)
   }

@@ -49,6 +49,8 @@ export interface NodeOptions {
   /** Between two comparisons of a shard's replicas. 0: only when asked. */
   readonly verifyIntervalMs: number
   readonly rebalanceBytesPerSecond: number
+  /** The node does not let the cluster's feature level rise above this. Absent: no limit. */
+  readonly featureLevelMax?: number
   /** Absent: this one. A simulation mixes releases. */
   readonly release?: Release
 

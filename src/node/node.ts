@@ -99,7 +99,7 @@ export class Node implements Service, PeerService {
     this.intervals = new Intervals(options.clock)
     this.ended = this.end.promise
     const { clock, random, peers, log, nodeId } = options
-    const { commands } = options.release ?? thisRelease
+    const { commands, level } = options.release ?? thisRelease
     const self = {
       nodeId,
       storeId: options.storeId,
@@ -107,6 +107,7 @@ export class Node implements Service, PeerService {
       clientAddress: options.clientAddress,
       zone: options.zone,
       ...(options.redisClusterPort ? { redisClusterPort: options.redisClusterPort } : {}),
+      ...(level > (options.featureLevelMax ?? level) ? { releaseLevel: level } : {}),
       incarnation: options.startCount,
     }
     const gossip = defaultSettings(options.heartbeatIntervalMs, options.gossipPeerCount)
@@ -297,6 +298,7 @@ export class Node implements Service, PeerService {
     }
     membership.refuseOtherSettings()
     membership.refuseOlderRelease()
+    membership.reportHold()
     this.isReady = true
     void membership.announce()
   }

@@ -220,8 +220,10 @@ export interface NodeStatus {
   readonly disk?: DiskState
   /** How long the node that was asked has heard nothing of it; absent: not known. */
   readonly silentMs?: number
-  /** Feature level that its release supports. */
+  /** The highest feature level that it allows. */
   readonly level: number
+  /** The higher level that its release supports, if `feature_level_max` holds it back. */
+  readonly releaseLevel?: number
   /** Where it speaks Redis Cluster, at the hosts of its addresses; 0 or absent: nowhere. */
   readonly redisClusterPort?: number
   /** Digest of its rules for users; empty or absent: it has none. */

@@ -43,6 +43,7 @@ export function writeMember(record: MemberRecord): Node {
       ...(disk === 'ok' ? {} : { disk }),
       ...(isStopping ? { stops: true } : {}),
       ...(redisClusterPort === 0 ? {} : { redis: redisClusterPort }),
+      ...(record.releaseLevel === undefined ? {} : { release: record.releaseLevel }),
       ...(rules === '' ? {} : { rules }),
       expires: record.certificateExpiresMs,
     }),
@@ -97,9 +98,14 @@ function readHints(text: string): Omit<MemberDetails, 'peerAddress' | 'clientAdd
     ...(disk === undefined ? {} : { disk }),
     ...(hints?.stops === true ? { isStopping: true } : {}),
     ...(isPort(hints?.redis) ? { redisClusterPort: hints.redis } : {}),
+    ...(isLevel(hints?.release) ? { releaseLevel: hints.release } : {}),
     ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
     ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
   }
+}
+
+function isLevel(value: unknown): value is number {
+  return Number.isInteger(value) && (value as number) >= 1 && (value as number) <= 255
 }
 
 function isDigest(value: unknown): value is string {

@@ -27,6 +27,41 @@ describe('a rolling upgrade', () => {
     return (result as unknown as { readonly value: T }).value
   }
 
+  it('stays reversible under feature_level_max until the last node drops it', async () => {
+    const cluster = new SimCluster(8, { isWatched: true })
+    const { world, machines, invariants } = cluster
+    assert.ok(await cluster.boot(3))
+    const [now, next] = [thisRelease.level, nextRelease.level]
+    const restart = async (machine: SimMachine, release = nextRelease, levelMax = next) => {
+      machine.crash()
+      machine.release = release
+      machine.featureLevelMax = levelMax
+      void machine.start({ seeds: machines.map(({ address }) => address) })
+      const isBack = () => machine.node?.isServing() === true && cluster.isSettled(machines.length)
+      assert.ok(await world.run(world.nowMs + 60_000, isBack), `${machine.nodeId} does not come back`)
+      await world.run(world.nowMs + 3_000)
+    }
+    const [first, second, third] = machines as [SimMachine, SimMachine, SimMachine]
+    const shown = () => second.node!.status().nodes.map(({ level, releaseLevel }) => [level, releaseLevel])
+    for (const machine of machines) await restart(machine, nextRelease, now)
+    assert.deepEqual(shown(), Array(3).fill([now, next]))
+    assert.equal((await outcome(world, write(third)))?.code, 'LEVEL_TOO_LOW')
+    await restart(first, thisRelease)
+    assert.deepEqual(shown()[0], [now, undefined])
+
+    await restart(first)
+    await restart(second)
+    assert.equal(cluster.level, now)
+    await restart(third)
+    assert.equal(await outcome(world, write(third)), null)
+
+    // A hold that comes too late locks out neither a member nor a new node.
+    await restart(first, nextRelease, now)
+    await restart(cluster.add(), nextRelease, now)
+    assert.deepEqual(shown(), Array(4).fill([next, undefined]))
+    assert.deepEqual([...cluster.violations, ...invariants!.violations], [])
+  })
+
   it('lets the new command through when the last node is new, and no older node in again', async () => {
     const cluster = new SimCluster(7, { isWatched: true })
     const { world, machines, invariants } = cluster
@@ -45,7 +80,7 @@ describe('a rolling upgrade', () => {
     await upgrade(third)
     const early = await outcome(world, write(third))
     assert.ok(
-      String(early?.message).endsWith(
+      String(early?.message).includes(
         `feature level ${next}, this cluster is at ${now}: upgrade node1 (${now})`,
       ),
       early?.message,

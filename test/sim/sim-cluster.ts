@@ -102,6 +102,7 @@ export class SimMachine {
   private stateDisk = new RottableDisk()
   /** What its processes run from the next start on. */
   release: Release = thisRelease
+  featureLevelMax = Number.POSITIVE_INFINITY
   /** The highest feature level that a process on it supported. */
   levelShown = 0
   /** Its release does not know the envelopes that others write (releases.ts). */
@@ -261,6 +262,7 @@ export class SimMachine {
       verifyIntervalMs: settings.verifyIntervalMs,
       rebalanceBytesPerSecond: settings.rebalanceBytesPerSecond,
       release: this.release,
+      featureLevelMax: this.featureLevelMax,
       journal,
       recovered,
       state: this.state,

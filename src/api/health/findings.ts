@@ -237,8 +237,9 @@ function clocks(status: StatusResponse): Finding[] {
 }
 
 function featureLevel({ nodes }: StatusResponse): Finding[] {
-  const newest = Math.max(...nodes.map(node => node.featureLevel))
-  const older = nodes.filter(node => node.featureLevel < newest).map(({ nodeId }) => nodeId)
+  const levelOf = (node: NodeStatus) => node.releaseFeatureLevel ?? node.featureLevel
+  const newest = Math.max(...nodes.map(levelOf))
+  const older = nodes.filter(node => levelOf(node) < newest).map(({ nodeId }) => nodeId)
   if (older.length === 0) return []
   return [
     {

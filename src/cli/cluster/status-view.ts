@@ -85,11 +85,15 @@ export function nodeCells(colors: Colors, node: NodeStatus) {
   return [nodeId, clientAddress, address, stateText(colors, node), zone || '-', replicas, leaders]
 }
 
-/** The feature level, and the nodes whose older release keeps it from rising. */
+/** Names the nodes that hold the feature level back, with an older release or with `feature_level_max`. */
 function levelText(colors: Colors, { featureLevel, nodes }: StatusResponse): string {
   if (featureLevel === 0) return ''
-  const newest = Math.max(featureLevel, ...nodes.map(node => node.featureLevel))
-  const behind = nodes.filter(node => node.featureLevel < newest).map(node => node.nodeId)
+  const newest = Math.max(featureLevel, ...nodes.map(node => node.releaseFeatureLevel ?? node.featureLevel))
+  const behind = nodes
+    .filter(node => node.featureLevel < newest)
+    .map(node =>
+      node.releaseFeatureLevel === undefined ? node.nodeId : `${node.nodeId} (feature_level_max)`,
+    )
   const held = `held at ${featureLevel} of ${newest} by ${behind.join(', ')}`
   return `, feature level ${behind.length === 0 ? featureLevel : colors.yellow(held)}`
 }

@@ -46,6 +46,8 @@ export class Membership {
   /** Addresses that the cluster's DNS name had when it last resolved. */
   private resolved: readonly string[] = []
   private looks = 0
+  /** A lower bound of the cluster's feature level, learned from rejected registrations. */
+  private levelReached = 1
 
   constructor(options: MembershipOptions) {
     this.parent = options
@@ -213,12 +215,13 @@ export class Membership {
     for (let round = 0; !this.parent.isStopping(); round++) {
       await this.resolveName(round)
       for (const seed of this.ways()) {
+        const request = this.joinRequest()
         try {
           const { clusterId, node, nodes } = await callPeer(
             options.peers,
             seed,
             'join',
-            this.joinRequest(),
+            request,
             askTimeoutMs,
           )
           if (this.clusterId !== null && this.clusterId !== clusterId)
@@ -228,7 +231,7 @@ export class Membership {
           this.parent.onMembers(nodes)
           return node
         } catch (error) {
-          if (!isTransient(error)) throw error
+          if (!isTransient(error) && !this.relaxHold(error, request)) throw error
           if (round % 20 === 0) options.log.info('waiting to join', { seed, why: (error as Error).message })
         }
       }
@@ -250,7 +253,33 @@ export class Membership {
 
   private self(): Omit<JoinRequest, 'expected'> {
     const { nodeId, storeId, peerAddress, clientAddress, zone } = this.options
-    return { nodeId, storeId, peerAddress, clientAddress, zone, level: this.level }
+    return { nodeId, storeId, peerAddress, clientAddress, zone, level: this.allowedLevel }
+  }
+
+  /**
+   * The level that this node registers. The cluster rises to the lowest registered level, so a lower one holds it back
+   * even under a metadata leader whose release does not know the setting. A hold cannot lower the cluster's level.
+   */
+  private get allowedLevel(): number {
+    const reached = Math.max(this.levelReached, this.controller.register?.level ?? 1)
+    return Math.min(this.level, Math.max(this.options.featureLevelMax ?? this.level, reached))
+  }
+
+  /** Returns true if only the hold made the cluster reject `request`. The next request then offers a higher level. */
+  private relaxHold(error: unknown, { level = 1 }: JoinRequest): boolean {
+    if (!hasCode(error, 'RELEASE_TOO_OLD') || level >= this.level) return false
+    this.levelReached = Math.max(this.levelReached, level + 1)
+    return true
+  }
+
+  /** Logs what `feature_level_max` does in this cluster. */
+  reportHold(): void {
+    const { featureLevelMax = this.level, log } = this.options
+    if (featureLevelMax >= this.level) return
+    const fields = { featureLevelMax, cluster: this.controller.register?.level, release: this.level }
+    if (this.allowedLevel > featureLevelMax)
+      log.warn('the cluster is already above feature_level_max and cannot be rolled back', fields)
+    else log.info('feature_level_max holds the feature level until the upgrade is finalized', fields)
   }
 
   private get level(): number {
@@ -307,7 +336,7 @@ export class Membership {
     } catch (error) {
       // It was let go while it was down, and its copy of the register is older than that.
       if (hasCode(error, 'NOT_MEMBER')) this.parent.onLeft()
-      else this.parent.onFatal(error as Error)
+      else if (!this.relaxHold(error, request)) this.parent.onFatal(error as Error)
     } finally {
       this.isAnnouncing = false
     }

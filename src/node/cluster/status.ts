@@ -204,6 +204,7 @@ export class ClusterView {
         isUnreachable: state !== 'joining' && this.isUnreachable(nodeId),
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
+        ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),
       }
     })
   }

@@ -187,12 +187,13 @@ function hex8(value: number): string {
 }
 
 function writeNode({ level, disk = 'ok', rules = '', ...node }: NodeStatus): WireNode {
-  const { isUnreachable, clockAheadMs, certificateExpiresMs, ...plain } = node
+  const { isUnreachable, clockAheadMs, certificateExpiresMs, releaseLevel, ...plain } = node
   return {
     ...plain,
     disk,
     rules,
     featureLevel: level,
+    releaseFeatureLevel: releaseLevel,
     unreachable: isUnreachable,
     // `| 0` keeps the value within sint32, whatever the clock says.
     clockOffsetS: clockAheadMs === undefined ? undefined : Math.round(clockAheadMs / 1_000) | 0,

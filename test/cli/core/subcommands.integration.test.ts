@@ -431,6 +431,7 @@ describe('status', () => {
           leaders: 2,
           disk: 'ok',
           feature_level: 1,
+          release_feature_level: 1,
           rules: null,
           certificate_expires: null,
         },
@@ -614,6 +615,14 @@ describe('nodes', () => {
         ['n2', null, null],
       ],
     )
+  })
+
+  it('shows the nodes on which feature_level_max holds the level', async () => {
+    const cluster = statusOf({ n1: '', n2: '' })
+    const node = await start({
+      status: () => ({ ...cluster, nodes: cluster.nodes.map(each => ({ ...each, releaseFeatureLevel: 2 })) }),
+    })
+    assert.match((await roundhouse([node], 'status')).out, /held at 1 of 2 by n1 \(feature_level_max\), n2/)
   })
 
   it('shows who holds the feature level of the cluster back', async () => {

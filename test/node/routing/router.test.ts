@@ -175,7 +175,8 @@ describe('a command of a newer release', () => {
     ]
     await assert.rejects(bench.run('SET2', ['k', 'v']), {
       code: 'LEVEL_TOO_LOW',
-      message: 'ERR SET2 needs feature level 2, this cluster is at 1: upgrade n2 (1), n4 (1)',
+      message:
+        'ERR SET2 needs feature level 2, this cluster is at 1: upgrade n2 (1), n4 (1), or remove feature_level_max there',
     })
     assert.deepEqual(bench.here, [])
   })

@@ -53,8 +53,12 @@ export interface NodeStatus {
   leaders: number;
   /** ok | nearly_full | full | hung: what the node says of its disk */
   disk: string;
-  /** The highest level that its release supports. */
+  /** The highest level that it allows: that of its release, unless feature_level_max is lower. */
   featureLevel: number;
+  /** The level of its release. Set only while feature_level_max holds the node below it. */
+  releaseFeatureLevel?:
+    | number
+    | undefined;
   /** Tells the rules for users of two nodes apart; empty: it has none. */
   rules: string;
   /** The node refuses connections. This is known before gossip suspects the node. */
@@ -515,6 +519,7 @@ function createBaseNodeStatus(): NodeStatus {
     leaders: 0,
     disk: "",
     featureLevel: 0,
+    releaseFeatureLevel: undefined,
     rules: "",
     unreachable: undefined,
     clockOffsetS: undefined,
@@ -550,6 +555,9 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     }
     if (message.featureLevel !== 0) {
       writer.uint32(72).uint32(message.featureLevel);
+    }
+    if (message.releaseFeatureLevel !== undefined) {
+      writer.uint32(240).uint32(message.releaseFeatureLevel);
     }
     if (message.rules !== "") {
       writer.uint32(82).string(message.rules);
@@ -654,6 +662,14 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.featureLevel = reader.uint32();
             continue;
           }
+          case 30: {
+            if (tag !== 240) {
+              break;
+            }
+
+            message.releaseFeatureLevel = reader.uint32();
+            continue;
+          }
           case 10: {
             if (tag !== 82) {
               break;
@@ -712,6 +728,7 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.leaders = object.leaders ?? 0;
     message.disk = object.disk ?? "";
     message.featureLevel = object.featureLevel ?? 0;
+    message.releaseFeatureLevel = object.releaseFeatureLevel ?? undefined;
     message.rules = object.rules ?? "";
     message.unreachable = object.unreachable ?? undefined;
     message.clockOffsetS = object.clockOffsetS ?? undefined;
