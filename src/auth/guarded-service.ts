@@ -10,17 +10,10 @@ import type { Reply } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1, quote } from '../lib/bytes.ts'
 import { defaultStream } from '../metadata/streams.ts'
-import type {
-  Call,
-  CallResult,
-  ChannelService,
-  CopyService,
-  PeerService,
-  Service,
-  StreamService,
-  Subscriber,
-} from '../node/ports.ts'
+import type { Call, CallResult, CopyService, PeerService, Service, StreamService } from '../node/ports.ts'
+import { executeOnNode } from '../node/pubsub/commands.ts'
 import { notifiedKey } from '../node/pubsub/key-notifications.ts'
+import type { ChannelService, Subscriber } from '../node/pubsub/ports.ts'
 import type {
   OpenWatch,
   ThingWatchService,
@@ -114,7 +107,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     return found === undefined ? 'stream:*' : objectOf('stream', found.name)
   }
 
-  return {
+  const guarded: Service = {
     nodeId: service.nodeId,
     execute(call: Call): Promise<CallResult> {
       let needs: CommandNeeds | null
@@ -129,6 +122,9 @@ export function guardedService(service: Service, guard: Guard): Service {
         }
         needs = needsOf(call.command, call.args)
         authorizeAll(needs)
+        // These commands run on the guarded ports, which authorize each of their steps.
+        const onNode = executeOnNode(guarded, call)
+        if (onNode !== null) return onNode
       } catch (error) {
         return Promise.reject(error)
       }
@@ -168,8 +164,11 @@ export function guardedService(service: Service, guard: Guard): Service {
     things: guardedThings(service.things, authorize),
     channels: guardedChannels(service.channels, authorize, guard),
     keyNotifications: service.keyNotifications,
+    // A waiter reads and pops through its own guarded calls.
+    pops: service.pops,
     copies: guardedCopies(service.copies, authorize, guard),
   }
+  return guarded
 }
 
 /** It writes to all keys at once. */
@@ -394,9 +393,10 @@ function guardedChannels(channels: ChannelService, authorize: Authorize, guard: 
     },
     unsubscribe: (kind, name, subscriber) =>
       channels.unsubscribe(kind, name, listeners.get(subscriber) ?? subscriber),
-    list(kind) {
+    async count(query, scope) {
       const rights = guard.rights()
-      return new Map([...channels.list(kind)].filter(([name]) => rights.may('read', `channel:${name}`)))
+      const counts = await channels.count(query, scope)
+      return new Map([...counts].filter(([name]) => rights.may('read', `channel:${name}`)))
     },
     async publish(channel, message, isSharded) {
       authorize('write', objectOf('channel', channel))

@@ -37,9 +37,12 @@ import type {
   Transfer,
   VerifyResult,
 } from './ports.ts'
-import { Channels, deliverCommand } from './pubsub/channels.ts'
+import { Channels } from './pubsub/channels.ts'
+import { executeOnNode } from './pubsub/commands.ts'
 import { KeyNotifications } from './pubsub/key-notifications.ts'
+import { deliverCommand } from './pubsub/peer-outbox.ts'
 import { PromptExpiry } from './pubsub/prompt-expiry.ts'
+import { WaitingPops } from './pubsub/waiting-pops.ts'
 import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
 import { partsCommand } from './routing/parts.ts'
@@ -73,6 +76,7 @@ export class Node implements Service, PeerService {
   readonly things: ThingWatches
   private readonly movements: Watches
   readonly channels: Channels
+  readonly pops: WaitingPops
   readonly keyNotifications: KeyNotifications
   private readonly promptExpiry: PromptExpiry
   readonly copies: ShardCopies
@@ -229,7 +233,13 @@ export class Node implements Service, PeerService {
     this.things = new ThingWatches({ ...context, watches: this.movements, router: this.router })
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
-    this.channels = new Channels({ peers, others })
+    this.channels = new Channels({ peers, others, log })
+    this.pops = new WaitingPops({
+      execute: call => this.execute(call),
+      watches: this.watches,
+      clock,
+      timeoutMs: options.messageTimeoutMs,
+    })
     this.keyNotifications = new KeyNotifications({
       ...{ watches: this.watches, channels: this.channels, clock },
       onBegin: () => this.promptExpiry.start(),
@@ -255,6 +265,7 @@ export class Node implements Service, PeerService {
       streams: this.streams,
       watches: this.watches,
       movements: this.movements,
+      channels: this.channels,
       promptExpiry: this.promptExpiry,
       isRegisterCurrent: () => this.isReady && !this.heartbeats.isRegisterStale(),
     })
@@ -326,7 +337,10 @@ export class Node implements Service, PeerService {
     this.heartbeats.announceStop()
     // 0 at once where no follower can take over.
     while (this.controller.handOver() > 0 && clock.now() < startedMs + handOverMsMax) await sleep(clock, 50)
-    await Promise.all([lastCalls(), this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
+    const drained = lastCalls()
+    // After the protocols have ended their own waits, each in the way that its clients expect.
+    this.pops.stop()
+    await Promise.all([drained, this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
     this.isStopping = true
     this.intervals.stop()
     await this.host.stop()
@@ -387,7 +401,7 @@ export class Node implements Service, PeerService {
     if (call.hops > 0 && call.command === deliverCommand) return Promise.resolve(this.channels.received(call))
     if (call.hops > 0 && call.command === partsCommand) return this.router.answerParts(call)
     if (call.hops > 0 && call.command === batchCommand) return this.router.shards.answerBatch(call)
-    return this.router.execute(call)
+    return executeOnNode(this, call) ?? this.router.execute(call)
   }
 
   heartbeat(heartbeat: Heartbeat): Heartbeat {

@@ -10,6 +10,7 @@ import type { JoinRequest } from '../metadata/commands.ts'
 import type { RegisteredNode } from '../metadata/metadata.ts'
 import type { RowsDigest } from '../shard/ports.ts'
 import type { NodeFigures, Peers, ShardCopy, ShardCut, VerifyResult } from './ports.ts'
+import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
 export interface ClusterAnswer {
@@ -148,6 +149,11 @@ const peerMethods = {
   // Pub/sub
   /** The caller has subscribers to key notifications, so expired keys must be swept promptly. */
   'KEYS.HEARD': method<Empty>({}),
+  'CHANNEL.COUNT': method<ChannelQuery, ChannelCounts>({
+    kind: value => value === 'channel' || value === 'pattern' || value === 'sharded',
+    names: optional(value => Array.isArray(value) && value.every(isString)),
+    pattern: optional(isString),
+  }),
 }
 
 export type PeerMethod = keyof typeof peerMethods

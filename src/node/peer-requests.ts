@@ -18,6 +18,7 @@ import {
   parsePeerRequest,
 } from './peer-methods.ts'
 import type { Identity } from './ports.ts'
+import type { Channels } from './pubsub/channels.ts'
 import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
 import type { Streams } from './streams/streams.ts'
@@ -43,6 +44,7 @@ interface PeerRequestsOptions {
   readonly streams: Streams
   readonly watches: Watches
   readonly movements: Watches
+  readonly channels: Channels
   readonly promptExpiry: PromptExpiry
   /** Whether this node's register shows all members. */
   readonly isRegisterCurrent: () => boolean
@@ -83,6 +85,7 @@ export class PeerRequests {
       'WATCH.THINGS': request => options.movements.serveRead(request),
 
       'KEYS.HEARD': () => options.promptExpiry.noteRemoteListeners(),
+      'CHANNEL.COUNT': query => options.channels.countHere(query),
     }
   }
 

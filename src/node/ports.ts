@@ -6,6 +6,7 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
 import type { StreamRecord } from '../metadata/metadata.ts'
 import type { Outbox, PeerMessage, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
+import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ThingWatchService, WatchService } from './watch/ports.ts'
 
@@ -106,6 +107,7 @@ export interface Service {
   readonly things: ThingWatchService
   readonly channels: ChannelService
   readonly keyNotifications: KeyNotificationService
+  readonly pops: PopService
 }
 
 /** What nodes measure of themselves, and how the ring is laid out: for people to look at. */
@@ -431,33 +433,6 @@ export interface StreamService {
   wait(place: PartitionPlace, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
   /** The cluster's nodes, with the one that leads the partition. */
   servers(name: string, partition: number): readonly LogServer[]
-}
-
-// --- Channels -------------------------------------------------------------------------------------------------------
-
-/** `sharded`: of Redis's SSUBSCRIBE, whose names are others. */
-export type ChannelKind = 'channel' | 'pattern' | 'sharded'
-
-/** Names are a char a byte. `pattern`: by which the subscriber hears of the channel; null: by its name. */
-export type Subscriber = (channel: string, message: Bytes, pattern: string | null) => void
-
-/** Messages to those that are subscribed now (channels.ts). */
-export interface ChannelService {
-  subscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
-  unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void
-  /** Those that have subscribers at this node, and how many. */
-  list(kind: ChannelKind): ReadonlyMap<string, number>
-  /** Resolves with how many got it, at all nodes. */
-  publish(channel: Bytes, message: Bytes, isSharded: boolean): Promise<number>
-}
-
-/** What is done to keys, as messages to channels (key-notifications.ts). */
-export interface KeyNotificationService {
-  /**
-   * Calls `subscribe`, which subscribes to such channels, when the others have heard of what was done before: who joins hears
-   * of all that is done after the answer, and of nothing that was acknowledged before the call.
-   */
-  join<Result>(subscribe: () => Result): Promise<Result>
 }
 
 // --- Between nodes --------------------------------------------------------------------------------------------------

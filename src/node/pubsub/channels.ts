@@ -1,47 +1,33 @@
 /**
- * Messages to those that are subscribed now, as Redis's PUBLISH sends them: at most once, and kept nowhere. Each node knows its
- * own subscribers only; a message goes to all nodes that are alive, and each answers how many got it there. For what must
- * arrive there are streams and watches.
+ * Publish and subscribe with the semantics of Redis: a message reaches the current subscribers at most once and is not stored.
+ * Each node knows only its own subscribers. A message goes to every live node, and each node reports how many subscribers
+ * received it. Streams and watches exist for data that must not be lost.
  */
-import type { Reply } from '../../commands/command.ts'
 import { Glob } from '../../commands/shared/glob.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import {
-  type Call,
-  type CallResult,
-  type ChannelKind,
-  type ChannelService,
-  type Peers,
-  plainCall,
-  type Subscriber,
-} from '../ports.ts'
+import type { Logger } from '../../lib/logger.ts'
+import { callPeer } from '../peer-methods.ts'
+import type { Call, CallResult, Peers } from '../ports.ts'
+import { PeerOutbox } from './peer-outbox.ts'
+import type { ChannelCounts, ChannelKind, ChannelQuery, ChannelService, Subscriber } from './ports.ts'
 
-/** A message to one channel. `isSharded`: SPUBLISH, whose channels are others. */
-interface Message {
-  readonly isSharded: boolean
-  readonly channel: Bytes
-  readonly message: Bytes
-}
-
-/** With the pattern by which it hears of a channel, if it is one. */
+/** A subscriber, with the pattern that matched if it subscribed by pattern. */
 type Listener = readonly [subscriber: Subscriber, pattern: string | null]
 
 export interface ChannelsOptions {
-  /** Where the other nodes are that are alive. */
+  /** The addresses of the other live nodes. */
   readonly others: () => readonly string[]
   readonly peers: Peers
+  readonly log: Logger
 }
 
-/** Node to node; clients say PUBLISH and SPUBLISH. */
-export const deliverCommand = 'CHANNEL.DELIVER'
-const deliverMsMax = 1_000
-/** Of one call to another node; a longer message goes alone. */
-const batchBytesMax = 1024 * 1024
-/** Waiting for a node that does not answer: what comes beyond it does not reach that node. */
-const waitingBytesMax = 32 * 1024 * 1024
+const countTimeoutMs = 2_000
+/** Limits the names that one node reports. JSON may need six bytes for each, and the result must fit in a peer message. */
+const countBytesMax = 2 * 1024 * 1024
 
-/** Whether notifications of keys go to this channel or pattern: `*` is for what somebody has published. */
-export function isOfKeys(name: string): boolean {
+/** Whether this channel or pattern receives key notifications. The pattern `*` matches only published messages. */
+export function isKeyspaceChannel(name: string): boolean {
   return name.startsWith('__key')
 }
 
@@ -53,9 +39,11 @@ export class Channels implements ChannelService {
     sharded: new Map(),
   }
   private readonly globs = new Map<string, Glob>()
-  /** Those of the names above that notifications of keys go to. */
-  private readonly ofKeys = { channel: new Set<string>(), pattern: new Set<string>() }
-  private readonly lanes = new Map<string, Lane>()
+  /** The subscribed names that receive key notifications. */
+  private readonly keyspace = { channel: new Set<string>(), pattern: new Set<string>() }
+  private readonly outboxes = new Map<string, PeerOutbox>()
+  /** The nodes that failed their last count. Each outage is logged once. */
+  private readonly uncounted = new Set<string>()
 
   constructor(options: ChannelsOptions) {
     this.options = options
@@ -66,7 +54,7 @@ export class Channels implements ChannelService {
     const own = all.get(name) ?? new Set()
     all.set(name, own.add(subscriber))
     if (kind === 'pattern' && !this.globs.has(name)) this.globs.set(name, new Glob(name))
-    if (kind !== 'sharded' && isOfKeys(name)) this.ofKeys[kind].add(name)
+    if (kind !== 'sharded' && isKeyspaceChannel(name)) this.keyspace[kind].add(name)
   }
 
   unsubscribe(kind: ChannelKind, name: string, subscriber: Subscriber): void {
@@ -74,130 +62,99 @@ export class Channels implements ChannelService {
     if (own?.delete(subscriber) !== true || own.size > 0) return
     this.subscribers[kind].delete(name)
     if (kind === 'pattern') this.globs.delete(name)
-    if (kind !== 'sharded') this.ofKeys[kind].delete(name)
+    if (kind !== 'sharded') this.keyspace[kind].delete(name)
   }
 
-  /** Whether anybody at this node listens to notifications of keys. */
-  get hearsOfKeys(): boolean {
-    return this.ofKeys.channel.size + this.ofKeys.pattern.size > 0
+  /** Whether a client of this node subscribes to key notifications. */
+  get hasKeyspaceSubscribers(): boolean {
+    return this.keyspace.channel.size + this.keyspace.pattern.size > 0
   }
 
-  /** Those that have subscribers at this node, and how many. */
-  list(kind: ChannelKind): ReadonlyMap<string, number> {
-    return new Map([...this.subscribers[kind]].map(([name, { size }]) => [name, size]))
+  async count(query: ChannelQuery, scope: 'node' | 'cluster'): Promise<ReadonlyMap<string, number>> {
+    const totals = new Map(this.countHere(query))
+    if (scope === 'node') return totals
+    for (const counts of await Promise.all(this.options.others().map(each => this.countAt(each, query))))
+      for (const [name, count] of counts) totals.set(name, (totals.get(name) ?? 0) + count)
+    return totals
+  }
+
+  /** This node's part of a count. Throws REPLY_TOO_LARGE. */
+  countHere({ kind, names, pattern }: ChannelQuery): ChannelCounts {
+    const all = this.subscribers[kind]
+    const glob = pattern === undefined ? null : new Glob(pattern)
+    const found = [...(names === undefined ? all.keys() : new Set(names))].filter(
+      name => all.has(name) && glob?.matches(name) !== false,
+    )
+    if (found.reduce((sum, name) => sum + name.length + 2, 0) > countBytesMax)
+      throw new RoundhouseError('REPLY_TOO_LARGE', { max: countBytesMax, hint: 'select fewer channels' })
+    return found.map(name => [name, all.get(name)!.size])
+  }
+
+  /**
+   * A node that does not respond is left out, as it is from the reply of PUBLISH: its subscribers do not receive messages
+   * either. A node of an earlier release is left out too, because it does not know the method.
+   */
+  private async countAt(address: string, query: ChannelQuery): Promise<ChannelCounts> {
+    const { peers, log } = this.options
+    try {
+      const counts = await callPeer(peers, address, 'CHANNEL.COUNT', query, countTimeoutMs)
+      this.uncounted.delete(address)
+      return counts
+    } catch (error) {
+      if (!hasCode(error) || error.code === 'REPLY_TOO_LARGE') throw error
+      if (!this.uncounted.has(address))
+        log.warn('PUBSUB replies omit the subscribers of a node', { address, code: error.code })
+      this.uncounted.add(address)
+      return []
+    }
   }
 
   async publish(channel: Bytes, message: Bytes, isSharded: boolean): Promise<number> {
     const sent = this.options.others().map(address => {
-      const lane = this.lanes.get(address) ?? new Lane(address, this.options.peers)
-      this.lanes.set(address, lane)
-      return lane.send({ isSharded, channel, message })
+      const outbox = this.outboxes.get(address) ?? new PeerOutbox(address, this.options.peers)
+      this.outboxes.set(address, outbox)
+      return outbox.send({ isSharded, channel, message })
     })
     const here = this.deliver(toLatin1(channel), message, isSharded)
     return (await Promise.all(sent)).reduce((sum, count) => sum + count, here)
   }
 
-  /** What the other nodes' calls ask for: messages, three arguments each. */
+  /** Delivers a batch from another node's outbox and returns the number of receivers of each message. */
   received({ args }: Call): CallResult {
-    const counts: Reply & { kind: 'list' } = {
-      kind: 'list',
-      items: Array.from({ length: Math.floor(args.length / 3) }, (_, i) => {
-        const [kind, channel, message] = args.slice(3 * i, 3 * i + 3) as [Bytes, Bytes, Bytes]
-        const count = this.deliver(toLatin1(channel), message, toLatin1(kind) === 'sharded')
-        return { value: fromLatin1(String(count)) }
-      }),
-    }
-    return { reply: counts, revision: 0, lagMs: 0 }
+    const items = Array.from({ length: Math.floor(args.length / 3) }, (_, i) => {
+      const [kind, channel, message] = args.slice(3 * i, 3 * i + 3) as [Bytes, Bytes, Bytes]
+      const count = this.deliver(toLatin1(channel), message, toLatin1(kind) === 'sharded')
+      return { value: fromLatin1(String(count)) }
+    })
+    return { reply: { kind: 'list', items }, revision: 0, lagMs: 0 }
   }
 
   private deliver(channel: string, message: Bytes, isSharded: boolean): number {
     const listeners = isSharded
-      ? this.namedBy('sharded', channel)
+      ? this.listenersByName('sharded', channel)
       : this.listenersTo(channel, this.globs.keys())
     for (const [subscriber, pattern] of listeners) subscriber(channel, message, pattern)
     return listeners.length
   }
 
-  /** A notification, to the subscribers of this node alone. */
+  /** Sends a key notification to the subscribers of this node only. */
   notify(channel: string, message: string): void {
-    const listeners = this.listenersTo(channel, this.ofKeys.pattern)
-    // Most changes concern nobody.
+    const listeners = this.listenersTo(channel, this.keyspace.pattern)
+    // Most changes have no subscriber.
     if (listeners.length === 0) return
     const bytes = fromLatin1(message)
     for (const [subscriber, pattern] of listeners) subscriber(channel, bytes, pattern)
   }
 
   private listenersTo(channel: string, patterns: Iterable<string>): Listener[] {
-    const found = this.namedBy('channel', channel)
+    const found = this.listenersByName('channel', channel)
     for (const pattern of patterns)
       if (this.globs.get(pattern)!.matches(channel))
         for (const subscriber of this.subscribers.pattern.get(pattern)!) found.push([subscriber, pattern])
     return found
   }
 
-  private namedBy(kind: 'channel' | 'sharded', channel: string): Listener[] {
+  private listenersByName(kind: 'channel' | 'sharded', channel: string): Listener[] {
     return Array.from(this.subscribers[kind].get(channel) ?? [], subscriber => [subscriber, null])
-  }
-}
-
-interface Waiting extends Message {
-  readonly settle: (count: number) => void
-}
-
-/** With what each costs by itself, so that a call of many short ones stays within the arguments that a call may have. */
-const bytesOf = ({ channel, message }: Message) => 64 + channel.length + message.length
-
-/** Messages to one node, in their order: while a call is under way the next ones gather for another. */
-class Lane {
-  private readonly address: string
-  private readonly peers: Peers
-  private waiting: Waiting[] = []
-  private waitingBytes = 0
-  private isSending = false
-
-  constructor(address: string, peers: Peers) {
-    this.address = address
-    this.peers = peers
-  }
-
-  /** How many got it there; 0 where the node does not answer. */
-  send(message: Message): Promise<number> {
-    if (this.waitingBytes > waitingBytesMax) return Promise.resolve(0)
-    return new Promise(settle => {
-      this.waiting.push({ ...message, settle })
-      this.waitingBytes += bytesOf(message)
-      if (!this.isSending) void this.run()
-    })
-  }
-
-  private async run(): Promise<void> {
-    this.isSending = true
-    // Those of one turn go together.
-    await Promise.resolve()
-    while (this.waiting.length > 0) {
-      const batch = this.take()
-      const args = batch.flatMap(({ isSharded, channel, message }) => [
-        fromLatin1(isSharded ? 'sharded' : 'channel'),
-        channel,
-        message,
-      ])
-      const call = { ...plainCall(deliverCommand, args, deliverMsMax), forward: false, hops: 1 }
-      const counts = await this.peers.execute(this.address, call).then(
-        ({ reply }) =>
-          reply.kind === 'list' ? reply.items.map(({ value }) => Number(toLatin1(value!))) : [],
-        () => [],
-      )
-      for (const [i, { settle }] of batch.entries()) settle(counts[i] ?? 0)
-    }
-    this.isSending = false
-  }
-
-  private take(): Waiting[] {
-    let bytes = 0
-    let count = 0
-    while (count < this.waiting.length && (count === 0 || bytes < batchBytesMax))
-      bytes += bytesOf(this.waiting[count++]!)
-    this.waitingBytes -= bytes
-    return this.waiting.splice(0, count)
   }
 }

@@ -2,45 +2,45 @@ import { hasCode } from '../../errors.ts'
 import type { Change } from '../../keyspace/watch/changes.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
-import type { KeyNotificationService } from '../ports.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
 import type { Channels } from './channels.ts'
+import type { KeyNotificationService } from './ports.ts'
 
 /**
- * Redis's keyspace notifications: `__keyspace@0__:KEY` tells what was done to a key, `__keyevent@0__:EVENT` to which keys
- * it was. While anybody at this node listens to such a channel, the node watches all keys, once for all of them; otherwise
- * it does nothing. Like any message of a channel, one comes at most once: what a watch can't go on with is lost.
+ * Redis's keyspace notifications: `__keyspace@0__:KEY` reports the events of a key, and `__keyevent@0__:EVENT` the keys of an
+ * event. While a client of this node subscribes to such a channel, the node runs one shared watch on all keys. Like any
+ * message, a notification is delivered at most once: changes that the watch falls too far behind on are lost.
  */
 export interface KeyNotificationsOptions {
   readonly watches: WatchService
   readonly clock: Clock
-  readonly channels: Pick<Channels, 'hearsOfKeys' | 'notify'>
-  /** Somebody listens, where nobody did. */
+  readonly channels: Pick<Channels, 'hasKeyspaceSubscribers' | 'notify'>
+  /** Called when the first subscriber arrives. */
   readonly onBegin: () => void
 }
 
-const ofKey = '__keyspace@0__:'
-const ofEvent = '__keyevent@0__:'
+const keyspacePrefix = '__keyspace@0__:'
+const keyeventPrefix = '__keyevent@0__:'
 
 const everything = { key: null, prefix: emptyBytes, from: null, isLenient: true } as const
-/** Of one read; a watch gives whole entries. */
+/** The approximate size of one read; a watch returns whole entries. */
 const readBytes = 64 * 1024
-/** After that a watch ends that nobody needs any more. */
-const lookMs = 1_000
+/** How often an idle watch checks whether it still has subscribers. */
+const idleCheckMs = 1_000
 const retryMs = 500
-/** How long a subscriber waits at most, and how often it is seen whether it still has to. */
+/** The longest time that a new subscriber waits for the watch to catch up, and the polling interval. */
 const settleMs = { max: 2_000, poll: 3 }
 
-/** The key that a message is about, a char a byte; null: it is no notification. */
+/** The key that a notification is about, one character per byte, or null for other messages. */
 export function notifiedKey(channel: string, message: Bytes): string | null {
-  if (channel.startsWith(ofKey)) return channel.slice(ofKey.length)
-  return channel.startsWith(ofEvent) ? toLatin1(message) : null
+  if (channel.startsWith(keyspacePrefix)) return channel.slice(keyspacePrefix.length)
+  return channel.startsWith(keyeventPrefix) ? toLatin1(message) : null
 }
 
 export class KeyNotifications implements KeyNotificationService {
   private readonly options: KeyNotificationsOptions
-  /** Those that wait to become listeners. */
-  private coming = 0
+  /** The number of clients that are waiting to subscribe. */
+  private joining = 0
   private isRunning = false
   private watch: OpenWatch | null = null
 
@@ -49,21 +49,21 @@ export class KeyNotifications implements KeyNotificationService {
   }
 
   get areWanted(): boolean {
-    return this.coming > 0 || this.options.channels.hearsOfKeys
+    return this.joining > 0 || this.options.channels.hasKeyspaceSubscribers
   }
 
   async join<Result>(subscribe: () => Result): Promise<Result> {
-    this.coming++
+    this.joining++
     try {
       if (!this.isRunning) void this.run()
       await this.catchUp()
       return subscribe()
     } finally {
-      this.coming--
+      this.joining--
     }
   }
 
-  /** Resolves when everybody has heard of what was acknowledged before the call. */
+  /** Resolves when the subscribers have been notified of every change acknowledged before the call. */
   private async catchUp(): Promise<void> {
     const { watches, clock } = this.options
     const untilMs = clock.now() + settleMs.max
@@ -73,7 +73,7 @@ export class KeyNotifications implements KeyNotificationService {
       now.close()
       while (!this.isPast(places) && clock.now() < untilMs) await sleep(clock, settleMs.poll)
     } catch (error) {
-      // What can't be watched now is tried again and again.
+      // `run` keeps retrying a watch that cannot be opened now.
       if (!hasCode(error)) throw error
     }
   }
@@ -92,10 +92,10 @@ export class KeyNotifications implements KeyNotificationService {
       try {
         this.watch = await watches.open(everything)
         while (this.areWanted) {
-          const found = await this.watch.next(readBytes, lookMs)
+          const found = await this.watch.next(readBytes, idleCheckMs)
           if (found.kind === 'idle') continue
           for (const change of found.changes) this.notify(change)
-          // After a stall there may be a million: the node has other things to do as well.
+          // A stall can leave a large backlog, so the loop yields to other work.
           await sleep(clock, 0)
         }
       } catch (error) {
@@ -114,8 +114,8 @@ export class KeyNotifications implements KeyNotificationService {
     if (events === '') return
     const { channels } = this.options
     for (const event of events.split(' ')) {
-      channels.notify(ofKey + key, event)
-      channels.notify(ofEvent + event, key)
+      channels.notify(keyspacePrefix + key, event)
+      channels.notify(keyeventPrefix + event, key)
     }
   }
 }

@@ -3,29 +3,28 @@ import { callPeer } from '../peer-methods.ts'
 import type { Peers } from '../ports.ts'
 
 /**
- * That a key has expired is known once a sweep has taken it away, and sweeps are in no hurry (`cleanup_interval`). While
- * anybody at any node listens to notifications of keys, all nodes sweep at once what is due: the node of a listener tells the
- * others, who believe it for a while.
+ * An expiry is reported only when a sweep removes the key, and sweeps normally run once per `cleanup_interval`. While any node
+ * has subscribers to key notifications, all nodes sweep frequently. That node renews a short lease on the other nodes.
  */
 export interface PromptExpiryOptions {
   readonly clock: Clock
   readonly peers: Pick<Peers, 'ask'>
-  /** Where the other nodes are that are alive. */
+  /** The addresses of the other live nodes. */
   readonly others: () => readonly string[]
   readonly hasListeners: () => boolean
-  /** Takes away what is due in the shards that this node leads. */
+  /** Removes expired keys from the shards that this node leads. */
   readonly sweep: () => void
 }
 
 const sweepMs = 200
-const tellMs = 1_000
-const believeMs = 3_000
+const announceMs = 1_000
+const leaseMs = 3_000
 
 export class PromptExpiry {
   private readonly options: PromptExpiryOptions
   private isRunning = false
   private isStopped = false
-  /** Somebody listens at another node. */
+  /** Another node is assumed to have subscribers until this time. */
   private untilMs = Number.NEGATIVE_INFINITY
 
   constructor(options: PromptExpiryOptions) {
@@ -34,7 +33,7 @@ export class PromptExpiry {
 
   /** Another node reports that it has subscribers to key notifications. */
   noteRemoteListeners(): void {
-    this.untilMs = this.options.clock.now() + believeMs
+    this.untilMs = this.options.clock.now() + leaseMs
     this.start()
   }
 
@@ -49,12 +48,12 @@ export class PromptExpiry {
   private async run(): Promise<void> {
     const { clock, hasListeners, sweep } = this.options
     this.isRunning = true
-    for (let toldMs = Number.NEGATIVE_INFINITY; !this.isStopped; await sleep(clock, sweepMs)) {
+    for (let announcedMs = Number.NEGATIVE_INFINITY; !this.isStopped; await sleep(clock, sweepMs)) {
       const nowMs = clock.now()
       if (hasListeners()) {
-        if (nowMs - toldMs >= tellMs) {
-          toldMs = nowMs
-          this.tell()
+        if (nowMs - announcedMs >= announceMs) {
+          announcedMs = nowMs
+          this.announce()
         }
       } else if (nowMs >= this.untilMs) break
       sweep()
@@ -62,8 +61,8 @@ export class PromptExpiry {
     this.isRunning = false
   }
 
-  private tell(): void {
+  private announce(): void {
     const { others, peers } = this.options
-    for (const address of others()) callPeer(peers, address, 'KEYS.HEARD', {}, tellMs).catch(() => {})
+    for (const address of others()) callPeer(peers, address, 'KEYS.HEARD', {}, announceMs).catch(() => {})
   }
 }

@@ -21,7 +21,6 @@ import { pubsubCommands } from './pubsub-commands.ts'
 import { serverCommands } from './server-commands.ts'
 import { transactionCommands } from './transaction-commands.ts'
 import { RedisRefusal } from './values.ts'
-import { WaitingPops } from './waiting-pops.ts'
 
 /** With a subscription a client of RESP2 takes what comes for messages: it may say nothing else. */
 const whileSubscribed = /^(P|S)?(UN)?SUBSCRIBE$|^PING$|^QUIT$|^RESET$/
@@ -33,7 +32,6 @@ const neverQueued = ['MULTI', 'EXEC', 'DISCARD', 'WATCH', 'QUIT', 'RESET']
 export class Dispatcher {
   readonly options: ServerOptions
   readonly map: ClusterMap
-  readonly pops: WaitingPops
   /** By their ids. */
   readonly conversations = new Map<number, Conversation>()
   readonly own: ReadonlyMap<string, OwnCommand>
@@ -44,7 +42,6 @@ export class Dispatcher {
   constructor(options: ServerOptions) {
     this.options = options
     this.map = new ClusterMap(options.service, options.clock)
-    this.pops = new WaitingPops(options.service, options.clock, options.messageTimeoutMs)
     const all = [
       ...[clientCommands, serverCommands, clusterCommands],
       ...[transactionCommands, blockingCommands, pubsubCommands],

@@ -1,12 +1,12 @@
-/** SUBSCRIBE, PUBLISH and their like: messages to those that are subscribed now (node/channels.ts). */
-import { Glob } from '../../commands/shared/glob.ts'
+/** SUBSCRIBE, PUBLISH, PUBSUB and their variants for Redis clients. Delivery is in node/pubsub/channels.ts. */
+import type { RedisValue } from '../../commands/redis/reply.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import type { ChannelKind } from '../../node/ports.ts'
-import { isOfKeys } from '../../node/pubsub/channels.ts'
+import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
+import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
 import { type Answer, describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
-import { array, bulk, integer, text } from './values.ts'
+import { array, bulk, integer, RedisRefusal, text } from './values.ts'
 
-/** In answers: what it is called when it begins and ends. */
+/** The name of each kind in the confirmation of a subscription. */
 const kinds: Readonly<Record<ChannelKind, string>> = {
   channel: 'subscribe',
   pattern: 'psubscribe',
@@ -24,9 +24,9 @@ const subscribe =
         return [text(kinds[kind]), bulk(name), integer(count)]
       }),
     })
-    if (kind === 'sharded' || !names.some(name => isOfKeys(toLatin1(name)))) return add()
+    if (kind === 'sharded' || !names.some(name => isKeyspaceChannel(toLatin1(name)))) return add()
     const { access, signal } = conversation
-    // One that is gone meanwhile would never leave.
+    // A connection that closed in the meantime would never unsubscribe.
     const join = () => (signal.aborted ? { kind: 'pushes' as const, items: [] } : add())
     return conversation.hold(access.service.keyNotifications.join(join))
   }
@@ -57,30 +57,30 @@ const publish =
   async ({ access }, [channel, message]) =>
     integer(await access.service.channels.publish(channel!, message!, isSharded))
 
-const pubsub: Run<ReturnType<typeof array> | ReturnType<typeof integer>> = (
-  { access },
-  [first, ...names],
-) => {
-  const { channels } = access.service
-  const matching = (kind: ChannelKind) => {
-    const glob = new Glob(names[0] === undefined ? '*' : toLatin1(names[0]))
-    return array([...channels.list(kind).keys()].filter(name => glob.matches(name)).map(latin1))
+const pubsub: Run<RedisValue> = async ({ access, mode }, [first, ...args]) => {
+  // As in Redis Cluster, the cluster port reports one node: cluster clients add up the replies of all nodes.
+  const count = (query: ChannelQuery) =>
+    access.service.channels.count(query, mode === 'cluster' ? 'node' : 'cluster')
+  const names = args.map(toLatin1)
+  const subcommand = toLatin1(first!).toLowerCase()
+  const kind = subcommand.startsWith('shard') ? 'sharded' : 'channel'
+  const checkArity = (max: number) => {
+    if (args.length > max)
+      throw new RedisRefusal(`ERR wrong number of arguments for 'pubsub|${subcommand}' command`)
   }
-  const counted = (kind: ChannelKind) => {
-    const counts = channels.list(kind)
-    return array(names.flatMap(name => [bulk(name), integer(counts.get(toLatin1(name)) ?? 0)]))
-  }
-  switch (toLatin1(first!).toUpperCase()) {
-    case 'CHANNELS':
-      return matching('channel')
-    case 'SHARDCHANNELS':
-      return matching('sharded')
-    case 'NUMSUB':
-      return counted('channel')
-    case 'SHARDNUMSUB':
-      return counted('sharded')
-    case 'NUMPAT':
-      return integer(channels.list('pattern').size)
+  switch (subcommand) {
+    case 'channels':
+    case 'shardchannels':
+      checkArity(1)
+      return array([...(await count({ kind, pattern: names[0] ?? '*' })).keys()].map(latin1))
+    case 'numsub':
+    case 'shardnumsub': {
+      const counts = await count({ kind, names })
+      return array(names.flatMap(name => [latin1(name), integer(counts.get(name) ?? 0)]))
+    }
+    case 'numpat':
+      checkArity(0)
+      return integer((await count({ kind: 'pattern' })).size)
   }
   return unknownSubcommand('PUBSUB', first)
 }
@@ -91,22 +91,25 @@ const flags = 'pubsub noscript loading stale'
 const of = (line: string, summary: string) => describe(line, 'pubsub', summary)
 
 export const pubsubCommands: readonly OwnCommand[] = [
-  { info: of(`subscribe -2 0 0 0 ${flags}`, 'Listens to channels'), run: subscribe('channel') },
+  { info: of(`subscribe -2 0 0 0 ${flags}`, 'Subscribes to channels'), run: subscribe('channel') },
   {
-    info: of(`psubscribe -2 0 0 0 ${flags}`, 'Listens to all channels of a pattern'),
+    info: of(`psubscribe -2 0 0 0 ${flags}`, 'Subscribes to the channels that match patterns'),
     run: subscribe('pattern'),
   },
-  { info: of(`ssubscribe -2 1 -1 1 ${flags}`, 'Listens to shard channels'), run: subscribe('sharded') },
-  { info: of(`unsubscribe -1 0 0 0 ${flags}`, 'Ends SUBSCRIBE'), run: unsubscribe('channel') },
-  { info: of(`punsubscribe -1 0 0 0 ${flags}`, 'Ends PSUBSCRIBE'), run: unsubscribe('pattern') },
-  { info: of(`sunsubscribe -1 1 -1 1 ${flags}`, 'Ends SSUBSCRIBE'), run: unsubscribe('sharded') },
+  { info: of(`ssubscribe -2 1 -1 1 ${flags}`, 'Subscribes to shard channels'), run: subscribe('sharded') },
+  { info: of(`unsubscribe -1 0 0 0 ${flags}`, 'Unsubscribes from channels'), run: unsubscribe('channel') },
+  { info: of(`punsubscribe -1 0 0 0 ${flags}`, 'Unsubscribes from patterns'), run: unsubscribe('pattern') },
+  {
+    info: of(`sunsubscribe -1 1 -1 1 ${flags}`, 'Unsubscribes from shard channels'),
+    run: unsubscribe('sharded'),
+  },
   plain(
-    of('publish 3 0 0 0 pubsub loading stale fast', 'Sends a message to those who listen'),
+    of('publish 3 0 0 0 pubsub loading stale fast', 'Sends a message to the subscribers of a channel'),
     publish(false),
   ),
   plain(
     of('spublish 3 1 1 1 pubsub loading stale fast', 'Sends a message to a shard channel'),
     publish(true),
   ),
-  plain(of('pubsub -2 0 0 0', 'Tells of the channels at this node'), pubsub),
+  plain(of('pubsub -2 0 0 0', 'Reports channels and their subscribers'), pubsub),
 ]

@@ -1,9 +1,9 @@
-/** The channels that one connection listens to. */
+/** The channels and patterns that one connection subscribes to. */
 
 import { slotOf } from '../../api/slot.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
-import type { ChannelKind, ChannelService, Subscriber } from '../../node/ports.ts'
 import { notifiedKey } from '../../node/pubsub/key-notifications.ts'
+import type { ChannelKind, ChannelService, Subscriber } from '../../node/pubsub/ports.ts'
 import type { Conversation } from './conversation.ts'
 import { bulk, text } from './values.ts'
 
@@ -27,7 +27,7 @@ export class Subscriptions {
     return this.count('channel') + this.count('sharded') === 0
   }
 
-  /** As Redis counts in its answers: channels and patterns together, those of shards by themselves. */
+  /** Counts as Redis does in its replies: channels and patterns together, shard channels separately. */
   count(kind: ChannelKind): number {
     const { channel, pattern, sharded } = this.own
     return kind === 'sharded' ? sharded.size : channel.size + pattern.size
@@ -37,7 +37,7 @@ export class Subscriptions {
     return [...this.own[kind]]
   }
 
-  /** The answer is how many there are now. */
+  /** Returns the new number of subscriptions. */
   add(kind: ChannelKind, name: string): number {
     this.channels.subscribe(kind, name, kind === 'sharded' ? this.receiveSharded : this.receive)
     this.own[kind].add(name)
@@ -61,7 +61,7 @@ export class Subscriptions {
     this.conversation.push([...by, bulk(fromLatin1(channel)), bulk(message)])
   }
 
-  /** Clients of a cluster listen at all of its nodes, each of which notifies of its own keys. */
+  /** A cluster client subscribes on every node, so each node reports only the keys that it leads. */
   private isHere(key: string | null): boolean {
     const { mode, dispatcher } = this.conversation
     return key === null || mode === 'standalone' || dispatcher.map.isOwn(slotOf(fromLatin1(key)))

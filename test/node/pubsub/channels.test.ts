@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
+import { silentLogger } from '../../../src/lib/logger.ts'
+import { parsePeerRequest } from '../../../src/node/peer-methods.ts'
 import type { Peers } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 
@@ -15,13 +17,21 @@ function cluster(...names: string[]) {
     if (down.has(address)) throw new RoundhouseError('UNREACHABLE', { address, why: 'it is down' })
     return nodes.get(address)!.received(call)
   }
+  const old = new Set<string>()
+  const ask: Peers['ask'] = async (address, method, body) => {
+    if (down.has(address)) throw new RoundhouseError('UNREACHABLE', { address, why: 'it is down' })
+    if (old.has(address)) throw new RoundhouseError('UNKNOWN_COMMAND', { command: method })
+    return JSON.stringify(nodes.get(address)!.countHere(parsePeerRequest('CHANNEL.COUNT', body)))
+  }
+  const warnings: unknown[] = []
+  const log = { ...silentLogger, warn: (_: string, facts?: unknown) => void warnings.push(facts) }
   for (const name of names) {
     const others = () => names.filter(each => each !== name)
-    nodes.set(name, new Channels({ others, peers: { execute } as Peers }))
+    nodes.set(name, new Channels({ others, peers: { execute, ask } as Peers, log }))
   }
   const publish = (name: string, channel: string, message: string, isSharded = false) =>
     nodes.get(name)!.publish(fromLatin1(channel), fromLatin1(message), isSharded)
-  return { node: (name: string) => nodes.get(name)!, publish, down, calls }
+  return { node: (name: string) => nodes.get(name)!, publish, down, old, calls, warnings }
 }
 
 describe('channels', () => {
@@ -66,13 +76,41 @@ describe('channels', () => {
     assert.equal(await publish('a', 'news', 'hello'), 1)
   })
 
+  it('count the subscribers of all nodes, or of one', async () => {
+    const { node } = cluster('a', 'b')
+    for (const name of ['a', 'b', 'b']) node(name).subscribe('channel', 'news\xff', () => {})
+    node('b').subscribe('channel', 'sport', () => {})
+    node('b').subscribe('sharded', 'sport', () => {})
+    const count = async (...args: Parameters<Channels['count']>) =>
+      Object.fromEntries(await node('a').count(...args))
+    assert.deepEqual(await count({ kind: 'channel' }, 'cluster'), { 'news\xff': 3, sport: 1 })
+    assert.deepEqual(await count({ kind: 'channel' }, 'node'), { 'news\xff': 1 })
+    assert.deepEqual(await count({ kind: 'channel', pattern: 's*' }, 'cluster'), { sport: 1 })
+    assert.deepEqual(await count({ kind: 'sharded', names: ['sport', 'sport', 'x'] }, 'cluster'), {
+      sport: 1,
+    })
+  })
+
+  it('leave an unreachable node and a node of an earlier release out of a count, and log each once', async () => {
+    const { node, down, old, warnings } = cluster('a', 'b', 'c', 'd')
+    for (const name of ['b', 'c', 'd']) node(name).subscribe('channel', 'news', () => {})
+    down.add('b')
+    old.add('c')
+    for (let i = 0; i < 2; i++)
+      assert.deepEqual([...(await node('a').count({ kind: 'channel' }, 'cluster'))], [['news', 1]])
+    assert.deepEqual(warnings, [
+      { address: 'b', code: 'UNREACHABLE' },
+      { address: 'c', code: 'UNKNOWN_COMMAND' },
+    ])
+  })
+
   it('forget a subscriber that has gone', async () => {
     const { node, publish } = cluster('a')
     const hear = () => {}
     node('a').subscribe('pattern', '*', hear)
-    assert.deepEqual([...node('a').list('pattern')], [['*', 1]])
+    assert.deepEqual(node('a').countHere({ kind: 'pattern' }), [['*', 1]])
     node('a').unsubscribe('pattern', '*', hear)
-    assert.deepEqual([...node('a').list('pattern')], [])
+    assert.deepEqual(node('a').countHere({ kind: 'pattern' }), [])
     assert.equal(await publish('a', 'news', 'hello'), 0)
   })
 })

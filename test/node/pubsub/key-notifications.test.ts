@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import type { Change } from '../../../src/keyspace/watch/changes.ts'
 import { toLatin1 } from '../../../src/lib/bytes.ts'
+import { silentLogger } from '../../../src/lib/logger.ts'
 import type { Peers } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 import { KeyNotifications } from '../../../src/node/pubsub/key-notifications.ts'
@@ -49,7 +50,7 @@ class Keys implements WatchService {
 class Bench {
   readonly clock = new HandClock()
   readonly keys = new Keys(this.clock)
-  readonly channels = new Channels({ others: () => [], peers: null as never })
+  readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
   readonly notifications = new KeyNotifications({
     ...{ watches: this.keys, clock: this.clock, channels: this.channels },
     onBegin: () => {},

@@ -1,6 +1,7 @@
 /** A node that is only its ports: it notes what it is asked and answers what a test says. */
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
+import { silentLogger } from '../../../src/lib/logger.ts'
 import type {
   Call,
   CallResult,
@@ -9,7 +10,6 @@ import type {
   FigureService,
   Heartbeat,
   Identity,
-  KeyNotificationService,
   PeerService,
   RebalanceStatus,
   Service,
@@ -17,6 +17,7 @@ import type {
   VerifyResult,
 } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
+import type { KeyNotificationService, PopService } from '../../../src/node/pubsub/ports.ts'
 import type { ThingWatchService } from '../../../src/node/watch/ports.ts'
 import type { PeerMessage } from '../../../src/shard/ports.ts'
 import { FakeStreams } from './fake-streams.ts'
@@ -94,7 +95,8 @@ export class FakeService implements Service {
   readonly streams = new FakeStreams()
   readonly watches = new FakeWatches()
   things: ThingWatchService = { open: () => Promise.reject(new Error('no things here')) }
-  readonly channels = new Channels({ others: () => [], peers: null as never })
+  readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
+  readonly pops: PopService = { take: pop => pop.pop() }
   readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }
   readonly copies: CopyService = {
     make: async () => noCopy(''),
