@@ -1,12 +1,12 @@
-# Two stages: one that has the tools to build, one that has what runs. No BuildKit needed.
+# A build stage and a runtime stage. BuildKit is not required.
 ARG NODE_IMAGE=node:22-bookworm-slim
 
 FROM ${NODE_IMAGE} AS build
 WORKDIR /app
-# Only where another registry than npm's own is wanted.
+# Set this to use a registry other than npm's default.
 ARG NPM_REGISTRY=
 COPY package.json package-lock.json ./
-# Without scripts: the package's own `prepare` would build what is not copied yet; dependencies bring their binaries.
+# Skip scripts: `prepare` needs the source, which is not copied yet, and dependencies ship prebuilt binaries.
 RUN npm ci --ignore-scripts --no-audit --no-fund ${NPM_REGISTRY:+--registry="$NPM_REGISTRY"}
 COPY tsconfig.json tsconfig.build.json ./
 COPY src ./src
@@ -15,17 +15,19 @@ RUN npm run build && npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 
 FROM ${NODE_IMAGE}
 ENV NODE_ENV=production HOST=0.0.0.0 PORT=8080 DATA_DIR=/data
+# The default address for the CLI, so that `docker exec CONTAINER roundhouse status` works.
+ENV ROUNDHOUSE_NODE=127.0.0.1:8080
 WORKDIR /app
 COPY --from=build /app/package.json ./
 COPY --from=build /app/node_modules ./node_modules
 COPY --from=build /app/dist ./dist
-# The directory is made here so that a new volume takes over its owner.
+# A new volume inherits the owner of this directory.
 RUN ln -s /app/dist/main.js /usr/local/bin/roundhouse && mkdir /data && chown node:node /data
 USER node
 VOLUME /data
 EXPOSE 8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
   CMD roundhouse health --node 127.0.0.1:$PORT --timeout 4s
-# As an array, so that node itself gets SIGTERM: it stops within 8 s, before docker's 10 s are over.
+# The exec form delivers SIGTERM to Node.js. A node stops within 8 s, before Docker's 10 s limit.
 ENTRYPOINT ["node", "--max-semi-space-size=64", "/app/dist/main.js"]
 CMD ["serve"]

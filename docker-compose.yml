@@ -1,7 +1,13 @@
-# Three nodes; `docker-compose --profile grow up -d` adds a fourth, which takes its share.
-#   From this machine: 127.0.0.1:8081, 8082, 8083 (8084), or at PORT1 … PORT4. Inside the network: node1:8080, node2:8080, …
-#   Clients of Redis Cluster on this machine: 127.0.0.1:7001, … (REDIS_PORT1, …). Inside the network Redis's clients take node1:8080.
-# The ports are bound to this machine only: without TLS whoever reaches them may read and write everything.
+# A three-node cluster that can grow to six nodes.
+#
+#   docker-compose up -d                    # node1 to node3
+#   docker-compose --profile grow up -d     # add node4
+#   docker-compose up -d node5 node6        # add more
+#   docker-compose --profile all down       # stop all nodes; -v also deletes their data
+#
+# From the host, nodeN is at 127.0.0.1:808N (set PORTN to change it), and at 127.0.0.1:700N for Redis Cluster clients
+# (REDIS_PORTN). Inside the Compose network, all clients use nodeN:8080.
+# Ports are published on 127.0.0.1 only, because without TLS or users anyone who can connect has full access.
 x-node: &node
   image: roundhouse:local
   build:
@@ -9,10 +15,10 @@ x-node: &node
     args:
       NODE_IMAGE: ${NODE_IMAGE:-node:22-bookworm-slim}
       NPM_REGISTRY: ${NPM_REGISTRY:-}
-  # A crashed node comes back by itself; one that was stopped, or has left the cluster, ends with 0 and stays away. So after
-  # a reboot of this machine: `docker-compose up -d`.
+  # Docker restarts a crashed node. A node that was stopped or has left the cluster exits with status 0 and stays
+  # stopped, so run `docker-compose up -d` again after a reboot.
   restart: on-failure
-  # A node needs up to 8 s to hand over what it leads.
+  # A node needs up to 8 s to transfer its leaderships.
   stop_grace_period: 15s
   cap_drop: [ALL]
   security_opt: ['no-new-privileges:true']
@@ -22,13 +28,13 @@ services:
     <<: *node
     environment:
       NODE_ID: node1
-      # Makes the cluster once all seeds have answered that they know none: a node1 that lost its volume can't make a second.
+      # node1 bootstraps only after all seeds report that they know no cluster, so losing its volume cannot create a second one.
       BOOTSTRAP: 'true'
       SEED: node2:8080,node3:8080
       ADVERTISE_ADDR: node1:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT1:-8081}
       REDIS_CLUSTER_PORT: ${REDIS_PORT1:-7001}
-      # Loggerhead's programs read and write there.
+      # The ports for Loggerhead clients.
       READ_PORT: 19998
       WRITE_PORT: 19999
     ports:
@@ -63,7 +69,7 @@ services:
     volumes: ['node3:/data']
   node4:
     <<: *node
-    profiles: [grow]
+    profiles: [grow, all]
     environment:
       NODE_ID: node4
       SEED: node1:8080,node2:8080,node3:8080
@@ -74,9 +80,37 @@ services:
       - 127.0.0.1:${PORT4:-8084}:8080
       - 127.0.0.1:${REDIS_PORT4:-7004}:${REDIS_PORT4:-7004}
     volumes: ['node4:/data']
+  node5:
+    <<: *node
+    profiles: [all]
+    environment:
+      NODE_ID: node5
+      SEED: node1:8080,node2:8080,node3:8080
+      ADVERTISE_ADDR: node5:8080
+      ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT5:-8085}
+      REDIS_CLUSTER_PORT: ${REDIS_PORT5:-7005}
+    ports:
+      - 127.0.0.1:${PORT5:-8085}:8080
+      - 127.0.0.1:${REDIS_PORT5:-7005}:${REDIS_PORT5:-7005}
+    volumes: ['node5:/data']
+  node6:
+    <<: *node
+    profiles: [all]
+    environment:
+      NODE_ID: node6
+      SEED: node1:8080,node2:8080,node3:8080
+      ADVERTISE_ADDR: node6:8080
+      ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT6:-8086}
+      REDIS_CLUSTER_PORT: ${REDIS_PORT6:-7006}
+    ports:
+      - 127.0.0.1:${PORT6:-8086}:8080
+      - 127.0.0.1:${REDIS_PORT6:-7006}:${REDIS_PORT6:-7006}
+    volumes: ['node6:/data']
 
 volumes:
   node1:
   node2:
   node3:
   node4:
+  node5:
+  node6:

@@ -121,7 +121,7 @@ describe('of three nodes', () => {
       assert.match(usage.text, /--lost/)
       const stranger = await cli('recover', '--unsafe', '--data-dir', one.dataDir, '--lost', 'node9', '--yes')
       assert.equal(stranger.code, 2)
-      assert.match(stranger.text, /node9 is not known here; accepted: node3, node4/)
+      assert.match(stranger.text, /node9 is not known here; expected: node3, node4/)
       const done = await cli(
         'recover',
         '--unsafe',

@@ -1,4 +1,4 @@
-/** `getservers --addr`, as the seeds print it. */
+/** `getservers --addr`, with the same output as Proglog's tool of that name. */
 import { LogClient } from '../../gen/log/v1/log.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printAnswer } from '../core/print.ts'
@@ -7,20 +7,20 @@ import { integerOf } from '../streams/streams.ts'
 
 export const getServersVerb: Verb = {
   path: ['getservers'],
-  summary: 'The nodes with their addresses, and which one leads a partition',
+  summary: 'List the nodes and their addresses, and mark the leader of a partition',
   group: 'streams',
   options: {
-    addr: { kind: 'list', describe: 'Another name of --node' },
-    stream: { kind: 'text', describe: 'Whose leader', fallback: 'default' },
-    partition: { kind: 'text', describe: 'Which of its partitions', fallback: '0' },
+    addr: { kind: 'list', describe: 'Alias for --node' },
+    stream: { kind: 'text', describe: 'The stream of the partition', fallback: 'default' },
+    partition: { kind: 'text', describe: 'The partition whose leader is marked', fallback: '0' },
     ...outputOption,
     ...connectionOptions,
   },
-  examples: [['getservers --addr 127.0.0.1:8081', 'of partition 0 of the stream default']],
+  examples: [['getservers --addr 127.0.0.1:8081', 'marks the leader of partition 0 of the default stream']],
   run: (input, shell) => {
     const { addr, stream = '', partition = '0' } = input.options
-    const asked = addr === undefined ? input : { ...input, options: { ...input.options, node: addr } }
-    return withNodes(asked, shell, async nodes => {
+    const target = addr === undefined ? input : { ...input, options: { ...input.options, node: addr } }
+    return withNodes(target, shell, async nodes => {
       const request = { stream: String(stream), partition: integerOf(partition, '--partition', 0, 1023) }
       const { servers } = await nodes.ask('read', LogClient, log => log.getServers, request)
       const json = servers.map(each => ({ id: each.id, rpc_addr: each.rpcAddr, is_leader: each.isLeader }))

@@ -1,38 +1,110 @@
+import { hasCode } from '../../errors.ts'
 import { HealthCheckResponse_ServingStatus, HealthClient } from '../../gen/grpc/health/v1/health.ts'
+import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
+import { pause } from '../../lib/clock.ts'
+import { amount } from '../../lib/plural.ts'
+import { formatDuration } from '../../lib/units.ts'
 import { connectionOptions, Nodes, outputOption } from '../core/connection.ts'
-import { printJson } from '../core/print.ts'
-import { exitCodes, reportOf, UsageError, type Verb } from '../core/shell.ts'
+import { isJson, printJson } from '../core/print.ts'
+import { isTransient } from '../core/remote-error.ts'
+import {
+  exitCodes,
+  type Input,
+  interrupted,
+  reportOf,
+  type Shell,
+  UsageError,
+  type Verb,
+} from '../core/shell.ts'
+import { nodeCountOf, pollMs } from './waiting.ts'
+
+const waitMsDefault = 120_000
+const attemptMsMax = 5_000
 
 const servingNames = new Map<number, string>(
   Object.entries(HealthCheckResponse_ServingStatus).map(([name, value]) => [value, name]),
 )
 
+interface Result {
+  readonly node: string | null
+  readonly status: string
+  readonly why?: string
+}
+
 export const healthVerb: Verb = {
   path: ['health'],
-  summary: 'Ask a node whether it has joined and works: 0 if so, 1 if not',
-  options: { ...outputOption, ...connectionOptions },
-  examples: [['health --node 127.0.0.1:8080 --timeout 2s', 'for a container’s health check']],
-  async run(input, shell) {
-    const nodes = Nodes.from(input, shell)
-    const isJson = input.options.output === 'json'
-    const say = (status: string, why: string) => {
-      if (isJson) printJson(shell.stdout, { node: nodes.address, status, ...(why === '' ? {} : { why }) })
-      else
-        shell.stdout.write(
-          `${status}${nodes.address === null ? '' : ` ${nodes.address}`}${why === '' ? '' : `: ${why}`}\n`,
-        )
-    }
-    try {
-      const answer = await nodes.ask('read', HealthClient, health => health.check, { service: '' })
-      say(servingNames.get(answer.status) ?? 'UNKNOWN', '')
-      return answer.status === HealthCheckResponse_ServingStatus.SERVING ? exitCodes.done : exitCodes.failed
-    } catch (error) {
-      if (error instanceof UsageError) throw error
-      // A health check knows two answers: whatever keeps a node from answering is the second.
-      say('UNREACHABLE', reportOf(error, false).error.message)
-      return exitCodes.failed
-    } finally {
-      nodes.close()
-    }
+  summary: 'Check that a node is serving (exit status 0 or 1), or wait for the cluster',
+  options: {
+    wait: { kind: 'boolean', describe: 'Wait until the node serves and every shard has a leader' },
+    nodes: { kind: 'text', describe: 'With --wait: also wait until this many nodes are up' },
+    ...outputOption,
+    ...connectionOptions,
   },
+  examples: [
+    ['health --wait', 'after starting a cluster; gives up after 2m unless --timeout is set'],
+    ['health --node 127.0.0.1:8080 --timeout 2s', 'as a container health check'],
+  ],
+  async run(input, shell) {
+    const nodeCount = nodeCountOf(input, 'wait')
+    const result =
+      input.options.wait === true
+        ? await waitForCluster(input, shell, nodeCount)
+        : await check(input, shell, null)
+    const { node, status, why } = result
+    if (isJson(input)) printJson(shell.stdout, result)
+    else
+      shell.stdout.write(
+        `${status}${node === null ? '' : ` ${node}`}${why === undefined ? '' : `: ${why}`}\n`,
+      )
+    return status === 'SERVING' ? exitCodes.done : exitCodes.failed
+  },
+}
+
+async function waitForCluster(input: Input, shell: Shell, nodeCount: number): Promise<Result> {
+  const nodes = Nodes.from(input, shell, waitMsDefault)
+  nodes.close()
+  const deadline = performance.now() + nodes.timeoutMs
+  let reported = ''
+  for (;;) {
+    // Each attempt uses new connections, so that a node that has just started is not skipped by the reconnect backoff.
+    const timeout = `${Math.min(attemptMsMax, nodes.timeoutMs)}ms`
+    const result = await check({ ...input, options: { ...input.options, timeout } }, shell, nodeCount)
+    if (result.status === 'SERVING') return result
+    if (shell.signal.aborted) throw interrupted(shell.signal)
+    const why = result.why ?? 'the node is not serving yet'
+    if (performance.now() >= deadline)
+      return { ...result, why: `timed out after ${formatDuration(nodes.timeoutMs)}: ${why}` }
+    const reason = result.status === 'UNREACHABLE' ? 'no node responds yet' : why
+    if (reason !== reported) shell.stderr.write(`waiting: ${reason}\n`)
+    reported = reason
+    await pause(pollMs, shell.signal)
+  }
+}
+
+/** Checks one node and, unless `nodeCount` is null, the cluster as that node sees it. */
+async function check(input: Input, shell: Shell, nodeCount: number | null): Promise<Result> {
+  const nodes = Nodes.from(input, shell)
+  try {
+    const response = await nodes.ask('read', HealthClient, health => health.check, { service: '' })
+    const status = servingNames.get(response.status) ?? 'UNKNOWN'
+    const why = status === 'SERVING' && nodeCount !== null ? await whatIsMissing(nodes, nodeCount) : null
+    return why === null
+      ? { node: nodes.address, status }
+      : { node: nodes.address, status: 'NOT_SERVING', why }
+  } catch (error) {
+    if (error instanceof UsageError) throw error
+    // Waiting does not fix wrong credentials.
+    if (nodeCount !== null && hasCode(error) && !isTransient(error)) throw error
+    return { node: nodes.address, status: 'UNREACHABLE', why: reportOf(error, false).error.message }
+  } finally {
+    nodes.close()
+  }
+}
+
+/** Returns null if the cluster serves. Uses the shard map, which needs no admin rights. */
+async function whatIsMissing(nodes: Nodes, nodeCount: number): Promise<string | null> {
+  const map = await nodes.ask('read', ShardsClient, shards => shards.map, {})
+  const up = map.nodes.filter(node => node.state === 'alive' && node.unreachable !== true).length
+  if (up < nodeCount) return `${up} of ${amount(nodeCount, 'node')} up`
+  return map.leaders.length === 0 || map.leaders.includes('') ? 'some shards have no leader' : null
 }

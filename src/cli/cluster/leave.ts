@@ -5,28 +5,27 @@ import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/
 import { printJson } from '../core/print.ts'
 import { detailOf, Progress } from '../core/progress.ts'
 import { exitCodes, type Shell, type Verb } from '../core/shell.ts'
-
-const watchMs = 500
+import { pollMs } from './waiting.ts'
 
 export const leaveVerb: Verb = {
   path: ['leave'],
-  summary: 'Drain a node and remove it: its replicas move to the others first',
-  positionals: [{ name: 'node', kind: 'required', describe: 'A node id, as status shows it' }],
+  summary: 'Move the replicas of a node to the other nodes, then remove it',
+  positionals: [{ name: 'node', kind: 'required', describe: 'The node ID, as shown by status' }],
   options: {
     'allow-under-replicated': {
       kind: 'boolean',
-      describe: 'Also when too few nodes stay for the replication factor',
+      describe: 'Proceed even if fewer nodes remain than the replication factor',
     },
     ...outputOption,
     ...connectionOptions,
   },
-  examples: [['leave node4', 'shows a bar until node4 is out; its process then ends with 0']],
-  notes: 'Ctrl-C stops watching, not leaving.',
+  examples: [['leave node4', 'shows progress until node4 has left; its process then exits with status 0']],
+  notes: 'Ctrl-C stops the progress display; the node continues to leave.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const node = input.positionals[0]!
       const before = await fetchStatus(nodes)
-      // The one that leaves won't be there to say that it has left.
+      // The leaving node cannot report that it has left, so other nodes must be reachable.
       nodes.also(
         before.nodes
           .filter(each => each.nodeId !== node && each.clientAddress !== '')
@@ -73,11 +72,11 @@ export async function watchLeaving(
         if (!isJson) shell.stdout.write(`${node} has left\n`)
         return exitCodes.done
       }
-      await pause(watchMs, shell.signal)
+      await pause(pollMs, shell.signal)
     }
     progress.stop()
     if (isJson) printJson(shell.stdout, { node_id: node, state: 'leaving', moved: null, total })
-    else shell.stdout.write(`${node} goes on leaving: roundhouse status shows how far it is\n`)
+    else shell.stdout.write(`${node} is still leaving; "roundhouse status" shows the progress\n`)
     return exitCodes.done
   } finally {
     progress.stop()

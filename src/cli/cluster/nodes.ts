@@ -8,16 +8,19 @@ import type { Input, Shell, Verb } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { nodeCells, nodeHeads } from './status-view.ts'
 
-/** A node that does not report its figures in this time is shown without them. */
+/** A node that does not respond within this time is listed without its metrics. */
 const statsMsMax = 2_000
 
 export const nodesVerb: Verb = {
   path: ['nodes'],
-  summary: 'List the nodes: state, zone, replicas, leaders, memory, processor time',
+  summary: 'List the nodes: state, zone, replicas, leaders, memory, CPU time',
   options: { ...outputOption, ...connectionOptions },
   examples: [
-    ['nodes', 'UP, CPU and MEMORY are - for a node that does not answer from here'],
-    ['nodes -o json | jq -r \'.[] | select(.state == "alive") | .client_address\'', 'where to connect'],
+    ['nodes', 'UP, CPU and MEMORY show - for a node that is unreachable from here'],
+    [
+      'nodes -o json | jq -r \'.[] | select(.state == "alive") | .client_address\'',
+      'the addresses of the live nodes',
+    ],
   ],
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
@@ -29,7 +32,7 @@ export const nodesVerb: Verb = {
       const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY']
       const lines = all.map(({ node, stats }) => [
         ...nodeCells(colors, node),
-        // A node of an older release reports none.
+        // A node of an older release reports no level.
         node.featureLevel === 0 ? '-' : node.featureLevel,
         ...(stats === null
           ? ['-', '-', '-']
@@ -44,7 +47,7 @@ export const nodesVerb: Verb = {
     }),
 }
 
-/** null: it does not answer. */
+/** Returns null if the node does not respond. */
 async function statsOf(node: NodeStatus, input: Input, shell: Shell): Promise<StatsResponse | null> {
   if (node.clientAddress === '' || node.state === 'left') return null
   const timeout = `${statsMsMax}ms`
@@ -54,7 +57,7 @@ async function statsOf(node: NodeStatus, input: Input, shell: Shell): Promise<St
   )
   try {
     const stats = await fetchStats(only)
-    // Behind one address for several nodes another one may answer.
+    // A different node may respond if several share one address, for example behind a load balancer.
     return stats.nodeId === node.nodeId ? stats : null
   } catch {
     return null

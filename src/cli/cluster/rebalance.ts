@@ -1,96 +1,177 @@
-import { rebalanceJson } from '../../api/json/status.ts'
+import { isDown } from '../../api/health/availability.ts'
+import { verdictOf } from '../../api/health/verdict.ts'
+import { nodeJson, rebalanceJson } from '../../api/json/status.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
+import { amount } from '../../lib/plural.ts'
 import { fetchStatus, rebalance } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
-import { isJson, printAnswer } from '../core/print.ts'
+import { isJson, printAnswer, secondsText } from '../core/print.ts'
 import { detailOf, Progress } from '../core/progress.ts'
-import { exitCodes, type Shell, type Verb } from '../core/shell.ts'
-import { rebalanceText } from './status-view.ts'
+import { isTransient } from '../core/remote-error.ts'
+import { exitCodes, type Input, interrupted, type Shell, type Verb } from '../core/shell.ts'
+import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
+import { nodeCountOf, pollMs } from './waiting.ts'
 
-const watchMs = 500
-/** A new node is a member before the plan counts it: idle must last for this long, or the replicas lie evenly. */
+/** A new node is a member before the plan includes it, so an uneven cluster must stay idle this long to count as balanced. */
 const settledMs = 4_000
 
 export const rebalanceVerb: Verb = {
   path: ['rebalance'],
-  summary: 'Show, watch, pause or resume the moving of replicas',
+  summary: 'Show, watch, pause or resume rebalancing',
   positionals: [
     {
       name: 'action',
       kind: 'optional',
-      describe: 'show (as without), pause or resume',
+      describe: 'show (default), pause or resume',
       choices: ['show', 'pause', 'resume'],
     },
   ],
   options: {
-    watch: { kind: 'boolean', alias: 'w', describe: 'A progress bar until the cluster is balanced' },
+    watch: { kind: 'boolean', alias: 'w', describe: 'Show progress until the cluster is balanced' },
+    nodes: {
+      kind: 'text',
+      describe: 'With --watch: wait until this many nodes are up, and end with a summary',
+    },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['rebalance --watch', 'after dev add-node'],
-    ['rebalance pause', 'moves under way are finished, no new one begins'],
+    ['rebalance --watch --nodes 4', 'wait for a fourth node and follow the rebalancing'],
+    ['rebalance pause', 'finish the moves in progress and start no new ones'],
   ],
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
+      const nodeCount = nodeCountOf(input, 'watch')
       const action = (input.positionals[0] ?? 'show') as 'show' | 'pause' | 'resume'
       if (action !== 'show' || input.options.watch !== true) {
         const state = await rebalance(nodes, action)
         const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)
         printAnswer(input, shell, rebalanceJson(state), text)
       }
-      if (input.options.watch === true) await watchRebalance(nodes, isJson(input), shell)
+      if (nodeCount > 0) await watchGrowth(nodes, nodeCount, input, shell)
+      else if (input.options.watch === true) await watchRebalance(nodes, isJson(input), shell)
     }),
 }
 
-/** Shows the bar until nothing is to be moved, and `isReady` too, where it is given. */
+/** Shows progress until there is nothing to move and `isReady` holds. */
 export async function watchRebalance(
   nodes: Nodes,
   isJson: boolean,
   shell: Shell,
   isReady: (status: StatusResponse) => boolean = () => true,
 ): Promise<number> {
+  const status = await follow(() => fetchStatus(nodes), isJson, shell, isReady)
+  if (status === null || isJson) return exitCodes.done
+  const verdict = verdictOf(status)
+  const paused = status.rebalance?.state === 'paused' ? ' (and moves are paused)' : ''
+  shell.stdout.write(`balanced: nothing to move${paused}\n`)
+  if (verdict.state !== 'healthy')
+    shell.stdout.write(`${verdictText(colorsFor(shell.stdout, shell.env), verdict)}\n`)
+  return exitCodes.done
+}
+
+/** Waits for `nodeCount` nodes, follows the rebalancing, and prints a summary. */
+async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell: Shell): Promise<void> {
+  const startedMs = performance.now()
+  const first = await fetchPatiently(nodes, shell)
+  let reported = -1
+  const hasAllNodes = (status: StatusResponse) => {
+    const up = status.nodes.filter(node => node.state === 'alive' && !isDown(node)).length
+    if (up < nodeCount && up !== reported)
+      shell.stderr.write(`waiting: ${up} of ${amount(nodeCount, 'node')} up\n`)
+    reported = up
+    return up >= nodeCount
+  }
+  const last = await follow(() => fetchPatiently(nodes, shell), isJson(input), shell, hasAllNodes)
+  if (last === null) throw interrupted(shell.signal)
+  const seconds = (performance.now() - startedMs) / 1_000
+  const moved = replicasAdded(first, last)
+  const verdict = verdictOf(last)
+  const colors = colorsFor(shell.stdout, shell.env)
+  const sorted = last.nodes.toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
+  const outcome =
+    moved === 0
+      ? 'nothing left to move'
+      : `${amount(moved, 'replica')} moved in ${secondsText(seconds)} of watching`
+  printAnswer(
+    input,
+    shell,
+    { ...rebalanceJson(last.rebalance!), replicas_moved: moved, verdict, nodes: sorted.map(nodeJson) },
+    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, sorted)}\n\n${verdictText(colors, verdict)}`,
+  )
+}
+
+/** Retries for up to `--timeout`, because the nodes may still be starting. */
+async function fetchPatiently(nodes: Nodes, shell: Shell): Promise<StatusResponse> {
+  const deadline = performance.now() + nodes.timeoutMs
+  for (;;) {
+    try {
+      return await fetchStatus(nodes)
+    } catch (error) {
+      if (!isTransient(error) || shell.signal.aborted || performance.now() >= deadline) throw error
+      await pause(pollMs, shell.signal)
+    }
+  }
+}
+
+/** Returns the status of the balanced cluster, or null after Ctrl-C. */
+async function follow(
+  fetch: () => Promise<StatusResponse>,
+  isJson: boolean,
+  shell: Shell,
+  isReady: (status: StatusResponse) => boolean,
+): Promise<StatusResponse | null> {
   const progress = new Progress(shell.stdout, 'rebalance')
   let idleSince: number | null = null
+  let total = 0
   let last = ''
   try {
     while (!shell.signal.aborted) {
-      const status = await fetchStatus(nodes)
+      const status = await fetch()
       const state = status.rebalance
-      if (state === undefined) throw new Error(`${nodes.address} answered without a rebalance status`)
+      if (state === undefined) throw new Error('the node returned no rebalancing status')
       const line = JSON.stringify(rebalanceJson(state))
       if (isJson && line !== last) shell.stdout.write(`${line}\n`)
       last = line
       const hasNothing = state.state === 'idle' || (state.state === 'paused' && state.movesTotal === 0)
-      const isIdle = hasNothing && isQuiet(status) && isReady(status)
-      idleSince = isIdle ? (idleSince ?? Date.now()) : null
+      const isIdle = isReady(status) && hasNothing && isMembershipStable(status)
+      idleSince = isIdle ? (idleSince ?? performance.now()) : null
       if (!isJson && !hasNothing) {
-        progress.show({ done: state.movesDone, total: state.movesTotal, detail: detailOf(state) })
+        total = state.movesTotal
+        progress.show({ done: state.movesDone, total, detail: detailOf(state) })
       }
-      if (idleSince !== null && (isEven(status) || Date.now() - idleSince >= settledMs)) {
-        progress.stop()
-        const paused = state.state === 'paused' ? ' (and moves are paused)' : ''
-        if (!isJson) shell.stdout.write(`balanced: nothing to move${paused}\n`)
-        return exitCodes.done
+      if (idleSince !== null && (isEven(status) || performance.now() - idleSince >= settledMs)) {
+        // The last moves finish between two polls; do not leave the bar short of its end.
+        if (total > 0 && shell.stdout.isTerminal) progress.show({ done: total, total, detail: '' })
+        return status
       }
-      await pause(watchMs, shell.signal)
+      await pause(pollMs, shell.signal)
     }
-    return exitCodes.done
+    return null
   } finally {
     progress.stop()
   }
 }
 
-/** No node is joining or leaving. */
-function isQuiet(status: StatusResponse): boolean {
+/** Counts the replicas that are on a new node, including those that were still being copied in `before`. */
+function replicasAdded(before: StatusResponse, after: StatusResponse): number {
+  if (before.shards.length === 0) return 0
+  return after.shards.flatMap(({ voters }, i) =>
+    voters.filter(node => !before.shards[i]?.voters.includes(node)),
+  ).length
+}
+
+function isMembershipStable(status: StatusResponse): boolean {
   return status.nodes.every(node => node.state !== 'joining' && node.state !== 'leaving')
 }
 
-/** Every node holds its share or less, within the bound of the placement, for nodes of one weight. */
+/** Whether no node holds more than the placement allows for nodes of equal weight. */
 function isEven(status: StatusResponse): boolean {
   const members = status.nodes.filter(node => node.state !== 'left')
-  const mean = members.reduce((sum, node) => sum + node.replicas, 0) / members.length
-  return members.every(node => node.replicas <= Math.max(Math.ceil(mean), Math.floor(1.1 * mean)))
+  return (['replicas', 'leaders'] as const).every(kind => {
+    const mean = members.reduce((sum, node) => sum + node[kind], 0) / members.length
+    return members.every(node => node[kind] <= Math.max(Math.ceil(mean), Math.floor(1.1 * mean)))
+  })
 }

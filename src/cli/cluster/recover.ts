@@ -5,14 +5,14 @@ import { printJson } from '../core/print.ts'
 import { exitCodes, type Shell, UsageError, type Verb } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
-/** What a stopped node's directory holds of groups whose majority may be lost. */
+/** The replicas in a stopped node's data directory, whose groups may have lost their majority. */
 export interface Survivors {
   readonly nodeId: string
   readonly clusterId: string
-  /** Nodes that the directory's replicas know, without its own. */
+  /** The other nodes that appear in the configurations of these replicas. */
   readonly known: readonly string[]
   readonly groups: readonly SurvivingGroup[]
-  /** Makes every replica that is `forced` its group's only voter, durably. */
+  /** Durably makes each `forced` replica the only voter of its group. */
   force(): Promise<void>
   close(): Promise<void>
 }
@@ -23,7 +23,7 @@ export type SurvivingGroup = {
   readonly replica: number
   readonly lastIndex: number
   readonly term: number
-  /** As far as this replica knew. */
+  /** The last commit index that this replica knew. */
   readonly commit: number
 } & (
   | { readonly kind: 'healthy' }
@@ -32,40 +32,46 @@ export type SurvivingGroup = {
   | { readonly kind: 'unusable'; readonly why: string }
 )
 
-/** `wins`: also where voters are left on other nodes. Throws DATA_DIR and what the journal and the state refuse with. */
+/** With `wins`, groups that still have voters on other nodes are forced too. Throws DATA_DIR and storage errors. */
 export type OpenSurvivors = (path: string, lost: ReadonlySet<string>, wins: boolean) => Promise<Survivors>
 
 export function recoverVerb(open: OpenSurvivors): Verb {
   return {
     path: ['recover'],
-    summary: 'Let one surviving node go on alone, when the majority is lost for good',
+    summary: 'Let one surviving node continue alone after the majority is permanently lost',
     options: {
-      unsafe: { kind: 'boolean', describe: 'You know that acknowledged writes may be lost' },
-      'data-dir': { kind: 'text', describe: 'Of a node that is stopped' },
-      lost: { kind: 'list', describe: 'Nodes that will never come back: node2,node3' },
+      unsafe: { kind: 'boolean', describe: 'Confirm that acknowledged writes may be lost' },
+      'data-dir': {
+        kind: 'text',
+        describe: 'The data directory of the surviving node, which must be stopped',
+      },
+      lost: { kind: 'list', describe: 'The permanently lost nodes, such as node2,node3' },
       'this-node-wins': {
         kind: 'boolean',
-        describe: 'Also for groups that have voters left on other nodes: what is here counts, theirs is lost',
+        describe: 'Also force shards that still have voters on other nodes, discarding their data',
       },
-      yes: { kind: 'boolean', describe: 'Do not ask' },
+      yes: { kind: 'boolean', describe: 'Do not ask for confirmation' },
       ...outputOption,
     },
     examples: [
-      ['recover --unsafe --data-dir data/node1 --lost node2,node3', 'shows what would happen, then asks'],
+      [
+        'recover --unsafe --data-dir data/node1 --lost node2,node3',
+        'shows the plan and asks for confirmation',
+      ],
     ],
-    notes: `Last resort. As long as the lost nodes' disks may come back, bring them back instead.
-Afterwards start the node, and replace or let go the lost ones: roundhouse replace node2 node2.
-Never start a lost node again with its old directory: it does not know that it was given up.`,
+    notes: `This is a last resort. If the disks of the lost nodes can be recovered, restart those nodes instead.
+Afterward, start the node and replace or remove the lost ones: roundhouse replace node2 node2.
+Never start a lost node again with its old directory: it does not know that it was removed.`,
     async run(input, shell) {
       const { unsafe, yes, output } = input.options
-      // Text, or a list where it was repeated.
+      // The option is a list if it was repeated.
       const lost = [input.options.lost ?? []].flat().flatMap(each => String(each).split(','))
       const path = input.options['data-dir']
       const isJson = output === 'json'
       const missing = [
-        ...(unsafe === true ? [] : ['--unsafe: say that acknowledged writes may be lost']),
+        ...(unsafe === true ? [] : ['--unsafe: required to confirm that acknowledged writes may be lost']),
         ...(typeof path === 'string' && path !== '' ? [] : ['--data-dir: the directory of a stopped node']),
-        ...(lost.length > 0 ? [] : ['--lost: the nodes that will never come back']),
+        ...(lost.length > 0 ? [] : ['--lost: the permanently lost nodes']),
       ]
       if (missing.length > 0) throw new UsageError(missing)
       const names = new Set(lost.map(each => each.trim()).filter(each => each !== ''))
@@ -74,18 +80,18 @@ Never start a lost node again with its old directory: it does not know that it w
         const unknown = [...names].filter(name => !survivors.known.includes(name))
         if (unknown.length > 0)
           throw new UsageError([
-            `--lost: ${unknown.join(', ')} is not known here; accepted: ${survivors.known.join(', ') || 'none, this node stands alone already'}`,
+            `--lost: ${unknown.join(', ')} is not known here; expected: ${survivors.known.join(', ') || 'none, because this is already the only node'}`,
           ])
         const forced = survivors.groups.filter(group => group.kind === 'forced')
         if (!isJson) shell.stdout.write(describe(survivors, shell))
-        const goesOn = forced.length > 0 && (yes === true || (await confirmed(survivors.nodeId, shell)))
-        if (goesOn) await survivors.force()
-        if (isJson) printJson(shell.stdout, jsonOf(survivors, goesOn))
+        const isConfirmed = forced.length > 0 && (yes === true || (await confirmed(survivors.nodeId, shell)))
+        if (isConfirmed) await survivors.force()
+        if (isJson) printJson(shell.stdout, jsonOf(survivors, isConfirmed))
         else if (forced.length === 0) shell.stdout.write('nothing to force\n')
-        else if (goesOn)
+        else if (isConfirmed)
           shell.stdout.write(`done: start ${survivors.nodeId}, then replace ${[...names].join(', ')}\n`)
         else shell.stdout.write('nothing was changed\n')
-        return forced.length === 0 || goesOn ? exitCodes.done : exitCodes.failed
+        return forced.length === 0 || isConfirmed ? exitCodes.done : exitCodes.failed
       } finally {
         await survivors.close()
       }
@@ -109,7 +115,7 @@ function describe({ nodeId, clusterId, groups }: Survivors, shell: Shell): strin
 ${table(colorsFor(shell.stdout, shell.env), head, rows)}
 
 What may be lost: every write to these ${count} shards that was acknowledged by the lost nodes and never reached ${nodeId}.
-What may be gained: entries that are UNSURE here (not known to be committed) will count, acknowledged or not.
+What may appear: UNSURE entries (not known to be committed) will be committed, even if they were never acknowledged.
 `
 }
 
@@ -120,19 +126,19 @@ function whatHappens(group: SurvivingGroup): string {
     case 'forced':
       return `becomes the only voter; lost: ${group.lost.join(', ')}`
     case 'others':
-      return `nothing: voters are left on ${group.nodes.join(', ')}; recover there, or --this-node-wins`
+      return `nothing: voters are left on ${group.nodes.join(', ')}; recover there, or use --this-node-wins`
     case 'unusable':
       return `nothing: not usable, ${group.why}`
   }
 }
 
-/** Typing a word is harder to do by mistake than pressing a key. */
+/** Typing a word is harder to do by accident than pressing a key. */
 async function confirmed(nodeId: string, shell: Shell): Promise<boolean> {
   if (!process.stdin.isTTY || !shell.stdout.isTerminal)
-    throw new UsageError(['there is no terminal to ask at: --yes goes on without asking'])
+    throw new UsageError(['cannot ask for confirmation without a terminal; use --yes'])
   const prompt = createInterface({ input: process.stdin, output: process.stdout })
   try {
-    const answer = await prompt.question(`Type ${nodeId} to go on: `, { signal: shell.signal })
+    const answer = await prompt.question(`Type ${nodeId} to continue: `, { signal: shell.signal })
     return answer.trim() === nodeId
   } finally {
     prompt.close()

@@ -8,21 +8,23 @@ import { watchRebalance } from './rebalance.ts'
 
 export const replaceVerb: Verb = {
   path: ['replace'],
-  summary: 'Give up a dead node whose disk or machine is lost, and rebuild its replicas',
+  summary: 'Replace a dead node whose data is lost, and rebuild its replicas',
   positionals: [
-    { name: 'dead', kind: 'required', describe: 'The dead node, as status shows it' },
+    { name: 'dead', kind: 'required', describe: 'The ID of the dead node, as shown by status' },
     {
       name: 'new',
       kind: 'required',
-      describe: 'The same name, to come back with an empty directory; or a member that has joined for it',
+      describe:
+        'The same ID, to restart the node with an empty directory, or the ID of a node that has joined',
     },
   ],
   options: { ...outputOption, ...connectionOptions },
   examples: [
     ['replace node2 node2', 'then start node2 with an empty directory: its replicas are rebuilt there'],
-    ['replace node2 node4', 'node4 has joined: what node2 held goes there'],
+    ['replace node2 node4', 'rebuilds the replicas of node2 on node4, which has already joined'],
   ],
-  notes: 'What the dead node has on its disk never counts again. Ctrl-C stops watching, not replacing.',
+  notes:
+    'The old data of the dead node can never be used again. Ctrl-C stops the progress display; the replacement continues.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const [dead, replacement] = [input.positionals[0]!, input.positionals[1]!]
@@ -40,7 +42,7 @@ export const replaceVerb: Verb = {
       }
       if (!isJson(input)) {
         shell.stdout.write(
-          `what ${dead} had on its disk is given up: start ${dead} with an empty data directory now\n`,
+          `the old data of ${dead} is discarded; start ${dead} with an empty data directory now\n`,
         )
       }
       const isBack = (state: string | undefined) => state === 'alive'

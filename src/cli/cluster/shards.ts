@@ -11,14 +11,17 @@ export const shardsVerb: Verb = {
   path: ['shards'],
   summary: 'List the shards: slots, leader, term, applied index, voters, learners',
   options: {
-    key: { kind: 'text', alias: 'k', describe: 'Only the shard of this key, and the key’s slot' },
-    leaderless: { kind: 'boolean', describe: 'Only shards without a leader; 1 when there are any' },
+    key: { kind: 'text', alias: 'k', describe: 'Show only the slot and shard of this key' },
+    leaderless: {
+      kind: 'boolean',
+      describe: 'Show only shards without a leader; exit with status 1 if there are any',
+    },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['shards --key "{user1}:mail"', 'who leads the shard where a key lives'],
-    ['shards --leaderless -o json', '[] when every shard has a leader'],
+    ['shards --key "{user1}:mail"', 'find the shard and leader of a key'],
+    ['shards --leaderless -o json', 'prints [] if every shard has a leader'],
   ],
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {

@@ -153,7 +153,7 @@ export function rebalanceText(colors: Colors, rebalance: RebalanceStatus): strin
   const moved = `${movesDone} of ${movesTotal} replicas moved`
   if (state === 'paused') {
     const what = movesTotal === 0 ? 'nothing to move now' : moved
-    return `${colors.yellow(state)}: ${what}; "roundhouse rebalance resume" goes on`
+    return `${colors.yellow(state)}: ${what}; "roundhouse rebalance resume" resumes it`
   }
   return `${state === 'running' ? state : colors.yellow(state)}: ${moved}, ${detailOf(rebalance)}`
 }

@@ -12,22 +12,24 @@ const clearScreen = '\x1b[H\x1b[2J'
 
 export const statusVerb: Verb = {
   path: ['status'],
-  summary: 'Show nodes, shards, leaders, replication and rebalancing',
+  summary: 'Show the health of the cluster, its nodes, shards and rebalancing',
   options: {
-    shards: { kind: 'boolean', describe: 'Every shard on a line of its own' },
+    shards: { kind: 'boolean', describe: 'List every shard' },
     watch: {
       kind: 'boolean',
       alias: 'w',
-      describe: 'Again every second until Ctrl-C (in a pipe: on every change)',
+      describe: 'Refresh every second until Ctrl-C (in a pipe, print each change)',
     },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['status --shards', 'who leads and who votes, shard by shard'],
+    ['status --shards', 'the leader and voters of each shard'],
+    ['status -o json | jq -r .verdict.state', 'healthy, degraded or unavailable'],
     ["status -o json | jq '.shards[] | select(.leader == null)'", 'shards without a leader'],
   ],
-  notes: 'Works without a leader of the meta shard: nodes are then shown as gossip knows them.',
+  notes:
+    'The first line is the verdict: healthy, degraded or unavailable. The command also works while the meta shard has no leader; node states then come from gossip.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const watch = input.options.watch === true
@@ -40,7 +42,7 @@ export const statusVerb: Verb = {
         if (status === undefined) return
         const shown = isJson(input)
           ? JSON.stringify(statusJson(status))
-          : `${statusText(colors, status, input.options.shards === true)}${watch ? `\n\n${nodes.address} answered` : ''}`
+          : `${statusText(colors, status, input.options.shards === true)}${watch ? `\n\nreported by ${nodes.address}` : ''}`
         if (watch && !isJson(input) && shell.stdout.isTerminal) shell.stdout.write(`${clearScreen}${shown}\n`)
         else if (shown !== last) shell.stdout.write(`${shown}\n`)
         last = shown

@@ -9,23 +9,23 @@ import { exitCodes, UsageError, type Verb } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
 const metaShard = 4096
-/** Of a shard: a node waits half a minute for a replica that is late. */
+/** The timeout per shard. A node waits up to 30 s for a lagging replica. */
 const stepMs = 60_000
 
 export const verifyVerb: Verb = {
   path: ['verify'],
-  summary: 'Compare the replicas of all shards, or of some; one that differs is quarantined and rebuilt',
-  positionals: [{ name: 'shard', kind: 'many', describe: 'Numbers, or meta; all of them as without' }],
+  summary: 'Compare the replicas of each shard; quarantine and rebuild any that differ',
+  positionals: [{ name: 'shard', kind: 'many', describe: 'Shard numbers or meta (default: all shards)' }],
   options: {
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('shard', stepMs),
   },
   examples: [
-    ['verify', 'one shard after another, with a bar'],
-    ['verify 17 meta -o json', 'the digests of two of them'],
+    ['verify', 'verifies all shards, one at a time'],
+    ['verify 17 meta -o json', 'prints the digests of two shards'],
   ],
-  notes: `The shards go on serving meanwhile. Ends with 0 when all replicas are equal, with 1 when some differ, with 75 when some did not answer. Every shard is verified once a day by itself (--verify-interval).`,
+  notes: `Shards keep serving during verification. Exits with status 0 if all replicas are equal, 1 if some differ, and 75 if some did not respond. Nodes also verify every shard once a day (--verify-interval).`,
   async run(input, shell) {
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
@@ -33,9 +33,9 @@ export const verifyVerb: Verb = {
     try {
       const { shards } = await fetchStatus(nodes)
       const wanted = input.positionals.map(each => (each === 'meta' ? metaShard : Number(each)))
-      const strange = wanted.filter(each => each !== metaShard && !(each in shards))
-      if (strange.length > 0 || wanted.some(each => !Number.isInteger(each)))
-        throw new UsageError([`shard: accepted are 0 to ${shards.length - 1}, and meta`])
+      const unknown = wanted.filter(each => each !== metaShard && !(each in shards))
+      if (unknown.length > 0 || wanted.some(each => !Number.isInteger(each)))
+        throw new UsageError([`shard: expected 0 to ${shards.length - 1}, or meta`])
       const all = wanted.length > 0 ? wanted : [...shards.map(each => each.shardId), metaShard]
       const found: VerifyResponse[] = []
       for (const shardId of all) {
@@ -59,13 +59,13 @@ export const verifyVerb: Verb = {
 const nameOf = (shard: number) => (shard === metaShard ? 'meta' : String(shard))
 
 function textOf(found: readonly VerifyResponse[], shell: Parameters<Verb['run']>[1]): string {
-  const troubled = found.filter(each => each.verdict !== 'equal')
+  const unequal = found.filter(each => each.verdict !== 'equal')
   const rows = found
     .filter(each => each.verdict === 'equal')
     .reduce((sum, each) => sum + (each.replicas[0]?.rows ?? 0n), 0n)
-  const equal = `${found.length - troubled.length} of ${found.length} shards: all replicas are equal, ${rows} rows\n`
-  if (troubled.length === 0) return equal
-  const lines = troubled.flatMap(({ shardId, index, replicas }) =>
+  const equal = `${found.length - unequal.length} of ${found.length} shards: all replicas are equal, ${rows} rows\n`
+  if (unequal.length === 0) return equal
+  const lines = unequal.flatMap(({ shardId, index, replicas }) =>
     replicas.map(each => [
       nameOf(shardId),
       String(index),
@@ -78,9 +78,9 @@ function textOf(found: readonly VerifyResponse[], shell: Parameters<Verb['run']>
   )
   const head = ['SHARD', 'ENTRY', 'NODE', 'REPLICA', 'STATE', 'ROWS', 'DIGEST']
   return `${equal}\n${table(colorsFor(shell.stdout, shell.env), head, lines)}\n
-odd: differs from the majority, quarantined and rebuilt from the others
-disputed: there is no majority; nothing was done, see docs/operations/troubleshooting.md
-silent: its node does not answer; waiting: it was too late; both are left out
+odd: differs from the majority; it is quarantined and rebuilt from the others
+disputed: no majority agrees, so nothing was changed; see docs/operations/troubleshooting.md
+silent: its node does not respond; waiting: it did not catch up in time; neither was compared
 `
 }
 

@@ -62,7 +62,7 @@ export class Progress {
 /** Bytes, rate, time left, and what it waits for, of moves that are under way. What matters most comes first. */
 export function detailOf(rebalance: RebalanceStatus): string {
   const bytes = `${bytesText(Number(rebalance.bytesDone))} of ${bytesText(Number(rebalance.bytesTotal))}`
-  if (rebalance.state === 'paused') return `paused, "roundhouse rebalance resume" goes on, ${bytes}`
+  if (rebalance.state === 'paused') return `paused, "roundhouse rebalance resume" resumes it, ${bytes}`
   const parts = [bytes]
   if (rebalance.state === 'running') {
     parts.push(`${bytesText(rebalance.bytesPerSecond)}/s`)

@@ -1,4 +1,4 @@
-/** Server reflection from the descriptors that were generated beside the code: no .proto file is read at run time. */
+/** Server reflection from generated descriptors. No .proto file is read at run time. */
 import { createRequire } from 'node:module'
 import { BinaryReader } from '@bufbuild/protobuf/wire'
 import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
@@ -22,7 +22,7 @@ const services = [
   'grpc.health.v1.Health',
 ]
 
-/** The library and the descriptors, which it reads, are loaded for the first question. */
+/** The library and the descriptors are loaded on the first request. */
 export function addReflection(calls: GrpcCalls): void {
   const add = () => addTo(calls)
   for (const version of ['v1', 'v1alpha'])
@@ -42,7 +42,7 @@ function addTo(calls: GrpcCalls): void {
   makeReflection().addToServer({ addService } as Parameters<ReflectionService['addToServer']>[0])
 }
 
-/** An answer is kilobytes for a few bytes: the next question is read when it has left. */
+/** A small request produces kilobytes, so the next request is read only after the response is sent. */
 function pushingBack(call: GrpcCall): GrpcCall {
   const write = call.write.bind(call)
   call.write = message => {
@@ -54,16 +54,65 @@ function pushingBack(call: GrpcCall): GrpcCall {
 
 function makeReflection(): ReflectionService {
   const { ReflectionService } = createRequire(import.meta.url)('@grpc/reflection') as Library
-  // The library wants proto-loader's package definition and reads nothing of it but the files' descriptors.
+  // The library expects a proto-loader package definition but reads only its file descriptors.
   const definition = {
-    image: { format: 'FileDescriptorSet', type: {}, fileDescriptorProtos: filesOf(image) },
+    image: {
+      format: 'FileDescriptorSet',
+      type: {},
+      fileDescriptorProtos: [...filesOf(image), errorDetailsFile()],
+    },
   }
   return new ReflectionService(definition as unknown as ConstructorParameters<typeof ReflectionService>[0], {
     services,
   })
 }
 
-/** FileDescriptorSet { 1 file repeated FileDescriptorProto }: each file's bytes. */
+/**
+ * Describes the error detail types that net/grpc/rich-status.ts writes, so that tools such as grpcurl can decode them. They
+ * are not in proto/, where a copy would conflict with the googleapis package in users' generated code.
+ */
+function errorDetailsFile(): Buffer {
+  const require = createRequire(import.meta.url)
+  const { create, toBinary } = require('@bufbuild/protobuf') as typeof import('@bufbuild/protobuf')
+  const wkt = require('@bufbuild/protobuf/wkt') as typeof import('@bufbuild/protobuf/wkt')
+  const {
+    FileDescriptorProtoSchema: schema,
+    FieldDescriptorProto_Label: Label,
+    FieldDescriptorProto_Type: Type,
+  } = wkt
+  const strings = (...names: string[]) =>
+    names.map((name, i) => ({
+      name,
+      jsonName: name,
+      number: i + 1,
+      label: Label.OPTIONAL,
+      type: Type.STRING,
+    }))
+  const metadata = {
+    name: 'metadata',
+    jsonName: 'metadata',
+    number: 3,
+    label: Label.REPEATED,
+    type: Type.MESSAGE,
+    typeName: '.google.rpc.ErrorInfo.MetadataEntry',
+  }
+  const file = create(schema, {
+    name: 'google/rpc/error_details.proto',
+    package: 'google.rpc',
+    syntax: 'proto3',
+    messageType: [
+      {
+        name: 'ErrorInfo',
+        field: [...strings('reason', 'domain'), metadata],
+        nestedType: [{ name: 'MetadataEntry', field: strings('key', 'value'), options: { mapEntry: true } }],
+      },
+      { name: 'LocalizedMessage', field: strings('locale', 'message') },
+    ],
+  })
+  return Buffer.from(toBinary(schema, file))
+}
+
+/** Splits a FileDescriptorSet into the bytes of its files (field 1). */
 function filesOf(base64: string): Buffer[] {
   const reader = new BinaryReader(Buffer.from(base64, 'base64'))
   const files: Buffer[] = []

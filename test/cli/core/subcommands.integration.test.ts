@@ -20,7 +20,7 @@ import { versionVerb } from '../../../src/cli/core/version.ts'
 import { getVerb } from '../../../src/cli/keys/get.ts'
 import { runVerb } from '../../../src/cli/keys/run.ts'
 import { setVerb } from '../../../src/cli/keys/set.ts'
-import { StatsResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
+import { MapResponse, StatsResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
 import {
   count,
   type FakeAnswers,
@@ -514,11 +514,11 @@ describe('rebalance', () => {
       movesTotal: 2,
       blockedBy: 'paused by the operator',
     })
-    assert.equal(detailOf(paused), 'paused, "roundhouse rebalance resume" goes on, 0 B of 0 B')
+    assert.equal(detailOf(paused), 'paused, "roundhouse rebalance resume" resumes it, 0 B of 0 B')
     const node = await start({ rebalance: () => paused })
     assert.equal(
       (await roundhouse([node], 'rebalance')).out,
-      'paused: 1 of 2 replicas moved; "roundhouse rebalance resume" goes on\n',
+      'paused: 1 of 2 replicas moved; "roundhouse rebalance resume" resumes it\n',
     )
   })
 
@@ -530,6 +530,30 @@ describe('rebalance', () => {
       0,
       'balanced: nothing to move (and moves are paused)\n',
     ])
+  })
+
+  it('with --nodes, waits for the node to join, follows the moves and ends with a summary', async () => {
+    const alone = statusOf({ n1: 'a:1' })
+    const grown = statusOf({ n2: 'a:2', n1: 'a:1' })
+    const even = { ...grown, nodes: grown.nodes.map(node => ({ ...node, leaders: 1 })) }
+    const moving = { ...grown, rebalance: rebalanceOf({ state: 'running', movesTotal: 2 }) }
+    const statuses = [alone, alone, moving]
+    const node = await start({ status: () => statuses.shift() ?? even })
+    const { code, out, err } = await roundhouse([node], 'rebalance', '--watch', '--nodes', '2')
+    assert.deepEqual([code, err], [0, 'waiting: 1 of 2 nodes up\n'])
+    assert.match(
+      out,
+      /^rebalance: 0 of 2 replicas.*\nbalanced on 2 nodes: 2 replicas moved in .*\n\nNODE.*\nn1 .*\nn2 .*\n\nhealthy: /,
+    )
+  })
+
+  it('rejects --nodes without --watch, and addresses as its value', async () => {
+    for (const words of [
+      ['--nodes', '4'],
+      ['--watch', '--nodes', 'a:1'],
+      ['--watch', '--nodes', '0'],
+    ])
+      assert.equal((await roundhouse([await start({})], 'rebalance', ...words)).code, 2)
   })
 
   it('watched, prints a line on every change and ends when the cluster is balanced', async () => {
@@ -696,6 +720,23 @@ describe('shards', () => {
 })
 
 describe('health', () => {
+  it('with --wait, returns when enough nodes are up and every shard has a leader', async () => {
+    const map = (ids: Record<string, string>, leaders: string[]) =>
+      MapResponse.fromPartial({ nodes: statusOf(ids).nodes, leaders })
+    const both = { n1: '', n2: '' }
+    const maps = [map({ n1: '' }, ['n1']), map(both, [''])]
+    const node = await start({ map: () => maps.shift() ?? map(both, ['n2']) })
+    const { code, out, err } = await roundhouse([node], 'health', '--wait', '--nodes', '2')
+    assert.deepEqual([code, out], [0, `SERVING ${node.address}\n`])
+    assert.equal(err, 'waiting: 1 of 2 nodes up\nwaiting: some shards have no leader\n')
+  })
+
+  it('with --wait, retries an unreachable node until the timeout', async () => {
+    const { code, out, err } = await roundhouse([await nowhere()], 'health', '--wait', '--timeout', '400ms')
+    assert.deepEqual([code, err], [1, 'waiting: no node responds yet\n'])
+    assert.match(out, /^UNREACHABLE: timed out after 400ms/)
+  })
+
   it('is 0 when the node serves and 1 when it does not or is not there', async () => {
     assert.equal((await roundhouse([await start({})], 'health')).code, 0)
     const { code, json } = await roundhouse([await start({ isServing: false })], 'health', '-o', 'json')

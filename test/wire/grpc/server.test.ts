@@ -164,6 +164,15 @@ describe('the gRPC server', () => {
     )
   })
 
+  it('describes the types of its error details by reflection', async () => {
+    const reflection = new GrpcReflection(h.address, credentials.createInsecure())
+    const expected = { ErrorInfo: ['reason', 'domain', 'metadata'], LocalizedMessage: ['locale', 'message'] }
+    for (const [name, fields] of Object.entries(expected)) {
+      const root = (await reflection.getDescriptorBySymbol(`google.rpc.${name}`)).getProtobufJsRoot()
+      assert.deepEqual(Object.keys(root.lookupType(`google.rpc.${name}`).fields), fields)
+    }
+  })
+
   describe('health', () => {
     type Answer = { status: string }
     const connectHealth = () => {
