@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
-/** What each language needs of Debian's packages; docs/guides/grpc.md has the same commands. */
+/** What each language needs of Debian's packages; docs/guides/grpc-examples.md has the same commands. */
 const languages = {
   Python: { plugin: 'grpc_python_plugin', compiler: 'python3' },
   Go: { plugin: 'protoc-gen-go-grpc', compiler: 'go' },

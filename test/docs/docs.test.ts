@@ -4,11 +4,13 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { describe, it } from 'node:test'
 import { compiledMain, programArguments } from '../lib/program.ts'
+import { assertShown } from './tables.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const read = (path: string) => readFileSync(join(root, path), 'utf8')
 const pages = [
   'README.md',
+  'CONTRIBUTING.md',
   ...readdirSync(join(root, 'docs'), { recursive: true, encoding: 'utf8' })
     .filter(name => name.endsWith('.md'))
     .map(name => `docs/${name}`),
@@ -71,6 +73,8 @@ describe('the documentation', () => {
       [],
     )
   })
+
+  it('lists every error code with its current statuses', () => assertShown('errors'))
 
   it('names only files that exist', () => {
     const missing = pages.flatMap(page =>

@@ -10,11 +10,13 @@ import { commands } from '../../src/commands/table.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/config/table.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
 import { mutationsTable } from '../mutate/table.ts'
+import { errorsTable } from './error-codes.ts'
 
 export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', make: settingsTable },
   { name: 'commands', page: 'docs/reference/commands.md', make: commandsTable },
-  { name: 'metrics', page: 'docs/operations/monitoring.md', make: metricsTable },
+  { name: 'metrics', page: 'docs/reference/metrics.md', make: metricsTable },
+  { name: 'errors', page: 'docs/reference/errors.md', make: errorsTable },
   { name: 'deliberate bugs', page: 'docs/internals/testing.md', make: mutationsTable },
 ] as const
 
@@ -46,7 +48,7 @@ function settingsTable(): string {
 
 function metricsTable(): string {
   const rows = families.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help} |`)
-  return `| metric | type | |\n|---|---|---|\n${rows.join('\n')}`
+  return `| Metric | Type | Description |\n|---|---|---|\n${rows.join('\n')}`
 }
 
 function commandsTable(): string {
@@ -60,6 +62,6 @@ function commandsTable(): string {
     families.set(familyOf(command), rows)
   }
   return [...families]
-    .map(([family, rows]) => `### ${family}\n\n| command | |\n|---|---|\n${rows.join('\n')}`)
+    .map(([family, rows]) => `### ${family}\n\n| Command | Description |\n|---|---|\n${rows.join('\n')}`)
     .join('\n\n')
 }

@@ -108,7 +108,7 @@ export function lineOf(text: string, number: number): Line {
   const expect = (checks: Readonly<Record<string, (each: unknown) => boolean>>, what: string) => {
     const wrong = Object.keys(checks).filter(name => !checks[name]!(line[name]))
     if (wrong.length > 0)
-      refuse(`${what} with another ${wrong.join(', ')} (docs/operations/backup.md has the forms)`)
+      refuse(`${what} with another ${wrong.join(', ')} (docs/reference/backup-format.md has the forms)`)
   }
   const isName = (each: unknown) => typeof each === 'string'
   if ('stream' in line) {

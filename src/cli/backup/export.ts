@@ -32,7 +32,7 @@ export const exportVerb = (openState: OpenCopies): Verb => ({
     ['export --stream orders | jq -r .value', 'what is in a stream'],
   ],
   notes:
-    'Each shard is as of one committed entry, as in a backup; with TLS the certificate must be an admin’s. docs/operations/backup.md has the\n' +
+    'Each shard is as of one committed entry, as in a backup; with TLS the certificate must be an admin’s. docs/reference/backup-format.md has the\n' +
     'forms of the lines. While it runs it needs room for a shard in the directory for temporary files (TMPDIR).',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {

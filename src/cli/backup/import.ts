@@ -53,7 +53,7 @@ export const importVerb: Verb = {
   ],
   notes:
     'Records with an offset get that offset, in streams that are made for them; those without are appended. The forms of the\n' +
-    'lines are in docs/operations/backup.md. The password of a Redis may be in ROUNDHOUSE_FROM_PASSWORD. docs/guides/redis.md shows how to move.',
+    'lines are in docs/reference/backup-format.md. The password of a Redis may be in ROUNDHOUSE_FROM_PASSWORD. docs/guides/redis.md shows how to move.',
   run: async (input, shell) => {
     const [source] = input.positionals
     const [here, other] = isRedisUrl(source) ? ['Redis', 'from-line'] : ['file of lines', 'from-cursor']

@@ -14,7 +14,7 @@ import {
 import { errorInfoOf, statusDetailsKey } from './error-info.ts'
 import { encodeRichStatus } from './rich-status.ts'
 
-const codeOfKind = {
+export const codeOfKind = {
   invalid: status.INVALID_ARGUMENT,
   precondition: status.FAILED_PRECONDITION,
   out_of_range: status.OUT_OF_RANGE,

@@ -234,7 +234,7 @@ describe('streams on a cluster', () => {
       type: 300,
       headers: [{ name: 'h', value: Buffer.from('v') }],
     }
-    // As docs/guides/streams.md draws it.
+    // As docs/guides/grpc.md draws it.
     const crc = crc32(Buffer.from('\xac\x02\x01\x01k\x01\x01h\x01vvalue', 'latin1'))
     for (const door of doors) await door.produce({ stream: 'sums', record })
     await doors[0]!.produce({ stream: 'sums', record: { ...record, crc } })

@@ -98,7 +98,7 @@ describe('GET /metrics', () => {
     }
   })
 
-  it('has a line for each in docs/operations/monitoring.md', () => assertShown('metrics'))
+  it('has a line for each in docs/reference/metrics.md', () => assertShown('metrics'))
 
   it('has alerts that Prometheus takes', { skip }, () => {
     const file = new URL('prometheus/alerts.yml', deploy).pathname

@@ -78,7 +78,7 @@ export interface Record {
    */
   timestampMs: bigint;
   /**
-   * CRC-32 of the record's content as docs/guides/streams.md draws it, made where it was produced, unchanged since. When
+   * CRC-32 of the record's content as docs/guides/grpc.md draws it, made where it was produced, unchanged since. When
    * producing: what it must be, where it is given.
    */
   crc?: number | undefined;

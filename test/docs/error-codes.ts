@@ -1,0 +1,97 @@
+/** The table in docs/reference/errors.md. After adding a code here, run `npm run docs`. */
+import { status } from '@grpc/grpc-js'
+import { type ErrorCode, kindOf, RemoteError } from '../../src/errors.ts'
+import { codeOfKind } from '../../src/net/grpc/status.ts'
+import { failure } from '../../src/wire/http/failure.ts'
+
+/** The type makes the compiler reject an error code without a description. */
+const descriptions: Record<ErrorCode, string> = {
+  BACKUP: 'A backup could not be created, verified or restored.',
+  BENCH: 'A benchmark stopped making progress.',
+  COMPACTED: 'The changes after the watch cursor are no longer retained.',
+  CONDITION_NOT_MET: 'A condition was not met, so nothing was applied.',
+  CONFIG: 'One or more settings are invalid.',
+  CORRUPT: 'Stored or received data failed validation.',
+  CROSS_SHARD: 'The keys must be in the same slot. Give them the same hash tag.',
+  DATA_DIR: 'The data directory cannot be used.',
+  DEADLINE: 'The deadline passed before the call completed.',
+  DENIED: 'The caller does not have the required permission.',
+  DISK_FULL: 'The disks of a quorum of the shard are nearly full.',
+  EMPTY_KEY: 'The key is empty.',
+  FENCE_EXISTS: 'A fence with this name exists with a different definition.',
+  GROUP_ACTIVE: 'The consumer group has active members.',
+  GROUP_FULL: 'A consumer group limit was reached.',
+  GROUP_STRATEGY: 'The consumer group uses a different assignment strategy.',
+  HASH_VALUE_NOT_INTEGER: 'The hash field does not hold an integer.',
+  HOP_LIMIT: 'A forwarded request reached a node that is not the leader.',
+  IMPORT: 'The import source could not be read or imported.',
+  INDEX_OUT_OF_RANGE: 'The list has no element at this index.',
+  INVALID_ARGUMENT: 'An argument is invalid. The message states what is expected.',
+  INVALID_EXPIRE: 'The expiry time is invalid.',
+  LEAVE_REFUSED: 'The node cannot leave the cluster.',
+  LEVEL_TOO_LOW: 'The command needs a higher feature level than the cluster has.',
+  MIRROR: 'A partition cannot be mirrored.',
+  NO_LEADER: 'The shard has no leader that this node can reach.',
+  NO_META_LEADER: 'The meta shard has no leader.',
+  NO_SPACE: 'A write to disk failed for lack of space. The node retries it.',
+  NO_SUCH_GROUP: 'The consumer group does not exist.',
+  NO_SUCH_KEY: 'The key does not exist.',
+  NO_SUCH_MEMBER: 'The consumer is not a member of the group and must rejoin.',
+  NO_SUCH_PARTITION: 'The stream has no partition with this number.',
+  NO_SUCH_STREAM: 'The stream does not exist.',
+  NO_SUCH_TRANSFER: 'The requested data transfer does not exist on this node.',
+  NOT_A_NUMBER: 'The resulting score would be NaN.',
+  NOT_A_PEER: 'The call is reserved for authenticated nodes.',
+  NOT_COMPACTED: 'Earlier records must be compacted before a record can follow a gap.',
+  NOT_EVERYWHERE: 'The change is committed but has not reached every shard. Repeat the call to wait for it.',
+  NOT_FLOAT: 'The value is not a valid floating-point number.',
+  NOT_INTEGER: 'The value is not an integer or is out of range.',
+  NOT_LEADER: 'This node is not the leader of the shard. The error names the leader if it is known.',
+  NOT_MEMBER: 'The node is not a member of this cluster.',
+  NOT_MEMBER_BOUND: 'A bound of a lexicographic range is invalid.',
+  NOT_POSITIVE: 'The value must be positive.',
+  NOT_READY: 'The node is not ready to serve requests.',
+  NOT_SCORE_BOUND: 'A bound of a score range is invalid.',
+  OFFSET_OUT_OF_RANGE: 'The partition has no record at this offset.',
+  OUTCOME_UNKNOWN: 'The write may or may not have been applied.',
+  OVERFLOW: 'The increment or decrement would overflow.',
+  OVERLOADED: 'A limit on concurrent work was reached.',
+  PORT_IN_USE: 'Another process is listening on the address.',
+  QUARANTINED: 'The replica on this node is corrupt and out of service.',
+  RELEASE_TOO_OLD: 'The release of the node does not support the feature level of the cluster.',
+  REPLACE_REFUSED: 'The node cannot be replaced.',
+  REPLY_TOO_LARGE: 'The reply would exceed the size limit. Read by range or with a scan.',
+  RESTORING: 'A backup is being restored.',
+  SAME_KEY: 'The source and destination keys are the same.',
+  SESSION_FULL: 'The shard holds too many sessions or unacknowledged replies.',
+  SESSION_STALE: 'The sequence number is below the `acked_below` of the session.',
+  SETTINGS_DIFFER: 'The cluster-wide settings of the node differ from those of the cluster.',
+  SHUTTING_DOWN: 'The node is shutting down.',
+  STALE_GENERATION: 'The consumer used an outdated generation of its group.',
+  STORAGE_FAILED: 'The storage of the node failed. The other replicas decide the outcome of the write.',
+  STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',
+  STREAM_EXISTS: 'A stream with this name already exists.',
+  STREAM_IN_USE: 'A fence writes to the stream.',
+  STREAM_REMADE: 'The stream was deleted and recreated, or restored, since the client read its `stream_id`.',
+  SYNTAX: 'The command has a syntax error.',
+  TLS: 'A TLS connection could not be established.',
+  TOO_LARGE: 'A key, value, record or request exceeds its size limit.',
+  UNAUTHENTICATED: 'Credentials are missing or invalid.',
+  UNKNOWN_COMMAND: 'The command does not exist.',
+  UNKNOWN_NODE: 'The cluster has no member with this ID.',
+  UNREACHABLE: 'A node could not be reached.',
+  UNSUPPORTED_ENTRY: 'This release cannot apply a log entry. Upgrade the node.',
+  WRONG_ARITY: 'The command has the wrong number of arguments.',
+  WRONG_CLUSTER: 'The two nodes belong to different clusters.',
+  WRONG_IDENTITY: 'The certificate of the calling node does not match its ID.',
+  WRONG_TYPE: 'The key holds a different data type.',
+}
+
+export function errorsTable(): string {
+  const rows = (Object.keys(descriptions) as ErrorCode[]).sort().map(code => {
+    const kind = kindOf(code)
+    const http = failure(new RemoteError(code, '')).status
+    return `| \`${code}\` | ${kind} | ${status[codeOfKind[kind]]} | ${http} | ${descriptions[code]} |`
+  })
+  return ['| Code | Kind | gRPC status | HTTP | Meaning |', '|---|---|---|--:|---|', ...rows].join('\n')
+}
