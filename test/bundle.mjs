@@ -32,6 +32,7 @@ const programs = [
   'test/linearizability/main.ts',
   'test/bench/suites/main.ts',
   'test/cli/fake-node-program.ts',
+  'test/client/locks/holder-program.ts',
   'test/lib/logging-child.ts',
   'test/storage/data-directory-child.ts',
   'test/storage/journal-child.ts',

@@ -35,6 +35,9 @@ import { inputBytes, refusedInput } from './core/input.ts'
 import { any, duration, integer, type Kinds, oneOf, optionsOf, size, text, wordsOf } from './core/options.ts'
 import { authorizationOf, securityOf, type TlsOptions } from './core/tls.ts'
 import { Geo } from './geo/geo.ts'
+import { acquire, type LockOptions, lockRequest, tryAcquire } from './locks/acquire.ts'
+import { Election } from './locks/election.ts'
+import type { Lock } from './locks/lock.ts'
 import { type ConsumeOptions, Consumer } from './streams/consumer.ts'
 import { Partitions } from './streams/partitions.ts'
 import { type Produced, Producer } from './streams/producer.ts'
@@ -368,6 +371,24 @@ class Base<Data> {
   atomic(operations: readonly (AtomicCommand | AtomicAppend)[]): Promise<AtomicResult<Data>> {
     const { timeoutMs, signal, decode } = this.settings
     return atomic(this.engine, operations, decode, { timeoutMs, signal })
+  }
+
+  /** Waits for a lock and keeps renewing it until it is released. Check its `signal`, and pass its `token` to other systems. */
+  async lock(name: Input, options: LockOptions = {}): Promise<Lock> {
+    return await acquire(lockRequest(this.engine, this.settings, 'lock', name, options))
+  }
+
+  /** Like `lock`, but resolves with null instead of waiting if the lock is taken. */
+  async tryLock(name: Input, options: LockOptions = {}): Promise<Lock | null> {
+    return await tryAcquire(lockRequest(this.engine, this.settings, 'lock', name, options))
+  }
+
+  /** A leader election among all clients that use this name. */
+  election(name: Input, options: LockOptions = {}): Election<Data> {
+    return new Election(
+      lockRequest(this.engine, this.settings, 'election', name, options),
+      this.settings.decode,
+    )
   }
 
   /** Takes no more calls; resolves when those under way are settled. All views close together. */

@@ -37,6 +37,10 @@ export type {
   NearThing,
 } from './geo/geo.ts'
 export type { GeoEvent, GeoWatcher, GeoWatchOptions } from './geo/watch.ts'
+export type { Committable } from './groups/commit.ts'
+export type { LockOptions } from './locks/acquire.ts'
+export type { Election, ElectionCallOptions } from './locks/election.ts'
+export type { Lock } from './locks/lock.ts'
 export type { ConsumeOptions, Consumer, Positions } from './streams/consumer.ts'
 export type { Produced } from './streams/producer.ts'
 export type { HeadersInput, NewRecord, RecordOptions, StreamRecord } from './streams/record.ts'

@@ -9,6 +9,8 @@ export type CallErrorCode =
   | ErrorCode
   | 'ABORTED'
   | 'CLOSED'
+  | 'LOCK_LOST'
+  | 'LOCK_RELEASED'
   | 'QUEUE_FULL'
   | 'REPLY_LOST'
   | 'UNEXPECTED_REPLY'

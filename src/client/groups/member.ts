@@ -1,7 +1,6 @@
 /**
- * One member of a consumer group: it gets its partitions from the group, sends heartbeats, and commits what was read. What
- * partitions are given to whom, and when one that is silent is taken out, is decided in the group's shard
- * (keyspace/groups.ts); the forms of the commands stand in commands/shared/groups.ts.
+ * One member of a consumer group: it receives its partitions from the group, sends heartbeats and commits offsets. The group's
+ * shard assigns the partitions and removes silent members (keyspace/groups). The command formats are in commands/shared/groups.ts.
  */
 import { randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
@@ -10,18 +9,18 @@ import { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'
 
-/** A silent member is taken out after this. */
+/** The group removes a member that is silent for this long. */
 const silentMsMax = 15_000
 
 export interface MemberOptions extends Deadline {
   readonly group: string
   readonly assign: 'sticky' | 'range'
   readonly streamId: number
-  /** How many the stream has. */
+  /** The number of partitions in the stream. */
   readonly partitions: number
 }
 
-/** By partition. */
+/** The next offset to read, by partition. */
 export type Offsets = ReadonlyMap<number, number>
 
 interface Held {
@@ -29,7 +28,7 @@ interface Held {
   readonly partitions: readonly number[]
 }
 
-/** As GROUP.DESCRIBE tells it, as far as it matters here. */
+/** The fields of a GROUP.DESCRIBE member that the client uses. */
 interface DescribedMember {
   readonly member: string
   readonly joinedMs: number
@@ -43,7 +42,7 @@ export class GroupMember {
   private readonly engine: Engine
   private readonly options: MemberOptions
   private readonly id = `${hostname()}-${process.pid}-${randomBytes(4).toString('hex')}`
-  /** The last one that was accepted: what is committed belongs to it. */
+  /** The last accepted generation, which commits are made under. */
   generation = 0
 
   constructor(engine: Engine, options: MemberOptions) {
@@ -51,7 +50,7 @@ export class GroupMember {
     this.options = options
   }
 
-  /** Begins anew where it is a member already. */
+  /** An existing member starts over. */
   async join(): Promise<Membership> {
     const { assign, streamId, partitions } = this.options
     const joined = membershipIn(await this.send('JOIN', this.id, silentMsMax, assign, streamId, partitions))
@@ -59,7 +58,7 @@ export class GroupMember {
     return joined
   }
 
-  /** What the group says now. A new generation is acknowledged by `accept`, once all that goes is committed. */
+  /** Returns the current assignment. Call `accept` to acknowledge a new generation once the revoked partitions are committed. */
   async beat(): Promise<Membership> {
     return membershipIn(await this.send('HEARTBEAT', this.id, this.generation))
   }
@@ -85,8 +84,8 @@ export class GroupMember {
   }
 
   /**
-   * Whether others read all that this one does not (`isRead`: a partition that it does). One that crashed holds its partitions
-   * until it is taken out: who holds some must have shown since this one joined that it lives.
+   * Whether live members read all the partitions that this one does not (`isRead` selects its own). A crashed member keeps its
+   * partitions until it is removed, so each other owner must have sent a heartbeat since this member joined.
    */
   async isRestRead(isRead: (partition: number) => boolean): Promise<boolean> {
     const { response } = await this.send('DESCRIBE')
@@ -100,7 +99,7 @@ export class GroupMember {
     return members.every(each => each === self || !holds(each) || each.lastHeartbeatMs > self.joinedMs)
   }
 
-  /** All of them may be repeated. Rejects with CallError. */
+  /** Every group command is safe to retry. Rejects with CallError. */
   private async send(name: string, ...args: readonly (string | number)[]): Promise<CommandResponse> {
     const { group, timeoutMs, signal } = this.options
     const bytes = [group, ...args].map(each => Buffer.from(String(each)))
@@ -108,32 +107,32 @@ export class GroupMember {
       ...{ command: `GROUP.${name}`, args: bytes, keys: bytes.slice(0, 1), timeoutMs },
       access: name === 'OFFSETS' || name === 'DESCRIBE' ? 'read' : 'write',
       ...{ isStale: false, isOrdered: false, signal: name === 'LEAVE' || name === 'COMMIT' ? null : signal },
-      // It leaves also while the client closes.
+      // The final commit and LEAVE are sent while the client closes.
       isLast: true,
     })
     return response
   }
 }
 
-/** The group counts it out. */
+/** Whether the error means that the group has removed this member. */
 export function isOut(error: unknown): boolean {
   const codes = ['NO_SUCH_MEMBER', 'NO_SUCH_GROUP', 'STALE_GENERATION']
   return error instanceof CallError && codes.includes(error.code)
 }
 
-/** The items of a list by key and value. */
+/** The items of a list reply as key-value pairs. */
 export function pairsOf({ response }: CommandResponse): [key: string, value: string][] {
   if (response?.$case !== 'list') return []
   return response.value.list.map(({ key, value }) => [key ?? '', value?.toString() ?? ''])
 }
 
 export interface Membership {
-  /** 0: it was applied, but what it answered is not known any more. */
+  /** 0 if the command was applied but its reply was lost. */
   readonly generation: number
   readonly assigned: readonly number[]
 }
 
-/** `generation` → its number, `assigned` → the stream's id and ranges of its partitions: `7 0-3,5`. */
+/** Reads `generation`, and `assigned`, which holds the stream's ID and ranges of partitions: `7 0-3,5`. */
 function membershipIn(response: CommandResponse): Membership {
   const pairs = new Map(pairsOf(response))
   const [, ranges] = pairs.get('assigned')?.split(' ') ?? []

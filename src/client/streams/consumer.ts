@@ -1,10 +1,10 @@
 /**
- * A consumer as people hold it: an async iterable of records, of one partition, of all, or of those that its group gives it. It
- * reads on when its consumer does: what waits in memory is a few messages a partition.
+ * A consumer is an async iterable of records from one partition, from all partitions, or from those that its group assigns to
+ * it. It reads only as fast as the application iterates, and buffers a few messages per partition.
  *
- * In a group a record counts as read when the loop comes back for the next one, and that is committed every second. What a
- * new generation takes away is given up between two records, after a last commit: no two members process the same record at a
- * time.
+ * In a group, a record counts as processed when the loop requests the next one, and that position is committed every second
+ * unless the application commits manually. A rebalance takes partitions away only between two records and after a final
+ * commit, so no two members process the same record at the same time.
  */
 
 import type { Decode } from '../commands/reply.ts'
@@ -14,6 +14,7 @@ import type { Engine } from '../core/engine.ts'
 import { isTransient } from '../core/failure.ts'
 import { any, flag, integer, oneOf, optionsOf, text } from '../core/options.ts'
 import type { Deadline } from '../core/pending-call.ts'
+import { type Committable, offsetsToCommit } from '../groups/commit.ts'
 import { GroupMember, isOut, type Membership, type Offsets } from '../groups/member.ts'
 import { PartitionReader, type Start } from './partition-reader.ts'
 import type { Partitions } from './partitions.ts'
@@ -25,30 +26,37 @@ export type Positions = Readonly<Record<number, number>>
 
 export interface ConsumeOptions {
   /**
-   * Where to begin: the first record that is kept (the default), behind the last one, an offset, a time, or the positions of an
-   * earlier consumer (a partition that is not among them begins with its first record). In a group: where nothing is committed.
+   * Where to start: the first retained record (the default), after the last record, an offset, a time, or the positions of an
+   * earlier consumer (other partitions start at their first record). In a group it applies to partitions without a commit.
    */
   readonly from?: 'earliest' | 'latest' | number | Date | Positions | undefined
-  /** true: goes on with what is produced. Else it ends at the end, as it was known to the leaders when they were asked. */
+  /** Keep waiting for new records. By default the consumer stops at the end of each partition. */
   readonly follow?: boolean | undefined
-  /** Only this one. */
+  /** Read only this partition. */
   readonly partition?: number | undefined
-  /** Shares the partitions with the others of this group, and goes on where the group stood. */
+  /** Share the partitions with the other members of this group, and resume at the group's committed offsets. */
   readonly group?: string | undefined
-  /** How a group shares: `sticky` (the default) moves the least, `range` keeps neighbours together. */
+  /** How the group assigns partitions: `sticky` (the default) moves the fewest, and `range` keeps neighbors together. */
   readonly assign?: 'sticky' | 'range' | undefined
-  /** Called with a text that names what is skipped: offsets that retention took, or that a partition does not have yet. */
+  /** With false, the group's offsets advance only through `commit`. */
+  readonly autoCommit?: boolean | undefined
+  /**
+   * Called and awaited before the consumer gives up partitions, in a rebalance or when it closes. This is the last chance to
+   * commit them. The member sends no heartbeats meanwhile, so the callback must finish within a few seconds.
+   */
+  readonly onRevoke?: ((partitions: readonly number[]) => void | Promise<void>) | undefined
+  /** Called with a description of skipped offsets: those that retention deleted, or that a partition has not reached. */
   readonly onSkip?: ((text: string) => void) | undefined
   readonly signal?: AbortSignal | undefined
 }
 
 const name = 'CONSUME'
-/** Offsets are committed as often. */
+/** Automatic commits use the same interval. */
 const heartbeatMs = 1_000
-/** How long closing waits for the loop to come back for the record that it deals with. */
+/** How long closing waits for the loop to finish its current record. */
 const lastRecordMsMax = 1_000
 const pollMs = 100
-/** Somebody wakes a reader that waits; a node that fell silent does not. */
+/** Readers wake the loop when records arrive; this timer covers a node that stops responding. */
 const idleMsMax = 5_000
 
 export interface ConsumerOptions<Data> extends Deadline {
@@ -69,43 +77,64 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   private began: Promise<void> | null = null
   private closed: Promise<void> | null = null
   private isIterated = false
-  /** Ends whatever is waited for. */
+  /** Ends the current wait. */
   private wake: () => void = () => {}
   private readonly onAbort = () => void this.close()
-  /** The record that was given out is dealt with. */
+  /** Set while the loop processes a record, and called when it has finished. */
   private onReturn: (() => void) | null = null
 
-  // --- Of a group ---
+  // --- Group state ---
   private member: GroupMember | null = null
-  /** The group's latest answer, to be carried out between two records; out: the group has removed this member. */
+  /** The latest assignment, to be applied between two records. `out`: the group has removed this member. */
   private pending: Membership | 'out' | null = null
   private last: Promise<unknown> = Promise.resolve()
   private beating: NodeJS.Timeout | null = null
   private failure: unknown = null
+  private hasLeft = false
+  /** The highest position reached in each partition that was given up. */
+  private readonly reached: Record<number, number> = {}
 
-  /** `Client.consume` makes one. Throws TypeError. */
+  /** Use `Client.consume`. Throws TypeError. */
   constructor(options: ConsumerOptions<Data>) {
     this.asked = checked(options.asked)
     this.options = options
   }
 
   /**
-   * Resolves when it is known where to begin: of one that begins behind the last record, when what is acknowledged from then
-   * on is certain to come. Iterating waits for it as well.
+   * Resolves when the start positions are known. With `from: 'latest'`, every record acknowledged after that is delivered.
+   * Iterating waits for this too.
    */
   ready(): Promise<void> {
     this.began ??= this.begin()
     return this.began
   }
 
-  /** Behind the records that were given out, by partition: where another consumer goes on. Empty until it is ready. */
+  /** The offset after the last delivered record of each partition, where another consumer can resume. Empty until ready. */
   get positions(): Positions {
     return { ...this.places }
   }
 
+  /**
+   * Commits the group's offsets through the given records, or at the given positions; by default through all records
+   * delivered so far. Resolves when the commit is durable. Offsets never move back. If a partition no longer belongs to this
+   * member, nothing is committed, the call rejects with STALE_GENERATION or NO_SUCH_MEMBER, and its new owner repeats the records.
+   */
+  async commit(through: Committable = this.positions): Promise<void> {
+    if (this.asked.group === undefined) throw new TypeError('commit: this consumer has no group to commit to')
+    const { member } = this
+    if (this.hasLeft) {
+      const text = 'the consumer has left its group; commit inside the loop or in onRevoke'
+      throw refused('COMMIT', 'CLOSED', text)
+    }
+    const offsets = offsetsToCommit(through, each =>
+      Math.max(this.places[each] ?? 0, this.reached[each] ?? 0),
+    )
+    await member?.commit(offsets)
+  }
+
   async *[Symbol.asyncIterator](): AsyncGenerator<StreamRecord<Data>, void, void> {
     if (this.isIterated)
-      throw new TypeError('a consumer is iterated once; make another one from its positions')
+      throw new TypeError('a consumer can be iterated only once; create another one from its positions')
     this.isIterated = true
     const { decode } = this.options
     try {
@@ -118,7 +147,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
             if (this.closed !== null) break reading
             isBusy = true
             const next = Number(record.offset) + 1
-            // The partition had not come so far when this began.
+            // The partition had not reached the start offset when the reader opened.
             if (next <= reader.from) continue
             this.places[reader.partition] = next
             this.onReturn = () => {}
@@ -142,7 +171,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
         await this.until(this.member === null ? idleMsMax : heartbeatMs)
       }
     } finally {
-      // After `break` or an error it is unknown whether the record was processed: it comes again.
+      // After `break` or an error it is unknown whether the record was processed, so it is not committed.
       this.onReturn?.()
       this.onReturn = null
       await this.close()
@@ -150,7 +179,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     await this.check()
   }
 
-  /** In a group it resolves when the group knows what was read, and that this one has left. */
+  /** In a group, resolves after the final commit, once the member has left. */
   close(): Promise<void> {
     this.closed ??= this.end()
     return this.closed
@@ -208,7 +237,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     this.wake()
   }
 
-  /** `start` null: there is nothing to read. */
+  /** A null `start` means that there is nothing to read. */
   private open(partition: number, start: Start | null, committed: number | null): void {
     const { engine, partitions, stream, timeoutMs } = this.options
     if (start?.kind === 'offset') this.places[partition] = start.offset
@@ -231,7 +260,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     this.readers.set(partition, reader)
   }
 
-  /** Where to begin; none: that partition has nothing to read. */
+  /** The start of each partition. A partition with nothing to read is left out. */
   private async startsOf(partitions: readonly number[]): Promise<Map<number, Start>> {
     const { from } = this.asked
     if (from === 'latest') return await this.endsOf(partitions)
@@ -245,8 +274,8 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   /**
-   * One offset for several partitions is where none of them need have a record: one that lost it to retention begins where it
-   * does, one that has not come so far waits for it. An offset that none of them has is a mistake, and its node says so.
+   * Applies one offset to several partitions. A partition that lost it to retention starts at its first record, and one that
+   * has not reached it waits for it. An offset that no partition has is an error, which the node reports.
    */
   private commonStart(
     parts: readonly PartitionInfo[],
@@ -267,14 +296,14 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     })
   }
 
-  /** The ends as they are now: a call that breaks off before anything came must not begin at a later one. */
+  /** Fixes the current ends, so that a call that is interrupted before its first record does not resume at a later end. */
   private async endsOf(all: readonly number[]): Promise<Map<number, Start>> {
     const { stream, streams, timeoutMs } = this.options
     const deadlineMs = performance.now() + timeoutMs
     const starts = new Map<number, Start>()
     for (;;) {
       const { id, parts } = await streams.describe(stream)
-      // Ends of a stream that was recreated meanwhile are no positions in the old one.
+      // Offsets of a deleted stream mean nothing in the stream that replaced it.
       if (id !== this.streamId) starts.clear()
       this.streamId = id
       for (const { partition, end } of parts)
@@ -315,19 +344,19 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     return next
   }
 
-  /** Commits, and receives changes of the group. */
+  /** Commits, sends a heartbeat and receives the current assignment. */
   private async beat(): Promise<void> {
     const { member } = this
     if (member === null || this.closed !== null || this.pending === 'out') return
     try {
-      await this.commit(member)
+      await this.autoCommit(member)
       const answer = await member.beat()
       const isChanged =
         answer.generation !== member.generation || answer.assigned.some(each => !this.readers.has(each))
       if (answer.generation !== 0 && isChanged) this.pending = answer
     } catch (error) {
       if (isOut(error)) this.pending = 'out'
-      // Reading goes on meanwhile; when it takes too long, the group removes this member.
+      // Reading continues during a transient failure. If it lasts too long, the group removes this member.
       else if (!isTransient(error)) throw error
     }
     this.wake()
@@ -346,23 +375,32 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
   }
 
   private async carryOut(member: GroupMember, asked: Membership | 'out'): Promise<void> {
-    // What was read since the last commit belongs to others then: they read it again.
+    // A removed member rejoins, and the records since its last commit are delivered again.
     const now = asked === 'out' ? await member.join() : asked
     const going = [...this.readers.keys()].filter(each => asked === 'out' || !now.assigned.includes(each))
-    // Under the old generation still: the new one is not this one's to commit for what goes.
-    if (asked !== 'out' && going.length > 0) await this.commit(member)
+    if (asked !== 'out' && going.length > 0) {
+      // Both commits precede `accept`: only the old generation may commit the revoked partitions.
+      await this.revoke(going)
+      await this.autoCommit(member)
+    }
     for (const partition of going) {
       this.readers.get(partition)!.close()
       this.readers.delete(partition)
+      this.reached[partition] = Math.max(this.reached[partition] ?? 0, this.places[partition] ?? 0)
       delete this.places[partition]
     }
     member.accept(now)
     await this.read(now.assigned.filter(partition => !this.readers.has(partition)))
-    // Others may wait for what was given up.
+    // The heartbeat hands the revoked partitions to the members that wait for them.
     if (going.length > 0) void this.inTurn(() => this.beat())
   }
 
-  private async commit(member: GroupMember): Promise<void> {
+  private async revoke(partitions: readonly number[]): Promise<void> {
+    if (partitions.length > 0) await this.asked.onRevoke?.(partitions)
+  }
+
+  private async autoCommit(member: GroupMember): Promise<void> {
+    if (this.asked.autoCommit === false) return
     const moved = [...this.readers.values()].filter(
       ({ read, committed }) => read !== null && read !== committed,
     )
@@ -382,9 +420,13 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
         }
       })
     await this.last
+    // After an abort it is unknown whether the last records were processed.
+    const mayCommit = this.options.signal?.aborted !== true
+    // The member leaves even if the callback fails, so that its partitions do not stay blocked.
+    if (mayCommit && this.pending !== 'out') await this.inTurn(() => this.revoke([...this.readers.keys()]))
+    this.hasLeft = true
     try {
-      // A member that lost everything does not know what became of the last records.
-      if (this.options.signal?.aborted !== true) await this.commit(member)
+      if (mayCommit) await this.autoCommit(member)
       await member.leave()
     } catch (error) {
       if (!isOut(error)) this.failure ??= error
@@ -393,17 +435,20 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
 
   // --- Waiting ----------------------------------------------------------------------------------------------------------
 
-  /** Rejects with CallError: it is aborted, or something has failed for good. */
+  /** Rejects if the consumer was aborted or has failed permanently. */
   private async check(): Promise<void> {
     const { signal } = this.options
     if (signal?.aborted) throw aborted(name, signal)
     if (this.failure !== null) throw this.failure
     for (const reader of this.readers.values())
-      if (reader.error !== null) await this.goOn(reader, reader.error)
+      if (reader.error !== null) await this.skipDeleted(reader, reader.error)
   }
 
-  /** Where retention has taken what a group was to read next. Else it rejects with the error. */
-  private async goOn({ partition, position, committed }: PartitionReader, error: CallError): Promise<void> {
+  /** Skips records that retention deleted before the group read them. Rethrows any other error. */
+  private async skipDeleted(
+    { partition, position, committed }: PartitionReader,
+    error: CallError,
+  ): Promise<void> {
     if (this.member === null || error.code !== 'OFFSET_OUT_OF_RANGE' || position === null) throw error
     const { parts } = await this.options.streams.describe(this.options.stream)
     const first = parts[partition]?.start ?? 0
@@ -412,7 +457,7 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     this.open(partition, { kind: 'offset', offset: first }, committed)
   }
 
-  /** Until something happens, or so long. */
+  /** Waits for a wake-up, at most `ms`. */
   private until(ms: number): Promise<void> {
     return new Promise(resolve => {
       const timer = setTimeout(resolve, ms)
@@ -429,7 +474,10 @@ function checked(asked: ConsumeOptions) {
   const known = {
     from: any<NonNullable<ConsumeOptions['from']>>(),
     ...{ follow: flag, partition: integer(0), group: text, assign: oneOf('sticky', 'range') },
-    ...{ onSkip: any<(text: string) => void>(), signal: any<AbortSignal>() },
+    autoCommit: flag,
+    onRevoke: any<NonNullable<ConsumeOptions['onRevoke']>>(),
+    onSkip: any<(text: string) => void>(),
+    signal: any<AbortSignal>(),
   }
   const options = optionsOf(asked, known, name)
   const { from } = options
@@ -447,6 +495,8 @@ function checked(asked: ConsumeOptions) {
     )
   if (options.group !== undefined && options.partition !== undefined)
     throw new TypeError(`${name}: partition and group are given: the group says who reads which partition`)
+  if (options.group === undefined && (options.autoCommit !== undefined || options.onRevoke !== undefined))
+    throw new TypeError(`${name}: autoCommit and onRevoke require a group`)
   return options
 }
 

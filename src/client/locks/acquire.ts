@@ -1,0 +1,108 @@
+/** `client.lock` and `client.tryLock`. The protocol is described in lease.ts. */
+import type { Duration, Input } from '../commands/table.ts'
+import { aborted, refused } from '../core/call.ts'
+import { CallError } from '../core/call-error.ts'
+import type { Engine } from '../core/engine.ts'
+import { toBytes } from '../core/input.ts'
+import { any, duration, optionsOf } from '../core/options.ts'
+import type { Deadline } from '../core/pending-call.ts'
+import { Lease, type LeaseKey } from './lease.ts'
+import { LeaseMonitor } from './lease-monitor.ts'
+import { Lock, Moment } from './lock.ts'
+
+export interface LockOptions {
+  /**
+   * The length of the lease, in milliseconds or as text such as `15s`: from 500 ms to 24 hours, 10 s by default. The lease is
+   * renewed automatically, so this is how long the lock stays taken after its holder dies.
+   */
+  readonly ttl?: Duration | undefined
+  /** Stops waiting. It has no effect once the lock is held. */
+  readonly signal?: AbortSignal | undefined
+}
+
+export interface LockRequest {
+  readonly target: LeaseKey
+  readonly ttlMs: number
+  /** Stored after the owner ID. */
+  readonly payload: Buffer
+}
+
+const ttlMsDefault = 10_000
+const lockOptions = { ttl: duration(1, 500, 86_400_000), signal: any<AbortSignal>() }
+/** A lease that is older than this share of its length when the reply arrives is too short to renew, and is given back. */
+const lateShare = 2 / 3
+
+/** Locks use the key `lock:NAME`, and elections `election:NAME`. Throws TypeError. */
+export function lockRequest(
+  engine: Engine,
+  { timeoutMs, signal: viewSignal }: Deadline,
+  kind: 'lock' | 'election',
+  name: Input,
+  options: LockOptions,
+): LockRequest {
+  const { ttl = ttlMsDefault, signal = viewSignal } = optionsOf(options, lockOptions, kind)
+  const nameBytes = toBytes(name, `${kind}: the name`)
+  if (nameBytes.length === 0) throw new TypeError(`${kind}: the name is empty`)
+  const key = Buffer.concat([Buffer.from(`${kind}:`), nameBytes])
+  const target = { engine, name: kind.toUpperCase(), key, timeoutMs, signal }
+  return { target, ttlMs: ttl, payload: Buffer.alloc(0) }
+}
+
+/** Waits for the lock, through failovers, until the signal aborts or the client closes. */
+export async function acquire(request: LockRequest): Promise<Lock> {
+  const monitor = new LeaseMonitor(request.target, 'removal')
+  try {
+    for (let isFree = true; ; ) {
+      try {
+        const lock = isFree ? await tryAcquire(request) : null
+        if (lock !== null) return lock
+        // Waiters only read while the lock is taken: even a failed SET is a log entry.
+        const remainingMs = await monitor.remainingMs()
+        isFree = remainingMs === null
+        if (remainingMs !== null) await monitor.wait(remainingMs)
+      } catch (error) {
+        await monitor.recover(error)
+      }
+    }
+  } finally {
+    monitor.close()
+  }
+}
+
+/** Resolves with null if the lock is taken. */
+export function tryAcquire(request: LockRequest): Promise<Lock | null> {
+  const { engine } = request.target
+  let isClosing = false
+  const trying = attempt(request, () => isClosing)
+  // Closing the client waits for the attempt, so that a lock that arrives meanwhile is released.
+  const closer = {
+    close: () => {
+      isClosing = true
+      return trying.catch(() => {})
+    },
+  }
+  engine.watching(closer)
+  return trying.finally(() => engine.unwatch(closer))
+}
+
+async function attempt(
+  { target, ttlMs, payload }: LockRequest,
+  isClosing: () => boolean,
+): Promise<Lock | null> {
+  const { name, signal } = target
+  const lease = new Lease(target, ttlMs, payload)
+  // If this release fails too, the lease expires by itself.
+  const giveBack = () => lease.release().catch(() => {})
+  const sent = new Moment()
+  const token = await lease.acquire().catch((error: unknown) => {
+    if (error instanceof CallError && error.outcome !== 'refused') void giveBack()
+    throw error
+  })
+  if (token === null) return null
+  const isLate = sent.elapsedMs > ttlMs * lateShare
+  if (!isLate && !isClosing() && signal?.aborted !== true) return new Lock(lease, token, sent)
+  await giveBack()
+  if (signal?.aborted) throw aborted(name, signal)
+  if (isClosing()) throw refused(name, 'CLOSED', 'the client is closed')
+  throw refused(name, 'DEADLINE', `the reply took most of the ${ttlMs} ms lease; use a longer ttl`)
+}
