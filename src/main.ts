@@ -3,12 +3,12 @@
  * The bin: the one file that names concrete adapters. It gives the verbs their process (streams, signals, exit) and
  * `serve` its node.
  *
- * The young generation is larger than V8's 16 MiB: what calls under way hold survives fewer collections, which took a
- * quarter of a loaded leader's time (docs/reference/benchmarks.md). It is given where the process starts, for V8 takes it only there.
+ * The first line raises V8's young generation from 16 to 64 MiB, so that the objects of calls in flight survive fewer
+ * collections. At 16 MiB, collections took a quarter of a loaded leader's time. A size of 2 MiB fits the CPU cache but makes
+ * writes 10 to 18% more expensive. V8 accepts this flag only at process start.
  *
- * All of the heap is collected when it has grown to four times what the last collection left, the most that V8 takes by itself
- * where there is room. What came from sockets counts, dead or not, so V8's own guess had a busy node collect a heap of 26 MiB
- * five times a second.
+ * A full collection runs when the heap has grown fourfold, the largest factor that V8 chooses by itself. V8 counts socket
+ * buffers as growth even when they are dead, so by default a busy node collected a 26 MiB heap five times per second.
  */
 import { fstatSync } from 'node:fs'
 import * as module from 'node:module'

@@ -6,6 +6,7 @@ import type { CheckpointMeta, SnapshotPart } from '../shard/ports.ts'
 
 /** What the main thread may ask of a state worker (state-worker.ts), and how it is told. */
 export type WorkerRequest =
+  /** Rows are not in shared memory: V8 copies to and from it slowly, and lmdb-js cannot write from it. */
   | { kind: 'commit'; replica: number; meta: CheckpointMeta; rows: readonly Uint8Array[] }
   | { kind: 'drop'; replica: number; broken: boolean }
   /** null = of all replicas. */
