@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { writeFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { before, describe, it } from 'node:test'
 import { readSettings } from '../../src/config.ts'
 import { isError } from '../../src/errors.ts'
@@ -42,6 +42,34 @@ describe('certificates of a node', () => {
     assert.deepEqual(mistakes({ ...both('server'), ...both('peer') }), [])
     assert.deepEqual(mistakes(both('server')), [])
     assert.deepEqual(mistakes({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
+  })
+
+  it('from an intermediate CA need its root in the CA file, and a valid path to it', () => {
+    const intermediate = (name: string, days: string) => {
+      const [cert, key] = [home.file(`${name}.crt`), home.file(`${name}.key`)]
+      const request = home.file(`${name}.csr`)
+      writeFileSync(home.file('ca.ext'), 'basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign\n')
+      openssl('genpkey', '-algorithm', 'EC', '-pkeyopt', 'ec_paramgen_curve:P-256', '-out', key)
+      openssl('req', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', request)
+      openssl(
+        ...['x509', '-req', '-in', request, '-CA', own().ca, '-CAkey', home.file('ca.key')],
+        ...['-set_serial', '7', '-days', days, '-extfile', home.file('ca.ext'), '-out', cert],
+      )
+      const below = new CertificateDirectory(home)
+      below.replace('ca', { cert, key, ca: '' })
+      return below.issue({ name: 'leaf', subject: '/CN=node1', alternatives: `URI:${nodeUri('node1')}` })
+    }
+    const withCas = (files: CertificateFiles, ...others: string[]) => {
+      const ca = home.file('bundle.crt')
+      writeFileSync(ca, [files.ca, ...others].map(path => readFileSync(path, 'utf8')).join(''))
+      return mistakes(flagsOf({ ...files, ca })).join()
+    }
+    const files = intermediate('issuing', '10')
+    const noRoot = /issuing is not a root CA .*: add a valid certificate of its issuer/
+    assert.equal(withCas(files, own().ca), '')
+    assert.match(withCas(files), noRoot)
+    assert.match(withCas(files, new CertificateDirectory('node9').file('ca.crt')), noRoot)
+    assert.match(withCas(intermediate('old', '-1'), own().ca), /cannot verify .*: the CA old expired on/)
   })
 
   it('come whole or not at all', () => {

@@ -55,6 +55,8 @@ export function loadCertificates(files: CertificateFiles, wallMs: number): Loade
   }
   if (authorities.length > 0 && authorities.every(each => validityError(each, wallMs) !== null))
     mistakes.push(`${files.ca}: the CA ${nameOf(authorities[0]!)} ${validityError(authorities[0]!, wallMs)}`)
+  else if (authorities.length > 0 && !authorities.some(each => isValidRoot(each, wallMs)))
+    mistakes.push(`${files.ca}: ${missingRootOf(authorities[0]!)}`)
   if (mistakes.length === 0) {
     const refusal = refusalOf(chainPem, keyPem, caPem)
     if (refusal !== null) mistakes.push(`${files.cert || files.ca}: ${refusal}`)
@@ -144,19 +146,54 @@ function dayOf(date: string): string {
   return new Date(date).toISOString().replace('.000Z', 'Z')
 }
 
-/** Whether a chain leads from the own certificate to one of the authorities. */
+const signs = (parent: X509Certificate, child: X509Certificate) =>
+  child.checkIssued(parent) && child.verify(parent.publicKey)
+
+const isRoot = (certificate: X509Certificate) =>
+  certificate.subject === certificate.issuer && certificate.verify(certificate.publicKey)
+
+const isValidRoot = (certificate: X509Certificate, wallMs: number) =>
+  isRoot(certificate) && validityError(certificate, wallMs) === null
+
+function missingRootOf(authority: X509Certificate): string {
+  const issuer = authority.issuer?.replaceAll('\n', ', ')
+  return `${nameOf(authority)} is not a root CA and cannot verify certificates alone: add a valid certificate of its issuer (${issuer}), and so on up to the root`
+}
+
+/** Whether a chain leads from its first certificate to one of the authorities. */
 export function isIssuedBy(
   chain: readonly X509Certificate[],
   authorities: readonly X509Certificate[],
 ): boolean {
-  let at = chain[0]
-  for (let hops = 0; at !== undefined && hops <= chain.length; hops++) {
-    const child = at
-    const signs = (parent: X509Certificate) => child.checkIssued(parent) && child.verify(parent.publicKey)
-    if (authorities.some(signs)) return true
-    at = chain.find(each => each !== child && signs(each))
-  }
-  return false
+  return issuersOf(chain[0], chain).some(child => authorities.some(parent => signs(parent, child)))
+}
+
+/**
+ * Explains why a handshake would reject a chain that `isIssuedBy` accepts, or returns null. OpenSSL trusts a chain only if it
+ * ends at a self-signed authority and every certificate on the way is valid.
+ */
+export function trustError(
+  chain: readonly X509Certificate[],
+  authorities: readonly X509Certificate[],
+  wallMs: number,
+): string | null {
+  const all = [...authorities, ...chain]
+  const valid = all.filter(each => validityError(each, wallMs) === null)
+  if (issuersOf(chain[0], valid).some(each => authorities.includes(each) && isRoot(each))) return null
+  const path = issuersOf(chain[0], all)
+  const invalid = path.find(each => !valid.includes(each))
+  if (invalid !== undefined) return `the CA ${nameOf(invalid)} ${validityError(invalid, wallMs)}`
+  return missingRootOf(path.findLast(each => !isRoot(each)) ?? path[0]!)
+}
+
+/** The certificate, followed by its direct and indirect issuers among the candidates. */
+function issuersOf(
+  certificate: X509Certificate | undefined,
+  candidates: readonly X509Certificate[],
+): X509Certificate[] {
+  const found = new Set(certificate === undefined ? [] : [certificate])
+  for (const child of found) for (const each of candidates) if (signs(each, child)) found.add(each)
+  return [...found]
 }
 
 /** Whether it is good for a server that is dialled by this name or address. */

@@ -9,6 +9,7 @@ import {
   type Loaded,
   loadCertificates,
   nameOf,
+  trustError,
   urisOf,
 } from './certificates.ts'
 import { nodeUri } from './node-uri.ts'
@@ -41,14 +42,14 @@ export function loadNodeCertificates(files: NodeCertificateFiles, wallMs: number
       `${files.server.ca || files.peer.cert || files.peer.ca}: given for TLS, and no certificate for the port`,
     )
   if (server.ok && peer.ok && mistakes.length === 0) {
-    mistakes.push(...strangers(server.value, peer.value, files.nodeId))
+    mistakes.push(...strangers(server.value, peer.value, files.nodeId, wallMs))
     if (mistakes.length === 0) return { ok: true, value: { server: server.value, peer: peer.value } }
   }
   return { ok: false, mistakes: [...new Set(mistakes)] }
 }
 
 /** Why nodes with the same CAs would not let this one in. Certificates are checked only where there is a CA to do it. */
-function strangers(server: Certificates, peer: Certificates, nodeId: string): string[] {
+function strangers(server: Certificates, peer: Certificates, nodeId: string, wallMs: number): string[] {
   const wrong: string[] = []
   const own = peer.chain[0]
   if (server.authorities.length > 0 && own !== undefined) {
@@ -60,11 +61,9 @@ function strangers(server: Certificates, peer: Certificates, nodeId: string): st
           `${nodeUri(nodeId)} must be among its subject alternative names, which have ${others}`,
       )
     }
-    if (!isIssuedBy(peer.chain, server.authorities))
-      wrong.push(`${peer.files.cert}: is not signed by the CA in ${server.files.ca}`)
+    wrong.push(...verify(peer, server, wallMs))
   }
-  if (peer.authorities.length > 0 && !isIssuedBy(server.chain, peer.authorities))
-    wrong.push(`${server.files.cert}: is not signed by the CA in ${peer.files.ca}`)
+  if (peer.authorities.length > 0) wrong.push(...verify(server, peer, wallMs))
   return wrong
 }
 
@@ -80,4 +79,13 @@ export function firstExpiryMs({ server, peer }: NodeCertificates): number {
     return [...chain.map(expiryOf), ...(issuers.length === 0 ? [] : [Math.max(...issuers.map(expiryOf))])]
   })
   return Math.min(...expiries)
+}
+
+/** Verifies the certificate of `presenter` against the CA file of `verifier`. */
+function verify(presenter: Certificates, verifier: Certificates, wallMs: number): string[] {
+  const { cert } = presenter.files
+  const { ca } = verifier.files
+  if (!isIssuedBy(presenter.chain, verifier.authorities)) return [`${cert}: is not signed by the CA in ${ca}`]
+  const why = trustError(presenter.chain, verifier.authorities, wallMs)
+  return why === null ? [] : [`${ca}: cannot verify ${cert}: ${why}`]
 }
