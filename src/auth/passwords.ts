@@ -1,16 +1,22 @@
 /**
- * Checks passwords without slowing anybody else: one hash at a time on a thread of its own (scrypt as Node.js offers it
- * shares its threads with the disk), and callers' addresses take turns, so guessing delays only the guesser. HTTP sends the
- * password with each request: a good one is remembered by a keyed hash until the users change.
+ * Verifies passwords one at a time on a dedicated thread, because Node.js's asynchronous scrypt shares its threads with disk
+ * I/O. Addresses take turns, and so do the user names of one address, so wrong passwords delay mainly their own user at their
+ * own address. Identical logins share one computation. HTTP sends the password with every request, so a keyed hash of each
+ * verified password is cached.
  */
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
 import { Worker } from 'node:worker_threads'
+import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
 import { newHash, type PasswordHash } from './rules/users.ts'
 
 export const passwordLimits = {
-  /** Of one address, and addresses, that wait for a hash. */
+  /** Different passwords that may wait for one user name at one address. */
   waitingMax: 16,
+  /** User names that may wait at one address. */
+  namesMax: 256,
+  /** Beyond this total, only addresses with no waiting login are admitted. */
+  totalMax: 16_384,
   addressesMax: 1_024,
   rememberedMax: 10_000,
   passwordBytesMax: 1_024,
@@ -31,14 +37,17 @@ interface Guess {
   readonly reject: (error: unknown) => void
 }
 
-/** Takes as long as a user's, so that the time does not reveal which names exist. */
+/** Unknown users are checked against this hash, so that timing does not reveal which names exist. */
 const nobody: PasswordHash = { ...newHash, salt: 'AAAAAAAAAAAAAAAAAAAAAA', hash: 'A'.repeat(43) }
 
 export class Passwords {
   private users: ReadonlyMap<string, PasswordHash>
   private readonly key = randomBytes(32)
-  private remembered = new Set<string>()
-  private readonly waiting = new Map<string, Guess[]>()
+  private readonly remembered = new LRUCache<string, true>({ max: passwordLimits.rememberedMax })
+  /** Checks that are waiting or running, by the same key as `remembered`. */
+  private readonly pending = new Map<string, Promise<boolean>>()
+  /** By address, then by user name. Both maps are in turn order. */
+  private readonly waiting = new Map<string, Map<string, Guess[]>>()
   private worker: Worker | null = null
   private current: Guess | null = null
 
@@ -50,25 +59,35 @@ export class Passwords {
     return this.users.has(user)
   }
 
-  /** What is remembered was good for the old ones. */
   change(users: ReadonlyMap<string, PasswordHash>): void {
     this.users = users
-    this.remembered = new Set()
   }
 
-  /** A promise where it takes a while. Throws, or rejects with, OVERLOADED. `address`: who asks. */
+  /** Returns a promise if a hash must be computed. It rejects with OVERLOADED if too many logins are waiting. */
   check(user: string, password: string, address: string): boolean | Promise<boolean> {
     if (Buffer.byteLength(password) > passwordLimits.passwordBytesMax) return false
-    const mark = createHmac('sha256', this.key).update(`${user}\0${password}`).digest('base64')
-    if (this.remembered.has(mark)) return true
-    const { users, remembered } = this
-    const known = users.get(user)
-    return this.enqueue(address, password, known ?? nobody).then(isGood => {
-      if (!isGood || known === undefined) return false
-      if (remembered.size < passwordLimits.rememberedMax) remembered.add(mark)
-      // The users may have changed meanwhile.
-      return this.users.get(user)?.hash === known.hash
-    })
+    const known = this.users.get(user)
+    const stored = known ?? nobody
+    // The key covers the stored hash, so a result never applies after a password change.
+    const login = JSON.stringify([user, password, stored])
+    const mark = createHmac('sha256', this.key).update(login).digest('base64')
+    if (this.remembered.get(mark) === true) return true
+    const shared = this.pending.get(mark)
+    if (shared !== undefined) return shared
+    // A name of any length may arrive here; valid ones are shorter than this.
+    const name = user.slice(0, 65)
+    const error = this.overloadOf(address, name)
+    if (error !== null) return Promise.reject(error)
+    const result = this.enqueue(address, name, password, stored)
+      .then(isGood => {
+        if (!isGood || known === undefined) return false
+        this.remembered.set(mark, true)
+        // The users file may have been reloaded in the meantime.
+        return this.users.get(user)?.hash === known.hash
+      })
+      .finally(() => this.pending.delete(mark))
+    this.pending.set(mark, result)
+    return result
   }
 
   close(): void {
@@ -76,14 +95,26 @@ export class Passwords {
     this.fail(new RoundhouseError('SHUTTING_DOWN', {}))
   }
 
-  private enqueue(address: string, password: string, of: PasswordHash): Promise<boolean> {
-    const own = this.waiting.get(address) ?? []
-    const { waitingMax, addressesMax } = passwordLimits
-    if (own.length >= waitingMax || this.waiting.size >= addressesMax)
-      return Promise.reject(new RoundhouseError('OVERLOADED', { what: 'logins that wait', max: waitingMax }))
+  private overloadOf(address: string, user: string): RoundhouseError | null {
+    const { waitingMax, namesMax, totalMax, addressesMax } = passwordLimits
+    const overLimit = (count: number, max: number, what: string) =>
+      count < max ? null : new RoundhouseError('OVERLOADED', { what, max })
+    const names = this.waiting.get(address)
+    if (names === undefined)
+      return overLimit(this.waiting.size, addressesMax, 'addresses with waiting logins')
+    const guesses = names.get(user)
+    const own =
+      guesses === undefined
+        ? overLimit(names.size, namesMax, 'users with waiting logins from this address')
+        : overLimit(guesses.length, waitingMax, 'waiting logins for this user')
+    return own ?? overLimit(this.pending.size, totalMax, 'waiting logins')
+  }
+
+  private enqueue(address: string, user: string, password: string, of: PasswordHash): Promise<boolean> {
+    const names = this.waiting.get(address) ?? new Map<string, Guess[]>()
+    this.waiting.set(address, names)
     return new Promise((resolve, reject) => {
-      this.waiting.set(address, own)
-      own.push({ password, of, resolve, reject })
+      names.set(user, [...(names.get(user) ?? []), { password, of, resolve, reject }])
       this.next()
     })
   }
@@ -91,11 +122,14 @@ export class Passwords {
   private next(): void {
     const [turn] = this.waiting
     if (this.current !== null || turn === undefined) return
-    const [address, guesses] = turn
+    const [address, names] = turn
+    const [user, guesses] = names.entries().next().value!
     this.current = guesses.shift()!
+    // The user name and the address both move to the back of their queues.
+    names.delete(user)
+    if (guesses.length > 0) names.set(user, guesses)
     this.waiting.delete(address)
-    // Behind all others.
-    if (guesses.length > 0) this.waiting.set(address, guesses)
+    if (names.size > 0) this.waiting.set(address, names)
     const { password, of } = this.current
     const { costLog2, blockSize: r, parallelism: p, salt } = of
     this.worker ??= this.start()
@@ -106,7 +140,8 @@ export class Passwords {
     const worker = new Worker(script, { eval: true, execArgv: [], env: {} })
     worker.unref()
     worker.on('message', (hash: Uint8Array) => {
-      const { of, resolve } = this.current!
+      if (this.current === null) return
+      const { of, resolve } = this.current
       this.current = null
       const wanted = Buffer.from(of.hash, 'base64url')
       resolve(wanted.length === hashBytes && timingSafeEqual(hash, wanted))
@@ -120,7 +155,7 @@ export class Passwords {
   }
 
   private fail(error: unknown): void {
-    const all = [this.current, ...[...this.waiting.values()].flat()]
+    const all = [this.current, ...[...this.waiting.values()].flatMap(names => [...names.values()].flat())]
     this.current = null
     this.waiting.clear()
     for (const each of all) each?.reject(error)
