@@ -159,20 +159,18 @@ function isHidden(setting: Setting<unknown>, env: Env): boolean {
   return variablesOf(setting).some(each => env[each] !== undefined)
 }
 
-/**
- * What is wrong with a file by itself, what is odd about it, and how many settings it gives. Files that it names are not
- * looked at.
- */
+/** The errors and warnings of a settings file, and the settings it gives. The files that it names are not opened. */
 export function checkFile(file: SettingsFile): {
   readonly mistakes: readonly string[]
   readonly notes: readonly string[]
   readonly count: number
+  readonly settings: Settings
 } {
   const mistakes: string[] = []
   const found = valuesIn(file, mistakes)
   const settings = settle(found, mistakes)
   mistakes.push(...timingMistakes(settings), ...halfTls(settings), ...notesOn(file))
-  return { mistakes, notes: emptyNote(file), count: found.size }
+  return { mistakes, notes: emptyNote(file), count: found.size, settings }
 }
 
 /** A certificate without its key, or a key alone. Whether they can be read is for the machine that starts a node. */

@@ -1,98 +1,158 @@
 /**
- * Model and policy as Casbin reads them. It resolves roles, once for each change of the files; keys are matched by ourselves
- * (access/pattern.ts): a decision of Casbin takes up to milliseconds, and a scan asks for thousands. A model of one's own is
- * asked for each object, through a cache, and what a request may take of the node's time is bounded.
+ * Loads a Casbin model and policy. With the built-in model, Casbin resolves roles once per reload and rules/pattern.ts
+ * matches objects, because a Casbin decision can take milliseconds and a scan needs thousands. With a custom model, Casbin
+ * decides for each object, behind a cache and within a time budget.
  */
-import type { Enforcer } from 'casbin'
+import type { Enforcer, Model } from 'casbin'
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
-import { ownModel, readPolicy } from './rules/policy.ts'
+import { fromLatin1, toUtf8 } from '../lib/bytes.ts'
+import { extendMatcher, matcherFunctions, namesExcludedBy } from './rules/matcher.ts'
+import { ownModel, type PolicyLines, type PolicyShape, readPolicy } from './rules/policy.ts'
 import { type Action, type Need, objectOf, type Rights, rightsFrom } from './rules/rights.ts'
 import type { Read } from './rules/users.ts'
 
 const decisionsMax = 100_000
-/** Of a second, for decisions that no cache has. */
-const msOfSecondMax = 200
+/** Total length of the cached requests. */
+const decisionCharsMax = 16 * 2 ** 20
+/** Time per second that uncached decisions may take. */
+const decidingMsMax = 200
 
 export interface Rules {
-  /** Names that stand for several users: no caller may use one. */
+  /** Role names. No caller may log in under one. */
   readonly roles: ReadonlySet<string>
-  /** Whom the policy names. */
+  /** Every subject that the policy names. */
   readonly names: ReadonlySet<string>
-  /** null: the rules do not name the user. */
+  /** Returns null if the policy does not name the user. */
   rightsOf(user: string): Rights | null
 }
 
-/** `modelText`: null for ours. */
+/** `modelText` is null for the built-in model. */
 export async function loadRules(modelText: string | null, policyText: string): Promise<Read<Rules>> {
-  const { newEnforcer, newModelFromString, StringAdapter } = await import('casbin')
-  let enforcer: Enforcer
-  let fields: number | null = null
+  const { newEnforcer, newModelFromString } = await import('casbin')
   try {
     const model = newModelFromString(modelText ?? ownModel)
-    if (modelText !== null) fields = model.model.get('p')!.get('p')!.tokens.length
-    const read = readPolicy(policyText, fields)
+    const shape = shapeOf(model)
+    const read = readPolicy(policyText, modelText === null ? null : shape)
     if (!read.ok) return read
     const { rules, members } = read.value
-    const lines = [...rules.map(rule => ['p', ...rule]), ...members.map(member => ['g', ...member])]
-    enforcer = await newEnforcer(model, new StringAdapter(lines.map(line => line.join(', ')).join('\n')))
-    const found = (await enforcer.getPolicy()).length
-    if (found !== new Set(rules.map(rule => rule.join())).size)
-      return { ok: false, mistakes: [`Casbin took ${found} of ${rules.length} rules`] }
+    const enforcer = await newEnforcer(model, adapterOf(read.value))
+    const subject = Math.max(0, shape.fields.indexOf('sub'))
     const roles = new Set(members.map(([, role]) => role))
-    const names = new Set([...rules.map(([subject]) => subject!), ...members.map(([member]) => member)])
-    const rights = new Map<string, Rights>()
-    if (modelText === null)
-      for (const name of names) {
-        const own = await enforcer.getImplicitPermissionsForUser(name)
-        rights.set(name, rightsFrom(own.map(([, object, action]) => ({ object, action }) as Need)))
-      }
-    else {
-      const decide = decider(enforcer)
-      // A custom matcher may give rights to any name, so every user counts as named.
-      return {
-        ok: true,
-        value: {
-          roles,
-          names,
-          rightsOf: user => ({
-            may: (action, object) => decide(user, object, action),
-            mayOnKey: (action, key) => decide(user, objectOf('key', key), action),
-          }),
-        },
-      }
-    }
-    return { ok: true, value: { roles, names, rightsOf: user => rights.get(user) ?? null } }
+    const names = new Set([...rules.map(rule => rule[subject]!), ...members.map(([member]) => member)])
+    const rightsOf =
+      modelText === null ? await resolveRights(enforcer, read.value, names) : await customRights(enforcer)
+    return { ok: true, value: { roles, names, rightsOf } }
   } catch (error) {
-    return { ok: false, mistakes: [`Casbin refuses it: ${(error as Error).message}`] }
+    return { ok: false, mistakes: [`Casbin cannot use the model: ${(error as Error).message}`] }
   }
 }
 
-function decider(enforcer: Enforcer): (user: string, object: string, action: Action) => boolean {
-  const decisions = new LRUCache<string, boolean>({ max: decisionsMax })
+/** Allows only what both sets of rules allow. */
+export function intersectRules(a: Rules, b: Rules): Rules {
+  return {
+    roles: new Set([...a.roles, ...b.roles]),
+    names: new Set([...a.names, ...b.names]),
+    rightsOf(user) {
+      const [first, second] = [a.rightsOf(user), b.rightsOf(user)]
+      if (first === null || second === null) return null
+      return {
+        may: (action, object) => first.may(action, object) && second.may(action, object),
+        mayOnKey: (action, key) => first.mayOnKey(action, key) && second.mayOnKey(action, key),
+      }
+    },
+  }
+}
+
+const sectionOf = (model: Model, name: 'r' | 'p' | 'g' | 'm') => model.model.get(name)?.get(name)
+
+function shapeOf(model: Model): PolicyShape {
+  return {
+    fields: sectionOf(model, 'p')!.tokens.map(token => token.slice('p_'.length)),
+    hasRoles: sectionOf(model, 'g') !== undefined,
+  }
+}
+
+/** Hands Casbin the parsed lines, so that no second parser can read them differently. */
+function adapterOf({ rules, members }: PolicyLines) {
+  return {
+    async loadPolicy(model: Model): Promise<void> {
+      for (const rule of rules) sectionOf(model, 'p')!.policy.push([...rule])
+      for (const member of members) sectionOf(model, 'g')!.policy.push([...member])
+    },
+  }
+}
+
+async function resolveRights(
+  enforcer: Enforcer,
+  { rules }: PolicyLines,
+  names: ReadonlySet<string>,
+): Promise<Rules['rightsOf']> {
+  const grants = new Map([...names].map(name => [name, [] as Need[]]))
+  for (const [subject, object, action] of rules) grants.get(subject!)!.push({ object, action } as Need)
+  const subjects = new Map<string, readonly string[]>()
+  for (const name of names) subjects.set(name, [name, ...(await enforcer.getImplicitRolesForUser(name))])
+  // Built on first use: a policy may give many users a role with many rules.
+  const rights = new Map<string, Rights>()
+  return user => {
+    const own = subjects.get(user)
+    if (own === undefined) return null
+    if (!rights.has(user)) rights.set(user, rightsFrom(own.flatMap(each => grants.get(each) ?? [])))
+    return rights.get(user)!
+  }
+}
+
+/** Throws if the model cannot decide a request. */
+async function customRights(enforcer: Enforcer): Promise<Rules['rightsOf']> {
+  const model = enforcer.getModel()
+  const request = sectionOf(model, 'r')!.tokens
+  if (request.length !== 3) throw new Error('a request must have three fields: subject, object and action')
+  const matcher = sectionOf(model, 'm')!
+  const written = matcher.value
+  matcher.value = extendMatcher(written, request[1]!, request[2]!, shapeOf(model).fields.includes('eft'))
+  for (const [name, run] of Object.entries(matcherFunctions)) await enforcer.addFunction(name, run)
+  // Reports a syntax error or an unsupported effect now, instead of failing every request.
+  enforcer.enforceSync('', 'cluster', 'read')
+  const decide = cached((user, object, action) => {
+    // Objects hold one character per byte, and the policy is Unicode text.
+    const name = toUtf8(fromLatin1(object))
+    return [name, ...namesExcludedBy(written, name)].every(each => enforcer.enforceSync(user, each, action))
+  })
+  // A custom matcher can grant rights to any name, so every user counts as named.
+  return user => ({
+    may: (action, object) => decide(user, object, action),
+    mayOnKey: (action, key) => decide(user, objectOf('key', key), action),
+  })
+}
+
+type Decide = (user: string, object: string, action: Action) => boolean
+
+/** The result throws OVERLOADED once uncached decisions have used up the current second's budget. */
+function cached(decide: Decide): Decide {
+  const decisions = new LRUCache<string, boolean>({
+    max: decisionsMax,
+    maxSize: decisionCharsMax,
+    sizeCalculation: (_, key) => key.length,
+  })
   let second = 0
   let spentMs = 0
-  const ask = (user: string, object: string, action: Action): boolean => {
-    const key = `${user}\0${action}\0${object}`
+  return (user, object, action) => {
+    const key = `${user.length} ${user}${action} ${object}`
     const known = decisions.get(key)
     if (known !== undefined) return known
-    const beganMs = performance.now()
-    if (Math.floor(beganMs / 1_000) !== second) {
-      second = Math.floor(beganMs / 1_000)
+    const startMs = performance.now()
+    if (Math.floor(startMs / 1_000) !== second) {
+      second = Math.floor(startMs / 1_000)
       spentMs = 0
     }
-    if (spentMs > msOfSecondMax)
+    if (spentMs > decidingMsMax)
       throw new RoundhouseError('OVERLOADED', {
-        what: 'ms of a second for decisions of the access model',
-        max: msOfSecondMax,
+        what: 'milliseconds per second for access model decisions',
+        max: decidingMsMax,
       })
-    const isAllowed = enforcer.enforceSync(user, object, action)
-    spentMs += performance.now() - beganMs
+    const isAllowed = decide(user, object, action)
+    spentMs += performance.now() - startMs
     decisions.set(key, isAllowed)
     return isAllowed
   }
-  // Proglog asks for `*` whatever the record: in its files that is a right on all streams.
-  return (user, object, action) =>
-    ask(user, object, action) ||
-    (object.startsWith('stream:') && action !== 'admin' && ask(user, '*', action))
 }

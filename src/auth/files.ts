@@ -1,6 +1,9 @@
 /**
- * The files of users and rules, reloaded when they change, without a restart. They are read every second: mounted secrets
- * change by a link behind a link, which file events miss. What can't be used changes nothing but the log.
+ * Loads the users, model and policy files, and reloads them when they change. They are polled every second, because mounted
+ * secrets change through nested symbolic links, which file events miss.
+ *
+ * A reload with an error grants nothing new. Revocations in a file that is itself valid still apply, so that a typo in the
+ * policy cannot keep a removed user logged in.
  */
 import { createHash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
@@ -8,18 +11,22 @@ import { RoundhouseError } from '../errors.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
 import type { Random } from '../lib/prng.ts'
+import { textOf } from '../lib/saved-text.ts'
+import { systemReason } from '../lib/system-reason.ts'
 import type { StreamService } from '../node/ports.ts'
 import { AccessControl, type AccessFiles } from './access.ts'
 import { AuditTrail } from './audit.ts'
-import { loadRules } from './casbin.ts'
+import { intersectRules, loadRules } from './casbin.ts'
 import { accessEvents } from './events.ts'
 import { peerProofByCertificate, proofOf } from './peer-proof.ts'
 import { readUsers } from './rules/users.ts'
 
 const pollMs = 1_000
+/** Interval at which the log repeats that the files have errors. */
+const remindMs = 60_000
 const secretBytesMin = 16
 
-/** Paths, and the name of a stream; empty: there is none. */
+/** File paths and the name of the audit stream. An empty string means not set. */
 export interface AccessPaths {
   readonly usersFile: string
   readonly aclModelFile: string
@@ -29,20 +36,20 @@ export interface AccessPaths {
 }
 
 export interface Access {
-  /** null: there are no rules, and all is open to callers that the certificates let in. */
+  /** Null if there are no users or rules: every caller that TLS admits may do everything. */
   readonly control: AccessControl | null
-  /** What this node says to others with each call; null: nothing. */
+  /** The proof that this node sends with each call to a peer, if any. */
   readonly peerProof: string | null
-  /** Tells the rules of two nodes apart; empty: there are none. */
+  /** Identifies the rules in force, for comparison between nodes. Empty if there are none. */
   digest(): string
-  /** The node is there: its streams may be written to. */
+  /** Starts writing the audit stream. Called once the node is running. */
   open(streams: StreamService): void
   close(): void
 }
 
 interface Options {
   readonly paths: AccessPaths
-  /** Peers have certificates of a CA that callers are checked by. */
+  /** True if callers are verified against a CA, so peers can authenticate with certificates. */
   readonly haveCertificates: boolean
   readonly nodeId: string
   readonly clock: Clock
@@ -50,37 +57,51 @@ interface Options {
   readonly log: Logger
 }
 
-/** Rejects with CONFIG and all that is wrong. */
-export async function openAccess(options: Options): Promise<Access> {
-  const { paths, haveCertificates, clock, log } = options
+/** Returns every error that `openAccess` would report for these settings. */
+export async function checkAccess(paths: AccessPaths, haveCertificates: boolean): Promise<string[]> {
+  return (await loadAll(paths, haveCertificates)).mistakes
+}
+
+async function loadAll(paths: AccessPaths, haveCertificates: boolean) {
   const { usersFile, aclModelFile, aclPolicyFile, peerSecretFile, auditStream } = paths
   const mistakes: string[] = []
   const secret = peerSecretFile === '' ? null : await secretIn(peerSecretFile, mistakes)
   const hasRules = usersFile !== '' || aclPolicyFile !== ''
-  if (aclModelFile !== '' && aclPolicyFile === '')
-    mistakes.push('acl_model_file needs acl_policy_file, which has the rules')
-  if (hasRules && secret === null && !haveCertificates)
+  if (aclModelFile !== '' && aclPolicyFile === '') mistakes.push('acl_model_file requires acl_policy_file')
+  if (hasRules && peerSecretFile === '' && !haveCertificates)
     mistakes.push(
-      'users and rules need nodes that can prove that they are nodes, or anyone could pass for one: give all of them the same peer_secret_file, or certificates with a CA (tls_ca_path)',
+      'users and rules require nodes to authenticate each other, or any caller could pose as a node: give all nodes the same peer_secret_file, or certificates with a CA (tls_ca_path)',
     )
   if (auditStream !== '' && !hasRules)
-    mistakes.push('audit_stream needs users_file or acl_policy_file: without them nobody is known')
-  const first = hasRules ? await load(paths) : null
-  if (first !== null && !first.ok) mistakes.push(...first.mistakes)
-  if (mistakes.length > 0) throw new RoundhouseError('CONFIG', { mistakes })
+    mistakes.push('audit_stream requires users_file or acl_policy_file, which identify the callers')
+  const first = hasRules ? await load(paths, await contentsOf(paths)) : null
+  return { secret, first, mistakes: mistakes.concat(first?.mistakes ?? []) }
+}
 
-  const peerProof = !hasRules ? null : secret === null ? peerProofByCertificate : proofOf(secret)
-  if (first === null || !first.ok)
-    return { control: null, peerProof, digest: () => '', open: () => {}, close: () => {} }
+/** Rejects with CONFIG, listing every error. */
+export async function openAccess(options: Options): Promise<Access> {
+  const { paths, haveCertificates, clock, log } = options
+  const { auditStream } = paths
+  const { secret, first, mistakes } = await loadAll(paths, haveCertificates)
+  if (mistakes.length > 0) throw new RoundhouseError('CONFIG', { mistakes })
+  if (first === null)
+    return { control: null, peerProof: null, digest: () => '', open: () => {}, close: () => {} }
+
+  const peerProof = secret === null ? peerProofByCertificate : proofOf(secret)
   const audit = auditStream === '' ? null : new AuditTrail({ ...options, stream: auditStream })
   const onEvent = accessEvents(clock, log, audit)
   const proof = secret === null ? null : proofOf(secret)
   const control = new AccessControl(first.files, proof, onEvent, auditStream === '' ? null : auditStream)
   let digest = digestOf(first.text)
-  const stop = watch(paths, first.text, options, (files, text) => {
-    control.replace(files)
-    digest = digestOf(text)
-    onEvent({ event: 'rules', who: options.nodeId, what: `took the changed files, ${digest}` })
+  let inForce = first.files
+  const stop = watch(paths, first.text, options, ({ files, text, mistakes }) => {
+    const isValid = mistakes.length === 0
+    inForce = isValid ? files : narrow(inForce, files)
+    // After an error, the rules in force depend on the previous ones, so the digest does too.
+    digest = digestOf(isValid ? text : digest + text)
+    control.replace(inForce)
+    const what = isValid ? `reloaded the files, ${digest}` : 'rejected the changed files'
+    onEvent({ event: 'rules', who: options.nodeId, what, ...(isValid ? {} : { error: mistakes[0]! }) })
   })
   const close = () => {
     stop()
@@ -90,7 +111,16 @@ export async function openAccess(options: Options): Promise<Access> {
   return { control, peerProof, digest: () => digest, open: streams => audit?.open(streams), close }
 }
 
-/** Short enough to travel with each heartbeat. */
+/** Applies the revocations in `next`, in which an invalid file is null, and none of its grants. */
+function narrow(old: AccessFiles, next: AccessFiles): AccessFiles {
+  return {
+    users:
+      next.users === null ? old.users : new Map([...next.users].filter(([name]) => old.users?.has(name))),
+    rules: next.rules === null || old.rules === null ? old.rules : intersectRules(old.rules, next.rules),
+  }
+}
+
+/** Short enough to be sent with every heartbeat. */
 function digestOf(text: string): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 12)
 }
@@ -101,70 +131,92 @@ async function secretIn(path: string, mistakes: string[]): Promise<string | null
   else if (text.trim().length >= secretBytesMin) return text.trim()
   else
     mistakes.push(
-      `peer_secret_file: ${path} has fewer than ${secretBytesMin} characters; \`openssl rand -base64 32\` makes a secret`,
+      `peer_secret_file: ${path} has fewer than ${secretBytesMin} characters; \`openssl rand -base64 32\` generates one`,
     )
   return null
 }
 
-type Loaded =
-  | { readonly ok: true; readonly files: AccessFiles; readonly text: string }
-  | { readonly ok: false; readonly mistakes: readonly string[]; readonly text: string }
-
-async function load({ usersFile, aclModelFile, aclPolicyFile }: AccessPaths): Promise<Loaded> {
-  const mistakes: string[] = []
-  const texts = await textsOf([usersFile, aclModelFile, aclPolicyFile])
-  const text = JSON.stringify(texts.map(String))
-  const [usersText, modelText, policyText] = texts.map(found => {
-    if (found instanceof Error) mistakes.push(found.message)
-    return found instanceof Error ? null : found
-  })
-  if (mistakes.length > 0) return { ok: false, mistakes, text }
-  const users = typeof usersText === 'string' ? readUsers(usersText) : null
-  const rules = typeof policyText === 'string' ? await loadRules(modelText ?? null, policyText) : null
-  if (users?.ok === false) mistakes.push(...users.mistakes.map(each => `${usersFile}: ${each}`))
-  if (rules?.ok === false) mistakes.push(...rules.mistakes.map(each => `${aclPolicyFile}: ${each}`))
-  const found = { users: users?.ok ? users.value : null, rules: rules?.ok ? rules.value : null }
-  for (const name of found.users?.keys() ?? [])
-    if (found.rules?.roles.has(name)) mistakes.push(`${name} is a user and a role: to Casbin they are one`)
-  return mistakes.length > 0 ? { ok: false, mistakes, text } : { ok: true, files: found, text }
+interface Loaded {
+  /** A file that is not configured or not valid is null. */
+  readonly files: AccessFiles
+  readonly mistakes: readonly string[]
+  /** The contents of all files, for comparison. */
+  readonly text: string
 }
 
-/** null: there is none. */
-function textsOf(paths: readonly string[]): Promise<(string | null | Error)[]> {
+/** The users, model and policy files. A file that is not configured is null. */
+type Contents = readonly (Buffer | Error | null)[]
+
+const pathsOf = (paths: AccessPaths) => [paths.usersFile, paths.aclModelFile, paths.aclPolicyFile]
+const versionOf = (contents: Contents) => JSON.stringify(contents.map(String))
+
+function contentsOf(paths: AccessPaths): Promise<Contents> {
   return Promise.all(
-    paths.map(path => (path === '' ? null : readFile(path, 'utf8').catch((error: Error) => error))),
+    pathsOf(paths).map(path => (path === '' ? null : readFile(path).catch((error: Error) => error))),
   )
 }
 
-/** Two checks in a row must see the same: files are written in pieces, and one after the other. */
+async function load(paths: AccessPaths, contents: Contents): Promise<Loaded> {
+  const mistakes: string[] = []
+  const [usersText, modelText, policyText] = contents.map((found, i) => {
+    if (!(found instanceof Error)) return found === null ? null : decode(found)
+    mistakes.push(`${pathsOf(paths)[i]}: cannot be read: ${systemReason(found)}`)
+    return undefined
+  })
+  const users = typeof usersText === 'string' ? readUsers(usersText) : null
+  const hasPolicy = typeof policyText === 'string' && modelText !== undefined
+  const rules = hasPolicy ? await loadRules(modelText, policyText) : null
+  if (users?.ok === false) for (const each of users.mistakes) mistakes.push(`${paths.usersFile}: ${each}`)
+  if (rules?.ok === false) for (const each of rules.mistakes) mistakes.push(`${paths.aclPolicyFile}: ${each}`)
+  const files = { users: users?.ok ? users.value : null, rules: rules?.ok ? rules.value : null }
+  for (const name of files.users?.keys() ?? [])
+    if (files.rules?.roles.has(name))
+      mistakes.push(`${name} is both a user and a role, which Casbin cannot tell apart: rename one`)
+  return { files, mistakes, text: versionOf(contents) }
+}
+
+function decode(bytes: Buffer): string {
+  try {
+    return textOf(bytes)
+  } catch {
+    // Invalid UTF-8 is harmless in a comment. The parsers reject it anywhere else, with the line number.
+    return bytes.toString()
+  }
+}
+
+/** Reloads once two polls in a row read the same contents, because files are written in pieces and one after the other. */
 function watch(
   paths: AccessPaths,
   text: string,
   { clock, log }: Pick<Options, 'clock' | 'log'>,
-  take: (files: AccessFiles, text: string) => void,
+  onChange: (loaded: Loaded) => void,
 ): () => void {
-  const { usersFile, aclModelFile, aclPolicyFile } = paths
   let read = text
   let seen = text
+  let errors: readonly string[] = []
+  let loggedMs = 0
   let isClosed = false
-  const look = async () => {
-    const now = JSON.stringify((await textsOf([usersFile, aclModelFile, aclPolicyFile])).map(String))
-    if (now !== read && now === seen) {
-      const loaded = await load(paths)
-      read = loaded.text
-      if (isClosed) return
-      if (loaded.ok) {
-        take(loaded.files, loaded.text)
-        log.info('users and rules reloaded')
-      } else
-        log.error('users and rules have changed and can’t be used: the old ones stay', {
-          why: loaded.mistakes,
-        })
-    }
+  const poll = async () => {
+    const contents = await contentsOf(paths)
+    const now = versionOf(contents)
+    const isChanged = now !== read && now === seen
     seen = now
+    if (isChanged) {
+      const loaded = await load(paths, contents)
+      if (isClosed) return
+      read = now
+      errors = loaded.mistakes
+      onChange(loaded)
+      if (errors.length === 0) log.info('users and rules reloaded')
+    }
+    if (errors.length === 0 || (!isChanged && clock.now() - loggedMs < remindMs)) return
+    loggedMs = clock.now()
+    log.error('cannot reload users and rules: the previous version of each invalid file stays in force', {
+      why: errors,
+    })
   }
   const again = () => {
-    if (!isClosed) cancel = clock.after(pollMs, () => void look().finally(again))
+    if (!isClosed) cancel = clock.after(pollMs, () => void poll().finally(again))
   }
   let cancel = () => {}
   again()

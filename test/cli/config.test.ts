@@ -49,6 +49,22 @@ describe('config check', () => {
     assert.equal((await run(['config', 'check'])).code, 2)
   })
 
+  it('checks every file that a node would load, unless only the settings are wanted', async () => {
+    const settings = {
+      acl_policy_file: write('policy.csv', 'p, ada, key:a, read\np, ada, keys, read\n'),
+      users_file: join(directory, 'no-users'),
+      peer_secret_file: write('secret', 'short'),
+      tls_cert_path: write('node.crt', 'no certificate'),
+      tls_key_path: write('node.key', 'no key'),
+    }
+    const file = write('secure.json', JSON.stringify(settings))
+    const { code, out } = await run(['config', 'check', file])
+    assert.equal(code, 78)
+    for (const path of Object.values(settings)) assert.ok(out.includes(path), path)
+    assert.match(out, /policy.csv: line 2: invalid object "keys"/)
+    assert.equal((await run(['config', 'check', file, '--settings-only'])).code, 0)
+  })
+
   it('answers tools with -o json', async () => {
     const answer = JSON.parse((await run(['config', 'check', bad, '-o', 'json'])).out)
     assert.deepEqual([answer.file, answer.ok, answer.mistakes.length], [bad, false, 2])

@@ -1,8 +1,9 @@
 /**
- * `*` stands for any bytes, also none, and everything else for itself; the whole name must match. Names are a char a byte.
+ * `*` matches any bytes, or none. Every other character matches itself, and the whole name must match. Names hold one
+ * character per byte.
  *
- * A name in which `*` stands for what is not known yet (`key:*` for all keys) is covered only where the pattern has a `*`
- * at that place: then the pattern matches whatever may come there.
+ * A request for many names, such as `key:*`, matches only if the pattern has a `*` in that position, so the pattern then
+ * matches each of those names.
  */
 export function matcherOf(pattern: string): (name: string) => boolean {
   const parts = pattern.split('*')
@@ -14,7 +15,7 @@ export function matcherOf(pattern: string): (name: string) => boolean {
       return false
     let at = first.length
     const end = name.length - last.length
-    // The earliest place for each part leaves most to those behind it.
+    // The earliest match of each part leaves the most text for the later parts.
     for (const part of middle) {
       const found = name.indexOf(part, at)
       if (found < 0 || found + part.length > end) return false

@@ -1,19 +1,30 @@
-import { actions, objectKinds } from './rights.ts'
-import type { Read } from './users.ts'
-
 /**
- * Lines of Casbin's policy files, checked one by one: Casbin passes over what it can't read, and then locks everybody out
- * or lets too many in.
+ * Parses and validates a Casbin policy file. Casbin itself skips lines that it cannot read, which would silently drop a
+ * grant or a deny rule.
  *
  *   p, writers, key:orders:*, write
  *   g, alice, writers
+ *
+ * The file may come from a spreadsheet: quoted cells, empty trailing cells, and semicolons or tabs as separators.
  */
+import { parse } from 'csv-parse/sync'
+import { actions, objectKinds } from './rights.ts'
+import type { Read } from './users.ts'
+
+/** Rules and role memberships in file order, without duplicates. */
 export interface PolicyLines {
   readonly rules: readonly (readonly string[])[]
   readonly members: readonly (readonly [member: string, role: string])[]
 }
 
-/** Our own model: a rule has a subject, an object and an action. */
+/** What a custom model expects of its policy. */
+export interface PolicyShape {
+  /** Field names of a rule, such as `sub, obj, act, eft`. */
+  readonly fields: readonly string[]
+  readonly hasRoles: boolean
+}
+
+/** The built-in model: a rule has a subject, an object and an action. */
 export const ownModel = `[request_definition]
 r = sub, obj, act
 [policy_definition]
@@ -26,38 +37,71 @@ e = some(where (p.eft == allow))
 m = g(r.sub, p.sub) && r.obj == p.obj && r.act == p.act
 `
 
-/** `fields`: how many a rule has in a model of one's own, whose words are not ours to know; null: the model is ours. */
-export function readPolicy(text: string, fields: number | null): Read<PolicyLines> {
-  const rules: string[][] = []
-  const members: (readonly [string, string])[] = []
+/** Comments, empty spreadsheet rows, and Excel's separator hint. */
+const ignoredLine = /^(?:[\s,;"]*(?:#|$)|sep=.?$)/
+
+/** `shape` is null for the built-in model. */
+export function readPolicy(text: string, shape: PolicyShape | null): Read<PolicyLines> {
+  const rules = new Map<string, readonly string[]>()
+  const members = new Map<string, readonly [string, string]>()
   const mistakes: string[] = []
   for (const [i, line] of text.split(/\r?\n/).entries()) {
-    if (line.trim() === '' || line.trim().startsWith('#')) continue
-    const [kind, ...words] = line.split(',').map(word => word.trim())
-    const why = mistakeIn(kind!, words, fields)
+    if (ignoredLine.test(line)) continue
+    const [kind, ...fields] = cellsOf(line.trim()) ?? []
+    const why = kind === undefined ? 'a quote is unclosed or misplaced' : errorIn(kind, fields, shape)
     if (why !== null) mistakes.push(`line ${i + 1}: ${why}`)
-    else if (kind === 'p') rules.push(words)
-    else members.push([words[0]!, words[1]!])
+    else if (kind === 'p') rules.set(fields.join('\n'), fields)
+    else members.set(fields.join('\n'), [fields[0]!, fields[1]!])
   }
-  if (rules.length === 0 && mistakes.length === 0) mistakes.push('it has no rules')
-  return mistakes.length === 0 ? { ok: true, value: { rules, members } } : { ok: false, mistakes }
+  // An empty file is more likely a failed write than a decision. A comment shows that it is deliberate.
+  if (rules.size === 0 && mistakes.length === 0 && !text.includes('#'))
+    mistakes.push('the file has no rules; if that is intended, leave a comment line (#) in it')
+  if (mistakes.length > 0) return { ok: false, mistakes }
+  return { ok: true, value: { rules: [...rules.values()], members: [...members.values()] } }
 }
 
-function mistakeIn(kind: string, words: readonly string[], fields: number | null): string | null {
-  if (words.some(word => word === '' || /["#]/.test(word)))
-    return 'a field is empty, or has a quote or a # in it'
-  if (kind === 'g') return words.length === 2 ? null : 'a membership is `g, USER, ROLE`'
-  if (kind !== 'p') return 'a line begins with `p,` (a rule) or `g,` (a membership)'
-  if (fields !== null)
-    return words.length === fields ? null : `a rule of this model has ${fields} fields behind the p`
-  if (words.length !== 3) return 'a rule is `p, USER OR ROLE, OBJECT, ACTION`'
-  const [, object, action] = words as [string, string, string]
-  if (!actions.some(each => each === action)) return `the action is one of ${actions.join(', ')}`
-  const isObject =
-    object === '*' ||
-    object === 'cluster' ||
-    objectKinds.some(
-      each => each !== 'cluster' && object.startsWith(`${each}:`) && object.length > each.length + 1,
-    )
-  return isObject ? null : 'the object is key:PATTERN, stream:NAME, geo:NAMESPACE, channel:NAME, cluster or *'
+/** Returns null if the line is not valid CSV. */
+function cellsOf(line: string): string[] | null {
+  // The first cell is `p` or `g`, so the character after it is the separator.
+  const delimiter = /^"?\w*"? *([;\t|])/.exec(line)?.[1] ?? ','
+  try {
+    const row = line.includes('"') ? parse(line, { delimiter, trim: true })[0]! : line.split(delimiter)
+    const cells = row.map(cell => cell.trim())
+    while (cells.at(-1) === '') cells.pop()
+    return cells
+  } catch {
+    return null
+  }
+}
+
+function errorIn(kind: string, fields: readonly string[], shape: PolicyShape | null): string | null {
+  if (kind !== 'p' && kind !== 'g')
+    return 'expected `p,` (a rule), `g,` (a role membership) or `#` (a comment)'
+  if (fields.includes('')) return `field ${fields.indexOf('') + 2} is empty`
+  if (fields.some(field => field.includes('#'))) return 'a field contains #; put comments on their own lines'
+  if (fields.some(field => field.includes('\ufffd'))) return 'the text is not UTF-8; save the file as UTF-8'
+  if (kind === 'g') {
+    if (shape?.hasRoles === false) return 'the model has no [role_definition], so this line has no effect'
+    return fields.length === 2 ? null : 'expected `g, USER, ROLE`'
+  }
+  return shape === null ? errorInOwnRule(fields) : errorInCustomRule(fields, shape)
+}
+
+function errorInCustomRule(fields: readonly string[], shape: PolicyShape): string | null {
+  if (fields.length !== shape.fields.length) return `the model expects \`p, ${shape.fields.join(', ')}\``
+  // Casbin ignores a rule with any other effect, so `Deny` would deny nothing.
+  const effect = fields[shape.fields.indexOf('eft')] ?? 'allow'
+  return effect === 'allow' || effect === 'deny' ? null : `invalid effect "${effect}": expected allow or deny`
+}
+
+function errorInOwnRule(fields: readonly string[]): string | null {
+  if (fields.length !== 3) return 'expected `p, USER OR ROLE, OBJECT, ACTION`'
+  const [, object, action] = fields as [string, string, string]
+  if (!actions.some(each => each === action))
+    return `invalid action "${action}": expected one of ${actions.join(', ')}`
+  const isNamed = objectKinds.some(
+    kind => kind !== 'cluster' && object.startsWith(`${kind}:`) && object.length > kind.length + 1,
+  )
+  if (isNamed || object === '*' || object === 'cluster') return null
+  return `invalid object "${object}": expected key:PATTERN, stream:NAME, geo:NAMESPACE, channel:NAME, cluster or *`
 }

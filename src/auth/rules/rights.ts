@@ -1,7 +1,7 @@
 import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { matcherOf } from './pattern.ts'
 
-/** `key:NAME`, `stream:NAME`, `geo:NAMESPACE`, `channel:NAME` or `cluster`; names are a char a byte. */
+/** `key:NAME`, `stream:NAME`, `geo:NAMESPACE`, `channel:NAME` or `cluster`; names hold one character per byte. */
 export const objectKinds = ['key', 'stream', 'geo', 'channel', 'cluster'] as const
 export type ObjectKind = (typeof objectKinds)[number]
 export const actions = ['read', 'write', 'produce', 'consume', 'admin'] as const
@@ -15,24 +15,23 @@ export interface Need {
 /** What a user may do. */
 export interface Rights {
   may(action: Action, object: string): boolean
-  /** The same for `key:…`, which most calls ask: no name is made where the rule is a prefix. */
+  /** Fast path for `key:…`: a prefix rule matches without building the object name. */
   mayOnKey(action: Action, key: Bytes): boolean
 }
 
 export const allRights: Rights = { may: () => true, mayOnKey: () => true }
 export const noRights: Rights = { may: () => false, mayOnKey: () => false }
-/** Of a certificate that is no admin's, where no policy says more. */
+/** The rights of a non-admin certificate when there is no policy. */
 export const clientRights: Rights = { may: (_, object) => object !== 'cluster', mayOnKey: () => true }
 
 export function objectOf(kind: Exclude<ObjectKind, 'cluster'>, name: string | Bytes): string {
   return `${kind}:${toLatin1(typeof name === 'string' ? fromUtf8(name) : name)}`
 }
 
-/** Of rules that were resolved: those of the user and of all roles of the user. `*` alone stands for every object. */
+/** `rules` are those of the user and of all the user's roles. `*` alone matches every object. */
 export function rightsFrom(rules: readonly Need[]): Rights {
-  const matchers = new Map<Action, ((object: string) => boolean)[]>()
-  for (const { action, object } of rules)
-    matchers.set(action, [...(matchers.get(action) ?? []), matcherOf(toLatin1(fromUtf8(object)))])
+  const matchers = new Map(actions.map(action => [action, [] as ((object: string) => boolean)[]]))
+  for (const { action, object } of rules) matchers.get(action)!.push(matcherOf(toLatin1(fromUtf8(object))))
   const may = (action: Action, object: string) =>
     matchers.get(action)?.some(matches => matches(object)) === true
   const prefixes = new Map(actions.map(action => [action, keyPrefixesOf(rules, action)]))
@@ -43,7 +42,7 @@ export function rightsFrom(rules: readonly Need[]): Rights {
   return { may, mayOnKey }
 }
 
-/** Of rules in which the only `*` ends the pattern. */
+/** The key prefixes of the rules whose only `*` is at the end. */
 function keyPrefixesOf(rules: readonly Need[], action: Action): Bytes[] {
   const prefixes = rules.map(rule =>
     rule.action === action ? /^(?:key:([^*]*))?\*$/.exec(rule.object) : null,

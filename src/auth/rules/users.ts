@@ -1,7 +1,7 @@
 /**
- * The file of users: a line each, `#` begins a comment.
+ * The users file has one user per line. Lines that start with `#` are comments.
  *
- *   alice:scrypt:15:8:1:<salt>:<hash>      log2 of N, r and p of scrypt (RFC 7914); salt and hash in base64url
+ *   alice:scrypt:15:8:1:<salt>:<hash>      scrypt's log2(N), r and p (RFC 7914); salt and hash in base64url
  */
 export interface PasswordHash {
   readonly costLog2: number
@@ -11,7 +11,7 @@ export interface PasswordHash {
   readonly hash: string
 }
 
-/** Of new passwords: 32 MiB and some 80 ms a guess. */
+/** Parameters for new passwords: 32 MiB and about 80 ms per attempt. */
 export const newHash = { costLog2: 15, blockSize: 8, parallelism: 1 } as const
 export const userName = /^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$/
 export const userNameForm = '1 to 64 letters, digits, dots, dashes, underscores or @'
@@ -32,28 +32,28 @@ export function userLine(
 export function readUsers(text: string): Read<ReadonlyMap<string, PasswordHash>> {
   const users = new Map<string, PasswordHash>()
   const mistakes: string[] = []
-  for (const [i, line] of text.split(/\r?\n/).entries()) {
-    if (line.trim() === '' || line.startsWith('#')) continue
-    const found = hashForm.exec(line.trim())
-    const [, name = '', ...rest] = found ?? []
-    const [costLog2, blockSize, parallelism] = rest.slice(0, 3).map(Number)
-    // Beyond these a login would take seconds, or more memory than is lent to it.
-    const isDear = !(
-      costLog2! >= 14 &&
-      costLog2! <= 17 &&
-      blockSize === 8 &&
-      parallelism! >= 1 &&
-      parallelism! <= 4
-    )
-    if (found === null || !userName.test(name) || isDear)
-      // What stands there may be a password: the line is named, not shown.
-      mistakes.push(`line ${i + 1} is no user: \`roundhouse user add NAME\` writes them`)
-    else if (users.has(name)) mistakes.push(`line ${i + 1}: ${name} is there twice`)
-    else {
-      const [salt, hash] = rest.slice(3) as [string, string]
-      users.set(name, { costLog2: costLog2!, blockSize: blockSize!, parallelism: parallelism!, salt, hash })
-    }
+  for (const [i, untrimmed] of text.split(/\r?\n/).entries()) {
+    const line = untrimmed.trim()
+    if (line === '' || line.startsWith('#')) continue
+    const [name, hash] = userOf(line) ?? []
+    if (name === undefined || hash === undefined)
+      // The line may contain a password, so the message does not quote it.
+      mistakes.push(`line ${i + 1}: invalid user entry; create entries with \`roundhouse user add NAME\``)
+    else if (!users.has(name)) users.set(name, hash)
+    else if (userLine(name, users.get(name)!) !== userLine(name, hash))
+      mistakes.push(`line ${i + 1}: ${name} already has a different password on an earlier line`)
   }
-  if (users.size === 0 && mistakes.length === 0) mistakes.push('it has no users')
+  // An empty file is more likely a failed write than a decision. A comment shows that it is deliberate.
+  if (text.trim() === '')
+    mistakes.push('the file has no users; if that is intended, leave a comment line (#) in it')
   return mistakes.length === 0 ? { ok: true, value: users } : { ok: false, mistakes }
+}
+
+function userOf(line: string): [string, PasswordHash] | null {
+  const found = hashForm.exec(line)
+  if (found === null || !userName.test(found[1]!)) return null
+  const [costLog2, blockSize, parallelism] = found.slice(2, 5).map(Number) as [number, number, number]
+  // Larger parameters would make a login take seconds or too much memory.
+  if (costLog2 < 14 || costLog2 > 17 || blockSize !== 8 || parallelism < 1 || parallelism > 4) return null
+  return [found[1]!, { costLog2, blockSize, parallelism, salt: found[5]!, hash: found[6]! }]
 }

@@ -1,5 +1,7 @@
 import { readSettingsFile } from '../../config/file.ts'
-import { checkFile } from '../../config.ts'
+import type { Settings } from '../../config/table.ts'
+import { checkFile, tlsFilesOf } from '../../config.ts'
+import { loadNodeCertificates } from '../../net/tls/node-certificates.ts'
 import { outputOption } from '../core/connection.ts'
 import { printAnswer } from '../core/print.ts'
 import { exitCodes, type Verb } from '../core/shell.ts'
@@ -7,26 +9,45 @@ import { filesNote } from './config-show.ts'
 
 export const configCheckVerb: Verb = {
   path: ['config', 'check'],
-  summary: 'Look for mistakes in a file of settings: 0 if there are none, 78 if there are',
+  summary: 'Validate a settings file and the files it names; exits with status 78 on errors',
   group: 'node',
   positionals: [
     {
       name: 'FILE',
       kind: 'required',
-      describe: 'ends in .yaml, .yml, .toml, .json or .env',
+      describe: 'A .yaml, .yml, .toml, .json or .env file',
       offers: 'files',
     },
   ],
-  options: outputOption,
-  examples: [['config check node1.yaml', 'every mistake in it, with its line and what is accepted']],
+  options: {
+    'settings-only': {
+      kind: 'boolean',
+      describe: 'Do not open certificates, users, policy or secret, such as when they are on another machine',
+    },
+    ...outputOption,
+  },
+  examples: [['config check node1.yaml', 'lists every error with its file and line']],
   notes: filesNote,
   async run(input, shell) {
     const path = input.positionals[0]!
-    const { mistakes, notes, count } = checkFile(readSettingsFile(path)!)
+    const { mistakes: own, notes, count, settings } = checkFile(readSettingsFile(path)!)
+    const named = input.options['settings-only'] === true ? [] : await checkNamedFiles(settings)
+    const mistakes = [...new Set([...own, ...named])]
     for (const note of notes) shell.stderr.write(`warning: ${note}\n`)
     const ok = mistakes.length === 0
     const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}` : mistakes.join('\n')
     printAnswer(input, shell, { file: path, ok, settings: count, mistakes, notes }, text)
     return ok ? exitCodes.done : exitCodes.badConfig
   },
+}
+
+/** Uses the loaders of `serve`, so relative paths start at the working directory. */
+async function checkNamedFiles(settings: Settings): Promise<string[]> {
+  const tls = tlsFilesOf(settings)
+  const certificates = tls === null ? null : loadNodeCertificates(tls, Date.now())
+  const { checkAccess } = await import('../../auth/files.ts')
+  return [
+    ...(certificates?.ok === false ? certificates.mistakes.map(each => `TLS: ${each}`) : []),
+    ...(await checkAccess(settings, tls !== null && tls.server.ca !== '')),
+  ]
 }

@@ -119,10 +119,10 @@ describe('the files', () => {
   it('are refused with the line that is wrong', () => {
     for (const [text, why] of [
       ['', /no rules/],
-      ['p, a, key:x, raed', /line 1: the action/],
-      ['p, a, kye:x, read', /line 1: the object/],
-      ['p; a; key:x; read', /line 1: a line begins/],
-      ['p, a, key:x, read\np, b, key:x', /line 2: a rule is/],
+      ['p, a, key:x, raed', /line 1: invalid action/],
+      ['p, a, kye:x, read', /line 1: invalid object/],
+      ['q, a, key:x, read', /line 1: expected `p,`/],
+      ['p, a, key:x, read\np, b, key:x', /line 2: expected `p, USER/],
     ] as const) {
       const read = readPolicy(text, null)
       assert.ok(!read.ok)
