@@ -5,7 +5,7 @@ import { CallWindow } from '../restore/call-window.ts'
 import { type Existing, type KeyOutcome, type KeyTarget, KeyWriter } from '../restore/key-writer.ts'
 import { RedisConnection, type RedisPlace } from './connection.ts'
 import { RedisReader } from './reader.ts'
-import { RefusedReply } from './replies.ts'
+import { type RedisReply, RefusedReply } from './replies.ts'
 
 export interface ImportTarget extends KeyTarget {
   /** How many of them there are. */
@@ -211,7 +211,11 @@ async function ownersOf(seed: RedisPlace, signal: AbortSignal): Promise<readonly
 async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): Promise<Server> {
   const connection = await RedisConnection.open(place, signal)
   try {
-    const [info, expiry] = await connection.ask([['INFO'], ['PEXPIRETIME', 'roundhouse']])
+    const [info, expiry, fieldExpiry] = await connection.ask([
+      ['INFO'],
+      ['PEXPIRETIME', 'roundhouse'],
+      ['HPEXPIRETIME', 'roundhouse', 'FIELDS', '1', 'roundhouse'],
+    ])
     if (info instanceof RefusedReply && info.code !== 'NOPERM') throw connection.refusal(info)
     const text = info instanceof RefusedReply ? '' : String(info)
     if (/^redis_mode:sentinel/m.test(text))
@@ -229,13 +233,24 @@ async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): 
     databases.delete(place.database)
     const runId = /^run_id:(\w+)/m.exec(text)?.[1]
     const id = runId && createHash('sha256').update(`${runId} ${slots}`).digest('hex').slice(0, 12)
+    // Redis 7.4 and Valkey 9 count the hashes that have field expiries, but `+@read` does not include INFO. The count matters
+    // only if the probe is denied: the import then fails at the first hash, unless INFO shows that no expiry would be lost.
+    const isDenied = fieldExpiry instanceof RefusedReply && fieldExpiry.code === 'NOPERM'
+    const hasNone = text !== '' && !/(subexpiry|keys_with_volatile_items)=[1-9]/.test(text)
     return {
-      ...{ place, keys, others: databases, id: id ?? null },
-      hasExpiryTimes: !(expiry instanceof RefusedReply && /unknown command/i.test(expiry.text)),
-      // Redis 7.4 and Valkey 9 count the hashes that have some.
-      hasFieldExpiries: /(subexpiry|keys_with_volatile_items)=[1-9]/.test(text),
+      place,
+      keys,
+      others: databases,
+      id: id ?? null,
+      hasExpiryTimes: !isUnknownCommand(expiry),
+      hasFieldExpiries: !isUnknownCommand(fieldExpiry) && !(isDenied && hasNone),
     }
   } finally {
     connection.close()
   }
+}
+
+/** Redis has no error code for this. */
+function isUnknownCommand(reply: RedisReply | undefined): boolean {
+  return reply instanceof RefusedReply && reply.code === 'ERR' && /unknown|unsupported/i.test(reply.text)
 }

@@ -34,6 +34,10 @@ const partBytesMax = 512 * 1024
 const pageCounts = { first: 100, min: 10, max: 1_000 }
 /** A key that is deleted and created as another type again and again is given up. */
 const triesMax = 5
+/** Each page of a list repeats this many elements of the previous page, to detect that the list has shifted. */
+const overlapElements = 8
+/** A list that shifts is read again with a single LRANGE, which blocks the source and is held in memory, up to this size. */
+const atomicList = { elementsMax: 2_000_000, bytesMax: 256 * 1024 * 1024 }
 const valueBytesMax = wideLimits.valueBytesMax
 const tooLong = `with more than ${valueBytesMax / 1024 / 1024} MiB in one value`
 
@@ -131,13 +135,17 @@ export class RedisReader {
     const replies = await this.ask(
       found.flatMap(({ name, type }) => [types[type].whole(name), this.expiryCommand(name)]),
     )
+    const fieldExpiries = await this.fieldExpiries(
+      found,
+      found.map((_, i) => replies[2 * i]!),
+    )
     for (const [i, { name, type }] of found.entries()) {
       const value = replies[2 * i]!
       const expiresAtMs = this.expiryOf(replies[2 * i + 1]!)
       if (value instanceof RefusedReply) changed.push(name)
       if (value instanceof RefusedReply || value === null || expiresAtMs === undefined) continue
       const reply = (type === 'string' ? [value] : value) as Buffer[]
-      const elements = elementsOf(type, reply, await this.fieldExpiries({ name, type }, reply))
+      const elements = elementsOf(type, reply, fieldExpiries[i]!)
       if (elements === null) {
         this.sink.leaveOut(name, tooLong)
         continue
@@ -162,8 +170,17 @@ export class RedisReader {
       await this.sink.add({ key: name, type, elements, bytes, expiresAtMs, isFirst, isLast })
       isFirst = false
     }
-    for await (const page of this.pagesOf(found)) {
-      const elements = page && elementsOf(type, page, await this.fieldExpiries(found, page))
+    for await (const page of type === 'list' ? this.listPagesOf(name) : this.scanPagesOf(found)) {
+      if (page === 'read-whole' || page === 'unstable') {
+        await this.sink.abandon()
+        if (page === 'read-whole') return (await this.readShort([found])).length === 0
+        this.sink.leaveOut(
+          name,
+          'with a very long list that changed while it was read (pause its clients and import again)',
+        )
+        return true
+      }
+      const elements = page && elementsOf(type, page, (await this.fieldExpiries([found], [page]))[0]!)
       if (elements === null) {
         await this.sink.abandon()
         if (page !== null) this.sink.leaveOut(name, tooLong)
@@ -180,40 +197,77 @@ export class RedisReader {
     return true
   }
 
-  /** Null: it has become another type. */
-  private async *pagesOf({ name, type }: Found): AsyncGenerator<Buffer[] | null> {
+  /** Yields null if the key has changed its type. A scan returns every element that exists throughout. */
+  private async *scanPagesOf({ name, type }: Found): AsyncGenerator<Buffer[] | null> {
     const { scan, step } = types[type]
     let count = pageCounts.first
     let cursor = '0'
-    for (let start = 0; ; ) {
-      const command: RedisCommand =
-        scan === null
-          ? ['LRANGE', name, String(start), String(start + count - 1)]
-          : [scan, name, cursor, 'COUNT', String(count)]
-      const [reply] = await this.ask([command])
-      if (reply instanceof RefusedReply) {
-        yield null
-        return
-      }
-      const [next, page] = (scan === null ? [null, reply] : reply) as [Buffer | null, Buffer[]]
+    do {
+      const [reply] = await this.ask([[scan!, name, cursor, 'COUNT', String(count)]])
+      if (reply instanceof RefusedReply) return yield null
+      const [next, page] = reply as [Buffer, Buffer[]]
       yield page
-      start += page.length
       cursor = String(next)
-      if (next === null ? page.length < count : cursor === '0') return
-      if (page.length === 0) continue
-      // As many as fit into a part, by what this page took.
-      const bytes = page.reduce((sum, { length }) => sum + length, 1)
-      const fitting = Math.floor((partBytesMax * page.length) / step / bytes)
-      count = Math.max(pageCounts.min, Math.min(fitting, pageCounts.max))
+      if (page.length > 0) count = nextCount(page, step)
+    } while (cursor !== '0')
+  }
+
+  /**
+   * Yields null if the key has changed its type. Lists are read by index, so a push or pop at the head would repeat or skip
+   * elements, and `+@read` includes neither WATCH nor MULTI. Pages therefore overlap: if a page starts with the end of the
+   * previous one, it continues at the right element. Repeated values can hide a shift, so such a list is read whole if it fits.
+   * If it does not, its first element must also stay the same and its length must not decrease.
+   */
+  private async *listPagesOf(name: Buffer): AsyncGenerator<Buffer[] | null | 'read-whole' | 'unstable'> {
+    let count = pageCounts.first
+    let overlap: Buffer[] = []
+    let head: Buffer | undefined
+    let [elements, bytes, lastLength] = [0, 0, 0]
+    for (;;) {
+      const range = [elements - overlap.length, elements + count - 1].map(String)
+      const replies = await this.ask([
+        ['LRANGE', name, ...range],
+        ['LLEN', name],
+        ['LINDEX', name, '0'],
+      ])
+      if (replies.some(reply => reply instanceof RefusedReply)) return yield null
+      const [all, length, first] = replies as [Buffer[], number, Buffer | null]
+      const page = all.slice(overlap.length)
+      head ??= all[0]
+      elements += page.length
+      bytes += bytesIn(page)
+      const fits = length <= atomicList.elementsMax && length * bytes <= atomicList.bytesMax * elements
+      const isContinued = overlap.every((each, i) => all[i]?.equals(each))
+      const isStable =
+        isContinued && length >= lastLength && (head === undefined || first?.equals(head) === true)
+      if (!isStable) return yield fits ? 'read-whole' : 'unstable'
+      if (page.length < count) return yield page
+      overlap = page.slice(-overlapElements)
+      if (fits && overlap.some((each, i) => i > 0 && each.equals(overlap[0]!))) return yield 'read-whole'
+      yield page
+      lastLength = length
+      count = nextCount(page, 1)
     }
   }
 
-  /** Of a hash, in the order of its fields: ms since 1970, -1: none, -2: there is no such field any more. */
-  private async fieldExpiries({ name, type }: Found, pairs: readonly Buffer[]): Promise<readonly number[]> {
-    if (type !== 'hash' || !this.features.hasFieldExpiries || pairs.length === 0) return []
-    const fields = pairs.filter((_, i) => i % 2 === 0)
-    const [reply] = await this.ask([['HPEXPIRETIME', name, 'FIELDS', String(fields.length), ...fields]])
-    return Array.isArray(reply) ? reply : []
+  /**
+   * For each hash, the expiries in the order of its fields: milliseconds since 1970, -1 for none, or -2 if the field no longer
+   * exists. `values` are the replies with the keys' contents.
+   */
+  private async fieldExpiries(found: readonly Found[], values: readonly RedisReply[]): Promise<number[][]> {
+    const commands = found.map(({ name, type }, i): RedisCommand | null => {
+      const pairs = values[i]
+      if (type !== 'hash' || !this.features.hasFieldExpiries || !Array.isArray(pairs)) return null
+      const fields = pairs.filter((_, at) => at % 2 === 0)
+      return fields.length === 0 ? null : ['HPEXPIRETIME', name, 'FIELDS', String(fields.length), ...fields]
+    })
+    const needed = commands.filter(command => command !== null)
+    const replies = needed.length === 0 ? [] : await this.ask(needed)
+    let next = 0
+    return commands.map(command => {
+      const reply = command === null ? null : replies[next++]
+      return Array.isArray(reply) ? reply : []
+    })
   }
 
   private expiryCommand(name: Buffer): RedisCommand {
@@ -234,6 +288,14 @@ export class RedisReader {
       if (reply instanceof RefusedReply && reply.code !== 'WRONGTYPE') throw this.connection.refusal(reply)
     return replies
   }
+}
+
+const bytesIn = (page: readonly Buffer[]) => page.reduce((sum, { length }) => sum + length, 0)
+
+/** The number of elements that fit into one part, judging by the previous page. */
+function nextCount(page: readonly Buffer[], step: number): number {
+  const fitting = Math.floor((partBytesMax * page.length) / step / (bytesIn(page) + 1))
+  return Math.max(pageCounts.min, Math.min(fitting, pageCounts.max))
 }
 
 interface Part {

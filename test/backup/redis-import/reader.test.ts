@@ -11,6 +11,7 @@ const bytes = (...texts: string[]) => texts.map(text => Buffer.from(text))
 async function read(
   answers: Readonly<Record<string, readonly RedisReply[]>>,
   features: Partial<RedisFeatures> = {},
+  live: (command: readonly string[]) => RedisReply | undefined = () => undefined,
 ) {
   const left = new Map(Object.entries(answers).map(([command, replies]) => [command, [...replies]]))
   const answer = (command: string): RedisReply => {
@@ -19,7 +20,7 @@ async function read(
   }
   const source = {
     ask: async (commands: readonly (readonly (Buffer | string)[])[]) =>
-      commands.map(([name]) => answer(String(name))),
+      commands.map(command => live(command.map(String)) ?? answer(String(command[0]))),
     refusal: ({ text }: RefusedReply) => new Error(text),
   }
   const parts: KeyPart[] = []
@@ -69,12 +70,59 @@ describe('a key of a Redis', () => {
 
   it('that is long is abandoned where it ends in the middle', async () => {
     const page = Array.from({ length: 100 }, (_, i) => Buffer.alloc(10_000, i))
-    const answers = { TYPE: ['list', 'none'], LLEN: [5_000], LRANGE: [page, page.slice(0, 60), wrongType] }
+    const answers = { TYPE: ['list', 'none'], LLEN: [5_000], LRANGE: [page, wrongType], LINDEX: [page[0]!] }
     const { parts, events } = await read({ ...answers, PEXPIRETIME: [-1] })
     assert.deepEqual(events, ['abandoned'])
     assert.deepEqual(
-      [parts.length > 1, parts[0]!.isFirst, parts.some(({ isLast }) => isLast)],
+      [parts.length > 0, parts[0]!.isFirst, parts.some(({ isLast }) => isLast)],
       [true, true, false],
     )
+  })
+})
+
+describe('a long list', () => {
+  /** Calls `change` after each LRANGE. `extra` inflates the reported length. */
+  async function readList(list: string[], change: (list: string[]) => void, extra = 0) {
+    const { parts, texts, events } = await read({ TYPE: ['list'], PEXPIRETIME: [-1] }, {}, command => {
+      const [name, , from, to] = command
+      if (name === 'LLEN') return list.length + extra
+      if (name === 'LINDEX') return Buffer.from(list[0]!)
+      if (name !== 'LRANGE') return undefined
+      const page = bytes(...list.slice(Number(from), to === '-1' ? undefined : Number(to) + 1))
+      change(list)
+      return page
+    })
+    const isComplete = parts.at(-1)?.isLast === true
+    return {
+      elements: isComplete ? texts.slice(parts.findLastIndex(part => part.isFirst)).flat() : null,
+      events,
+    }
+  }
+  const numbers = (divisor = 1) => Array.from({ length: 3_000 }, (_, i) => String(Math.floor(i / divisor)))
+
+  it('is read in pages while it only grows at the tail', async () => {
+    const { elements, events } = await readList(numbers(), list => list.push('new'))
+    assert.deepEqual([elements?.slice(0, 3_000), events], [numbers(), []])
+  })
+
+  for (const [name, divisor, change] of [
+    ['popped', 1, (list: string[]) => list.shift()],
+    ['pushed at the head', 1, (list: string[]) => list.unshift(`new${list.length}`)],
+    ['changed in the middle', 1, (list: string[]) => list.splice(5, 1) && list.push('new')],
+    ['rotated, with repeated values', 700, (list: string[]) => list.push(list.shift()!)],
+  ] as const)
+    it(`is copied as of one moment while it is ${name}`, async () => {
+      const states: string[] = []
+      const { elements } = await readList(numbers(divisor), list => {
+        states.push(list.join())
+        change(list)
+      })
+      assert.ok(states.includes(elements!.join()))
+    })
+
+  it('is reported if it shifts and is too long for a single read', async () => {
+    const { elements, events } = await readList(numbers(), list => list.shift(), 5_000_000)
+    assert.equal(elements, null)
+    assert.match(events.join(), /k with a very long list that changed/)
   })
 })
