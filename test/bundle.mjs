@@ -41,9 +41,9 @@ const programs = [
 
 /**
  * What stays where it is installed: koffi looks for its library of the machine's own by more than its place, and prom-client,
- * made for `require`, has no names for who imports it later.
+ * made for `require`, has no names for who imports it later. jsonc-parser loads its parts through a UMD wrapper.
  */
-const installed = ['koffi', 'prom-client']
+const installed = ['koffi', 'prom-client', 'jsonc-parser']
 /** Used by tests alone. */
 const ofTests = ['playwright-core', 'ioredis', 'redis', 'tsx', 'typescript', 'esbuild', 'fast-check']
 /** Packages that were made for `require` ask for Node's own modules by it. */

@@ -30,6 +30,7 @@ export type {
   GeoFenceEvent,
   GeoFenceOptions,
   GeoImportOptions,
+  GeoImportResult,
   GeoNearestOptions,
   GeoPosition,
   GeoSaveOptions,

@@ -2,13 +2,14 @@
 import { createReadStream } from 'node:fs'
 import { jsonOf } from '../../api/json/bytes.ts'
 import { type GeoFormat, geoFormats } from '../../client/geo/export.ts'
-import { readThings, UnknownFormat } from '../../client/geo/file.ts'
+import type { GeoFile } from '../../client/geo/file.ts'
 import type { GeoThing } from '../../client/geo/geo.ts'
+import { type GeoColumns, UnknownFormat } from '../../client/geo/row.ts'
 import { textOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import { parseAge } from '../../lib/units.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
-import { isJson, printAnswer, printJson } from '../core/print.ts'
+import { countText, isJson, printAnswer, printJson } from '../core/print.ts'
 import { exitCodes, type Input, type OptionSpec, type Shell, UsageError, type Verb } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { fence } from './fence.ts'
@@ -23,7 +24,7 @@ const position = [
   { name: 'longitude', kind: 'required', describe: 'Degrees, -180 to 180' },
 ] as const
 const common = { ...outputOption, ...connectionOptions }
-const mistakesShownMax = 20
+const errorsShownMax = 20
 
 const save: Verb = {
   path: ['geo', 'save'],
@@ -118,8 +119,10 @@ const exportAll: Verb = {
 
 const importOptions: Readonly<Record<string, OptionSpec>> = {
   file: { kind: 'text', alias: 'f', describe: 'Read from a file', isFile: true },
-  id: { kind: 'text', describe: 'Column or property with the ids; else id, name or key' },
-  'skip-bad': { kind: 'boolean', describe: 'Leave out what can not be read, and save the rest' },
+  id: { kind: 'text', describe: 'Column or property with the IDs' },
+  lat: { kind: 'text', describe: 'Column or property with the latitudes', elsewhere: ['latitude'] },
+  lon: { kind: 'text', describe: 'Column or property with the longitudes', elsewhere: ['longitude', 'lng'] },
+  'skip-bad': { kind: 'boolean', describe: 'Skip invalid rows and save the rest' },
   ...common,
 }
 
@@ -132,29 +135,32 @@ const importAll: Verb = {
   options: importOptions,
   examples: [['geo import fleet --file trucks.csv --id plate', 'columns are found by their names']],
   notes:
-    'Columns are lat, latitude or y, and lon, lng, longitude or x. What can not be read is named with its line, and nothing is\n' +
-    'saved then, unless with --skip-bad.',
+    'Columns are recognized by names such as id, name, stop_id, lat, latitude, stop_lat, lon and lng. If any row is invalid,\n' +
+    'it is reported with its line and nothing is saved, unless you pass --skip-bad.',
   run: async (input, shell) => {
-    const { id: column, 'skip-bad': skipsBad = false } = input.options
-    const { things, mistakes } = readFile(await textIn(input, shell), column)
-    for (const mistake of mistakes.slice(0, mistakesShownMax)) shell.stderr.write(`${mistake}\n`)
-    if (mistakes.length > mistakesShownMax)
-      shell.stderr.write(`… and ${mistakes.length - mistakesShownMax} more\n`)
-    const isRefused = mistakes.length > 0 && skipsBad !== true
-    if (isRefused) {
-      if (isJson(input)) printJson(shell.stdout, { outcome: 'not_applied', mistakes })
-      else shell.stderr.write('nothing was saved; --skip-bad leaves these out\n')
+    const { id, lat, lon } = input.options as GeoColumns
+    const { objects, replaced, errors, warnings } = await readFile(await textIn(input, shell), {
+      id,
+      lat,
+      lon,
+    })
+    for (const warning of warnings) shell.stderr.write(`warning: ${warning}\n`)
+    for (const error of errors.slice(0, errorsShownMax)) shell.stderr.write(`${error}\n`)
+    if (errors.length > errorsShownMax) shell.stderr.write(`… and ${errors.length - errorsShownMax} more\n`)
+    if (errors.length > 0 && input.options['skip-bad'] !== true) {
+      if (isJson(input)) printJson(shell.stdout, { outcome: 'not_applied', mistakes: errors })
+      else shell.stderr.write('nothing was saved; --skip-bad skips these rows\n')
       return exitCodes.failed
     }
     return await withClient(input, shell, async client => {
-      await client.geo.saveAll(input.positionals[0]!, things.values())
-      const json = { outcome: 'applied', things: things.size }
-      printAnswer(
-        input,
-        shell,
-        json,
-        things.size === 1 ? '1 thing was saved' : `${things.size} things were saved`,
-      )
+      await client.geo.saveAll(input.positionals[0]!, objects.values())
+      const summary = [
+        `saved ${countText(objects.size, 'object')}`,
+        ...(replaced > 0 ? [`${countText(replaced, 'row')} replaced by a later row with the same ID`] : []),
+        ...(errors.length > 0 ? [`${countText(errors.length, 'row')} skipped`] : []),
+      ]
+      const json = { outcome: 'applied', things: objects.size, replaced, skipped: errors.length }
+      printAnswer(input, shell, json, summary.join('; '))
     })
   },
 }
@@ -170,9 +176,10 @@ function show(input: Input, shell: Shell, thing: GeoThing<Buffer>, meters?: numb
 }
 
 /** Throws UsageError. */
-function readFile(text: string, column: unknown) {
+async function readFile(text: string, columns: GeoColumns): Promise<GeoFile> {
+  const { readGeoFile } = await import('../../client/geo/file.ts')
   try {
-    return readThings(text, column === undefined ? null : String(column))
+    return readGeoFile(text, columns)
   } catch (error) {
     throw error instanceof UnknownFormat ? new UsageError([error.message]) : error
   }

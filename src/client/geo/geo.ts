@@ -5,7 +5,6 @@ import type { Duration, Input } from '../commands/table.ts'
 import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from '../core/options.ts'
 import type { Watcher } from '../watch/watch.ts'
 import { exportThings, type GeoFormat, geoFormats } from './export.ts'
-import { readThings } from './file.ts'
 import { GeoWatcher, type GeoWatchOptions } from './watch.ts'
 
 /** Degrees. */
@@ -48,10 +47,25 @@ export interface GeoNearestOptions {
 }
 
 export interface GeoImportOptions {
-  /** The column or property with the ids; else `id`, `name` or `key`. */
+  /** The column or property with the IDs. By default it is recognized by its name. */
   readonly id?: string | undefined
-  /** Leaves out what can't be read, and saves the rest. */
+  /** The column or property with the latitudes. By default it is recognized by its name. */
+  readonly lat?: string | undefined
+  /** The column or property with the longitudes. By default it is recognized by its name. */
+  readonly lon?: string | undefined
+  /** Skips invalid rows and saves the rest. */
   readonly skipBad?: boolean | undefined
+}
+
+export interface GeoImportResult {
+  /** The number of objects saved. */
+  readonly things: number
+  /** One message for each row that `skipBad` skipped. */
+  readonly mistakes: readonly string[]
+  /** The number of rows that a later row with the same ID replaced. Absent if there are none. */
+  readonly replaced?: number
+  /** Assumptions that were needed to read the file. Absent if there are none. */
+  readonly warnings?: readonly string[]
 }
 
 export type GeoFenceEvent = 'enter' | 'exit' | 'inside'
@@ -127,23 +141,29 @@ export class Geo<Data> {
   }
 
   /**
-   * Saves the things of a file's content: CSV, GeoJSON, or JSON as an array or as lines. Lines that can't be read are named in a
-   * TypeError, and nothing is saved; with `skipBad` they are the `mistakes`.
+   * Saves the objects in a file's content: CSV, GeoJSON, a JSON array or JSON lines. If any row is invalid, nothing is saved and
+   * a TypeError names the rows, unless `skipBad` is set.
    */
   async import(
     namespace: Input,
     content: string | Uint8Array,
     options?: GeoImportOptions,
-  ): Promise<{ readonly things: number; readonly mistakes: readonly string[] }> {
-    const { id = null, skipBad = false } = optionsOf(options, { id: text, skipBad: flag }, 'geo.import')
-    const { things, mistakes } = readThings(
-      textOf(typeof content === 'string' ? Buffer.from(content) : content),
-      id,
-    )
-    if (mistakes.length > 0 && !skipBad)
-      throw new TypeError(`geo.import: nothing was saved: ${mistakes.slice(0, mistakesNamedMax).join('; ')}`)
-    await this.saveAll(namespace, things.values())
-    return { things: things.size, mistakes }
+  ): Promise<GeoImportResult> {
+    const forms = { id: text, lat: text, lon: text, skipBad: flag }
+    const { skipBad = false, ...columns } = optionsOf(options, forms, 'geo.import')
+    // Loaded on demand, so that other programs do not pay for the parsers at startup.
+    const { readGeoFile } = await import('./file.ts')
+    const file = textOf(typeof content === 'string' ? Buffer.from(content) : content)
+    const { objects, replaced, errors, warnings } = readGeoFile(file, columns)
+    if (errors.length > 0 && !skipBad)
+      throw new TypeError(`geo.import: nothing was saved: ${errors.slice(0, mistakesNamedMax).join('; ')}`)
+    await this.saveAll(namespace, objects.values())
+    return {
+      things: objects.size,
+      mistakes: errors,
+      ...(replaced > 0 && { replaced }),
+      ...(warnings.length > 0 && { warnings }),
+    }
   }
 
   /** All things of a namespace as pieces of a file, CSV by default: `await writeFile(path, client.geo.export('fleet'))`. */

@@ -42,7 +42,10 @@ describe('files of things in the client', () => {
   it('are read as a spreadsheet saves them, and not saved where a line is bad, unless that is asked for', async () => {
     const { geo, saved } = open()
     const file = Buffer.from('\ufeffTrucks\r\nPlate;LAT;Lng\r\na;33,5;-112,2\r\nb;north;1\r\n', 'utf16le')
-    await assert.rejects(geo.import('n', file, { id: 'plate' }), /nothing was saved: line 4: "north"/)
+    await assert.rejects(
+      geo.import('n', file, { id: 'plate' }),
+      /nothing was saved: line 4: invalid latitude "north"/,
+    )
     assert.equal(saved.size, 0)
     const { mistakes } = await geo.import('n', file, { id: 'plate', skipBad: true })
     assert.deepEqual([[...saved], mistakes.length], [[['a', '33.5 -112.2']], 1])
