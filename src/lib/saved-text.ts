@@ -50,6 +50,11 @@ function viewOf(piece: Uint8Array | string): Buffer {
     : Buffer.from(piece.buffer, piece.byteOffset, piece.length)
 }
 
+/** Whether a line is empty or only white space. */
+export function isBlank(line: Uint8Array): boolean {
+  return line.every(byte => byte === 32 || byte === 9 || byte === 13)
+}
+
 // --- Whole files ----------------------------------------------------------------------------------------------------
 
 /** Without a mark, each line ended by LF, but for the last if it has no end. Throws UnreadableText. */
@@ -148,29 +153,49 @@ export async function* linesOf(source: Source, options: LineOptions): AsyncGener
   const encoded = await opened(source, encodingOf)
   const text = encoded.found === 'utf-8' ? withoutMark(encoded.all) : decoded(encoded.all, encoded.found)
   // In text that knows LF, CR alone is a character of a line: programs that show their progress write it.
-  const lines = await opened(text, (head, isWhole) => {
+  const lines = await opened(text, (head, isWhole, seenBytes) => {
     const first = head.subarray(0, lineBytesMax + 2)
-    if (first.includes(10)) return 'lf'
+    if (first.includes(10, seenBytes)) return 'lf'
     if (!isWhole && head.length < lineBytesMax + 2) return null
     return first.includes(13) ? 'cr' : 'lf'
   })
   yield* split(lines.found === 'lf' ? lines.all : withLf(lines.all), options)
 }
 
+/** Like `linesOf`, for lines that must be text. Also throws UnreadableText for a line that is not UTF-8. */
+export async function* textLinesOf(source: Source, lineBytesMax: number): AsyncGenerator<string> {
+  let number = 0
+  for await (const lines of linesOf(source, { lineBytesMax }))
+    for (const line of lines) {
+      number++
+      if (!isUtf8(line)) throw new UnreadableText(`line ${number} is not UTF-8: save it as UTF-8`)
+      yield line.toString()
+    }
+}
+
 /** Reads until `decide` knows, and answers all of it again. `isWhole`: there is no more. */
 async function opened<T>(
   source: Source,
-  decide: (head: Buffer, isWhole: boolean) => T | null,
+  decide: (head: Buffer, isWhole: boolean, seenBytes: number) => T | null,
 ): Promise<{ found: T; all: AsyncGenerator<Buffer> }> {
   const pieces = source[Symbol.asyncIterator]()
-  let head = Buffer.alloc(0)
+  let store = Buffer.alloc(0)
+  let head = store
   let found: T | null = null
   let isWhole = false
   while (found === null) {
     const next = await pieces.next()
     isWhole = next.done === true
-    if (!isWhole) head = Buffer.concat([head, viewOf(next.value)])
-    found = decide(head, isWhole)
+    const seenBytes = head.length
+    if (!isWhole) {
+      const piece = viewOf(next.value)
+      const bytes = seenBytes + piece.length
+      // Doubling keeps the cost linear when the first line is long.
+      if (bytes > store.length) store = Buffer.concat([head], 2 * bytes)
+      piece.copy(store, seenBytes)
+      head = store.subarray(0, bytes)
+    }
+    found = decide(head, isWhole, seenBytes)
   }
   async function* all(): AsyncGenerator<Buffer> {
     try {
@@ -253,7 +278,8 @@ async function* split(source: AsyncIterable<Buffer>, options: LineOptions): Asyn
     if (from === piece.length) continue
     const last = piece.subarray(from)
     begunBytes += last.length
-    begun = begunBytes > lineBytesMax + 1 ? [last.subarray(-1)] : [...begun, last]
+    if (begunBytes > lineBytesMax + 1) begun = [last.subarray(-1)]
+    else begun.push(last)
     if (begunBytes > countedBytesMax) throw new LineTooLarge(count + 1, begunBytes, lineBytesMax)
   }
   if (begunBytes > 0 && !isCut()) yield [lineFrom(Buffer.alloc(0))]

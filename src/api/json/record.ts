@@ -1,7 +1,8 @@
-/** Records in JSON, an object a line: what `produce --json` and HTTP take, and `consume -o json` prints. */
+/** The JSON form of a record, one object per line. `produce --json` and HTTP read it, and `consume -o json` prints it. */
 import { bytesOfJson, type JsonBytes, jsonOf } from './bytes.ts'
+import { keepJsonText } from './fields.ts'
 
-/** What a producer says of a record. */
+/** The parts of a record that a producer supplies. */
 export interface GivenRecord {
   readonly value: Buffer
   readonly key: Buffer | undefined
@@ -9,7 +10,7 @@ export interface GivenRecord {
   readonly type: number
 }
 
-/** A record as it is read. */
+/** A record as a consumer receives it. */
 export interface ReadRecord {
   readonly partition: number
   readonly offset: number
@@ -20,40 +21,60 @@ export interface ReadRecord {
   readonly timestampMs: number
 }
 
-/** A line that is no record; the message says why, and what is accepted. */
+/** A line is not a valid record. The message says why and what is expected. */
 export class NoRecord extends Error {
   override readonly name = 'NoRecord'
+  readonly why: string
+
+  constructor(why: string) {
+    super(`${why}; expected ${recordForm}`)
+    this.why = why
+  }
 }
 
-const accepted =
-  '{"value": …, "key": …, "headers": {name: …}, "type": number}, where … is a text or {"base64": "…"}, of a header also a list'
+export const recordFields: readonly string[] = ['value', 'key', 'headers', 'type']
+/** `consume -o json` adds these. The stream assigns them again, so they are dropped without a warning. */
+const consumedFields = [...recordFields, 'partition', 'offset', 'timestamp']
+
+export const recordForm =
+  '{"value": …, "key": …, "headers": {"name": "…"}, "type": 0}, of which only value is required'
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-const refuse = (why: string): never => {
-  throw new NoRecord(`${why}; accepted is ${accepted}`)
+const reject = (why: string): never => {
+  throw new NoRecord(why)
 }
 
-/** Throws NoRecord. */
-export function recordOfJson(line: Uint8Array): GivenRecord {
+const isObject = (given: unknown): given is Record<string, unknown> =>
+  typeof given === 'object' && given !== null && !Array.isArray(given)
+
+/** Throws NoRecord. `onIgnored` receives the name of each field that has no effect. */
+export function recordOfJson(line: Uint8Array, onIgnored?: (name: string) => void): GivenRecord {
+  let text: string
   let given: unknown
   try {
-    given = JSON.parse(utf8.decode(line))
+    text = utf8.decode(line)
+    given = JSON.parse(text)
   } catch (error) {
-    return refuse(error instanceof SyntaxError ? error.message : 'it is not UTF-8')
+    return reject(error instanceof SyntaxError ? error.message : 'it is not UTF-8')
+  }
+  if (isObject(given)) {
+    if (!keepJsonText(given, text, ['key', 'value'])) reject('it is nested too deeply')
+    const known = 'offset' in given ? consumedFields : recordFields
+    if (onIgnored !== undefined) for (const name in given) if (!known.includes(name)) onIgnored(name)
   }
   return recordOf(given)
 }
 
-/** Of a line that was parsed already. Throws NoRecord. */
+/** Converts a line that is already parsed. Throws NoRecord. */
 export function recordOf(given: unknown): GivenRecord {
-  if (typeof given !== 'object' || given === null || Array.isArray(given)) return refuse('it is no object')
-  const { value, key, headers = {}, type = 0 } = given as Record<string, unknown>
-  if (value === undefined) refuse('it has no value')
+  if (!isObject(given)) return reject('it is not a JSON object')
+  const { value, key, headers = {}, type = 0 } = given
+  if (value === undefined) reject('it has no value')
   if (typeof type !== 'number' || !Number.isInteger(type) || type < 0 || type > 0xffff_ffff)
-    return refuse('its type is no 32-bit number')
-  if (typeof headers !== 'object' || headers === null) return refuse('its headers are no object')
+    return reject('its type is not an unsigned 32-bit integer')
+  if (typeof headers !== 'object' || headers === null) return reject('its headers are not an object')
   const bytesOf = (each: unknown, what: string): Buffer =>
-    bytesOfJson(each) ?? refuse(`its ${what} is no bytes`)
+    bytesOfJson(each) ?? reject(`its ${what} is neither a string nor valid {"base64": "…"}`)
   return {
     // In a compacted stream an empty value deletes its key, and other tools write that as null.
     value: bytesOf(value ?? '', 'value'),
@@ -63,7 +84,7 @@ export function recordOf(given: unknown): GivenRecord {
   }
 }
 
-/** A list of [name, value] keeps an order that an object would not. */
+/** Headers may also be a list of [name, value], which preserves their order. */
 function headerPairs(headers: object): (readonly [name: string, value: unknown])[] {
   if (!Array.isArray(headers))
     return Object.entries(headers).flatMap(([name, each]) =>
@@ -72,11 +93,11 @@ function headerPairs(headers: object): (readonly [name: string, value: unknown])
   return headers.map((pair: unknown) =>
     Array.isArray(pair) && pair.length === 2 && typeof pair[0] === 'string'
       ? ([pair[0], pair[1]] as const)
-      : refuse('its headers are no list of [name, value]'),
+      : reject('its headers are not a list of [name, value]'),
   )
 }
 
-/** A record as a line of JSON; what `recordOfJson` takes back. */
+/** The inverse of `recordOfJson`. */
 export function recordJson(record: ReadRecord): Record<string, unknown> {
   const headers = new Map<string, JsonBytes[]>()
   for (const [name, value] of record.headers) headers.set(name, [...(headers.get(name) ?? []), jsonOf(value)])
@@ -91,7 +112,7 @@ export function recordJson(record: ReadRecord): Record<string, unknown> {
   }
 }
 
-/** A name that comes once is as most people write it. */
+/** A header that occurs once is written without a list. */
 function oneOrMany([name, values]: [string, JsonBytes[]]): [string, JsonBytes | JsonBytes[]] {
   return [name, values.length === 1 ? values[0]! : values]
 }

@@ -1,4 +1,6 @@
 import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
+import { keepJsonText, type OnIgnoredField } from '../../api/json/fields.ts'
+import { recordFields } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
 
 /**
@@ -85,72 +87,127 @@ export interface FenceLine {
   readonly detect: readonly string[]
 }
 
-const types = ['string', 'hash', 'list', 'set', 'zset'] as const
 const isCount = (each: unknown) => Number.isSafeInteger(each) && (each as number) >= 0
 const isBytes = (each: unknown) => bytesOfJson(each) !== null
 const isPair = (each: unknown) => Array.isArray(each) && each.length === 2 && each.every(isBytes)
 const isField = (each: unknown) =>
   isPair(each) || (Array.isArray(each) && each.length === 3 && isPair(each.slice(0, 2)) && isCount(each[2]))
-const isAbsentOr = (check: (each: unknown) => boolean) => (each: unknown) => each === undefined || check(each)
+const isName = (each: unknown) => typeof each === 'string'
+const areNames = (each: unknown) => Array.isArray(each) && each.every(isName)
 
-/** Throws INVALID_ARGUMENT, with the line's number. What a record holds beside its place is read by `recordOf`. */
-export function lineOf(text: string, number: number): Line {
-  const refuse = (accepted: string): never => {
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}`, accepted })
+/** How a field is checked, and what an error says is expected. */
+type Form = readonly [check: (each: unknown) => boolean, expected: string]
+type Forms = Readonly<Record<string, Form>>
+
+const optional = ([check, expected]: Form): Form => [each => each === undefined || check(each), expected]
+const name: Form = [isName, 'a string']
+const names: Form = [areNames, 'a list of strings']
+const count: Form = [isCount, 'a non-negative integer']
+const bytes: Form = [isBytes, 'a string or {"base64": "…"}']
+const degrees: Form = [Number.isFinite, 'a number']
+const flag = optional([each => each === true, 'true'])
+const listOf = (isElement: (each: unknown) => boolean, what: string): Form => [
+  each => Array.isArray(each) && each.length > 0 && each.every(isElement),
+  `a non-empty list of ${what}`,
+]
+/** For the fields that `recordOf` and `applyTtl` check. */
+const checkedElsewhere: Form = [() => true, '']
+const expiry = { expires_at_ms: optional(count), ttl: checkedElsewhere }
+const record = { stream: name, ...Object.fromEntries(recordFields.map(each => [each, checkedElsewhere])) }
+const keyWith = (value: Form, more = flag): Forms => ({ key: bytes, type: name, value, more, ...expiry })
+
+function isOffset(each: unknown): boolean {
+  const { stream, partition, offset } = (each ?? {}) as Record<string, unknown>
+  return isName(stream) && isCount(partition) && isCount(offset)
+}
+
+const keyForms: ReadonlyMap<unknown, Forms> = new Map([
+  ['string', keyWith(bytes, [each => each === undefined, 'no such field for a string'])],
+  ['hash', keyWith(listOf(isField, '["field", "value"] pairs'))],
+  ['list', keyWith(listOf(isBytes, 'strings'))],
+  ['set', keyWith(listOf(isBytes, 'strings'))],
+  ['zset', keyWith(listOf(isPair, '["member", "score"] pairs of strings'))],
+])
+
+const forms = {
+  stream: { stream: name, partitions: count, compact_after_ms: optional(count) },
+  partition: {
+    stream: name,
+    stream_id: count,
+    partition: count,
+    start: count,
+    end: count,
+    last_ms: count,
+    compacted: flag,
+  },
+  copiedRecord: {
+    ...record,
+    partition: count,
+    offset: count,
+    timestamp: [each => typeof each === 'string' && !Number.isNaN(Date.parse(each)), 'an ISO 8601 time'],
+  },
+  appendedRecord: { ...record, partition: optional(count) },
+  fence: { fence: name, namespace: bytes, events: name, area: names, detect: names },
+  group: {
+    group: bytes,
+    offsets: [each => Array.isArray(each) && each.every(isOffset), 'a list of {stream, partition, offset}'],
+  },
+  place: { namespace: bytes, place: bytes, latitude: degrees, longitude: degrees, ...expiry },
+  unknownType: { type: [() => false, `one of ${[...keyForms.keys()].join(', ')}`] },
+} as const satisfies Readonly<Record<string, Forms>>
+
+function formsOf(line: Record<string, unknown>): Forms | null {
+  if ('stream' in line) {
+    if ('partitions' in line) return forms.stream
+    if ('start' in line) return forms.partition
+    return 'offset' in line ? forms.copiedRecord : forms.appendedRecord
+  }
+  if ('fence' in line) return forms.fence
+  if ('group' in line) return forms.group
+  if ('place' in line) return forms.place
+  if (!('key' in line)) return null
+  line.type ??= 'string'
+  return keyForms.get(line.type) ?? forms.unknownType
+}
+
+/** Throws INVALID_ARGUMENT with the line's number. Fields that have no effect are removed and passed to `onIgnored`. */
+export function lineOf(text: string, number: number, onIgnored?: OnIgnoredField): Line {
+  const reject = (accepted: string, detail = ''): never => {
+    throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}${detail}`, accepted })
   }
   let line: Record<string, unknown>
   try {
     line = JSON.parse(text) as typeof line
-  } catch {
-    return refuse('a JSON object')
+  } catch (error) {
+    return reject('one JSON object per line', ` (${(error as Error).message})`)
   }
-  if (typeof line !== 'object' || line === null || Array.isArray(line)) return refuse('a JSON object')
-  const expect = (checks: Readonly<Record<string, (each: unknown) => boolean>>, what: string) => {
-    const wrong = Object.keys(checks).filter(name => !checks[name]!(line[name]))
-    if (wrong.length > 0)
-      refuse(`${what} with another ${wrong.join(', ')} (docs/reference/backup-format.md has the forms)`)
-  }
-  const isName = (each: unknown) => typeof each === 'string'
-  if ('stream' in line) {
-    if ('partitions' in line)
-      expect({ stream: isName, partitions: isCount, compact_after_ms: isAbsentOr(isCount) }, 'a stream')
-    else if ('start' in line) {
-      const counts = {
-        stream_id: isCount,
-        partition: isCount,
-        start: isCount,
-        end: isCount,
-        last_ms: isCount,
-        compacted: isAbsentOr(each => each === true),
-      }
-      expect({ stream: isName, ...counts }, 'a partition')
-    } else if ('offset' in line) {
-      const isTime = (each: unknown) => isName(each) && !Number.isNaN(Date.parse(each as string))
-      expect({ stream: isName, partition: isCount, offset: isCount, timestamp: isTime }, 'a record')
-    } else expect({ stream: isName, partition: isAbsentOr(isCount) }, 'a record')
-  } else if ('fence' in line) {
-    const areNames = (each: unknown) => Array.isArray(each) && each.every(isName)
-    expect({ fence: isName, namespace: isBytes, events: isName, area: areNames, detect: areNames }, 'a fence')
-  } else if ('group' in line) {
-    const isOffset = (each: unknown) => {
-      const { stream, partition, offset } = (each ?? {}) as Record<string, unknown>
-      return isName(stream) && isCount(partition) && isCount(offset)
+  if (typeof line !== 'object' || line === null || Array.isArray(line))
+    return reject('one JSON object per line')
+  const fields = formsOf(line) ?? reject('an object with the field key, stream, place, fence or group')
+  const hasElements = !('stream' in line) && line.type !== 'string'
+  if (!keepJsonText(line, text, hasElements ? ['key'] : ['key', 'value'])) reject('less deeply nested JSON')
+  for (const field in fields)
+    if (!fields[field]![0](line[field])) reject(fields[field]![1], `, field "${field}"`)
+  for (const field in line)
+    if (!Object.hasOwn(fields, field)) {
+      onIgnored?.(field, number)
+      // Callers tell the kinds of lines apart by their fields.
+      delete line[field]
     }
-    expect({ group: isBytes, offsets: each => Array.isArray(each) && each.every(isOffset) }, 'a group')
-  } else if ('place' in line) {
-    const numbers = { latitude: Number.isFinite, longitude: Number.isFinite }
-    expect({ namespace: isBytes, place: isBytes, ...numbers, expires_at_ms: isAbsentOr(isCount) }, 'a place')
-  } else if ('key' in line) {
-    line.type ??= 'string'
-    const isElement = line.type === 'hash' ? isField : line.type === 'zset' ? isPair : isBytes
-    const isValue = (each: unknown) =>
-      line.type === 'string' ? isBytes(each) : Array.isArray(each) && each.length > 0 && each.every(isElement)
-    const isType = (each: unknown) => types.includes(each as (typeof types)[number])
-    const isMore = isAbsentOr(each => each === true && line.type !== 'string')
-    expect(
-      { key: isBytes, type: isType, value: isValue, expires_at_ms: isAbsentOr(isCount), more: isMore },
-      'a key',
+  if ('ttl' in line && !applyTtl(line))
+    reject(
+      'a positive number of seconds, or -1 for no expiry, and no expires_at_ms beside it',
+      ', field "ttl"',
     )
-  } else refuse('an object with key, place, fence, stream or group')
   return line as unknown as Line
+}
+
+/** Converts `ttl`, in seconds from now, to `expires_at_ms`. Returns false if it is invalid. */
+function applyTtl(line: Record<string, unknown>): boolean {
+  const seconds = typeof line.ttl === 'string' ? Number(line.ttl) : line.ttl
+  // Redis's TTL command reports -1 for a key that does not expire.
+  if (seconds === null || seconds === -1) return true
+  if (typeof seconds !== 'number' || !(seconds > 0) || line.expires_at_ms !== undefined) return false
+  line.expires_at_ms = Date.now() + Math.ceil(seconds * 1_000)
+  return isCount(line.expires_at_ms)
 }

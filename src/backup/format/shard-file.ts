@@ -137,7 +137,7 @@ async function* linesOfFile(directory: string, file: string): AsyncGenerator<str
 }
 
 /** Not readline's: it ends lines at U+2028 too, which JSON has as it is. */
-export async function* linesIn(chunks: AsyncIterable<Uint8Array | string>): AsyncGenerator<string> {
+async function* linesIn(chunks: AsyncIterable<Uint8Array | string>): AsyncGenerator<string> {
   const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   let pieces: string[] = []
   for await (const chunk of chunks) {

@@ -1,5 +1,6 @@
 import { bytesOfJson, type JsonBytes, jsonOf } from '../../api/json/bytes.ts'
-import { type GivenRecord, NoRecord, recordOf } from '../../api/json/record.ts'
+import type { OnIgnoredField } from '../../api/json/fields.ts'
+import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import {
@@ -7,6 +8,7 @@ import {
   type FenceLine,
   type GroupLine,
   type KeyLine,
+  type Line,
   lineOf,
   type PartitionLine,
   type PlaceLine,
@@ -115,12 +117,13 @@ export class WriteBack {
     return this.calls.firstUnwritten(this.line + 1)
   }
 
-  async write(lines: AsyncIterable<string>): Promise<void> {
+  async write(lines: AsyncIterable<string>, onIgnored?: OnIgnoredField): Promise<void> {
     let unreadable: unknown = null
     try {
       for await (const text of lines) {
         if (this.calls.failure !== null) break
-        if (text !== '') await this.one(text, this.line + 1)
+        const number = this.line + 1
+        if (text.trim() !== '') await this.one(lineOf(text, number, onIgnored), number, text.length)
         this.line++
       }
       if (this.openKey !== null && this.calls.failure === null) throw this.missingRest(this.line + 1)
@@ -137,9 +140,7 @@ export class WriteBack {
     if (unreadable !== null) throw unreadable
   }
 
-  private async one(text: string, number: number): Promise<void> {
-    const line = lineOf(text, number)
-    const size = text.length
+  private async one(line: Line, number: number, size: number): Promise<void> {
     const isDone = number < this.fromLine
     if (!('stream' in line) && 'key' in line) return isDone ? undefined : await this.key(line, number, size)
     if ('place' in line) return isDone ? undefined : await this.place(line, number, size)
@@ -259,7 +260,10 @@ export class WriteBack {
       return recordOf(line)
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}`, accepted: error.message })
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `line ${number} (${error.why})`,
+        accepted: recordForm,
+      })
     }
   }
 

@@ -1,10 +1,11 @@
 /** `import`: JSON lines of `export`, of a backup, or of other tools, or the keys of a Redis, into a cluster. */
 import { createReadStream } from 'node:fs'
-import { linesIn } from '../../backup/format/shard-file.ts'
+import { ignoredFieldWarner } from '../../api/json/fields.ts'
 import { restoreFences, restoreGroup } from '../../backup/restore/restore.ts'
 import type { WriteTarget } from '../../backup/restore/write-back.ts'
 import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { textLinesOf } from '../../lib/saved-text.ts'
 import { connectionOptions, type Nodes, outputOption, timeoutOption, withNodes } from '../core/connection.ts'
 import { countText, printAnswer } from '../core/print.ts'
 import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
@@ -14,6 +15,8 @@ import { importRedis, isRedisUrl } from './import-redis.ts'
 import { stagingOf, targetOf } from './restore.ts'
 
 const stepMs = 60_000
+/** Fits the largest value even if JSON needs six characters for each byte. */
+const lineBytesMax = 64 * 2 ** 20
 
 export const importVerb: Verb = {
   path: ['import'],
@@ -106,7 +109,11 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
     fromLine,
   )
   try {
-    await writer.write(linesIn(sourceOf(input.positionals[0], shell)))
+    const lines = textLinesOf(sourceOf(input.positionals[0], shell), lineBytesMax)
+    await writer.write(
+      lines,
+      ignoredFieldWarner(text => shell.stderr.write(text)),
+    )
   } catch (error) {
     if (writer.nextLine > 1)
       shell.stderr.write(

@@ -3,11 +3,12 @@
  * partition has one batch under way, so that nothing is appended behind one that failed.
  */
 import { createReadStream, fstatSync, statSync } from 'node:fs'
+import { ignoredFieldWarner } from '../../api/json/fields.ts'
 import type { GivenRecord } from '../../api/json/record.ts'
 import type { Client } from '../../client/client.ts'
 import { Partitions } from '../../client/streams/partitions.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
-import { LineTooLarge, linesOf } from '../../lib/saved-text.ts'
+import { isBlank, LineTooLarge, linesOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import { encodeBatch, produceLimits } from '../../node/streams/batch.ts'
 import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
@@ -213,10 +214,10 @@ class Producing {
     // Two more bytes say how long a value is that is not empty.
     const room = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
     if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: room }
+    const onIgnored = ignoredFieldWarner(text => this.shell.stderr.write(text))
     const read = (line: Buffer, number: number) => {
-      // Editors leave some at the end.
-      if (line.length === 0) return null
-      const own = recordOfLine(line, number)
+      if (isBlank(line)) return null
+      const own = recordOfLine(line, number, onIgnored)
       const record = { ...own, key: own.key ?? common.key, headers: [...common.headers, ...own.headers] }
       try {
         if (line.length > recordBytesMax / 2) storedBytes(record)

@@ -1,4 +1,5 @@
 /** Records as people write them on a command line. */
+import type { OnIgnoredField } from '../../api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordOfJson } from '../../api/json/record.ts'
 import { UsageError } from '../core/shell.ts'
 
@@ -14,9 +15,9 @@ export function headersOf(text: string): { name: string; value: Buffer }[] {
 }
 
 /** One line of `produce --json`. Throws UsageError, with the line's number. */
-export function recordOfLine(line: Buffer, number: number): GivenRecord {
+export function recordOfLine(line: Buffer, number: number, onIgnored?: OnIgnoredField): GivenRecord {
   try {
-    return recordOfJson(line)
+    return recordOfJson(line, name => onIgnored?.(name, number))
   } catch (error) {
     if (error instanceof NoRecord) throw new UsageError([`line ${number}: ${error.message}`])
     throw error

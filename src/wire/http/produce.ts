@@ -4,8 +4,9 @@
  * are there.
  */
 import xxhash from 'xxhash-wasm'
-import { type GivenRecord, NoRecord, recordOfJson } from '../../api/json/record.ts'
+import { type GivenRecord, NoRecord, recordForm, recordOfJson } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { isBlank } from '../../lib/saved-text.ts'
 import type { Produced, StreamService } from '../../node/ports.ts'
 import { packBatch, partitionOfKey, produceLimits } from '../../node/streams/batch.ts'
 import type { ServerOptions } from '../shared/options.ts'
@@ -103,7 +104,7 @@ function linesOf(body: Buffer): GivenRecord[] {
     const line = body.subarray(from, end)
     from = end + 1
     number++
-    if (line.length === 0 || (line.length === 1 && line[0] === 0x0d)) continue
+    if (isBlank(line)) continue
     if (records.length >= produceLimits.recordsMax)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'body',
@@ -113,7 +114,10 @@ function linesOf(body: Buffer): GivenRecord[] {
       records.push(recordOfJson(line))
     } catch (error) {
       if (!(error instanceof NoRecord)) throw error
-      throw new RoundhouseError('INVALID_ARGUMENT', { what: `line ${number}`, accepted: error.message })
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `line ${number} (${error.why})`,
+        accepted: recordForm,
+      })
     }
   }
   return records

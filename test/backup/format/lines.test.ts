@@ -20,6 +20,36 @@ describe('a line', () => {
     assert.deepEqual(lineOf('{"key":"a","value":"1"}', 1), { key: 'a', value: '1', type: 'string' })
   })
 
+  it('stores a value or key that is not a string as its exact JSON text', () => {
+    for (const json of ['12345678901234567890', '1.50', 'false', '[1, {"a":2}]', '{"base64":"YQ==","n":1}']) {
+      const text = `{"key": 7, "value": ${json} }`
+      assert.deepEqual(lineOf(text, 1), { key: '7', value: json, type: 'string' })
+      assert.deepEqual(lineOf(`{"stream":"s","value":${json}}`, 1), { stream: 's', value: json })
+    }
+    assert.throws(() => lineOf(`{"key":"a","value":${'['.repeat(9_999)}${']'.repeat(9_999)}}`, 1), /nested/)
+  })
+
+  it('expires after its ttl in seconds', t => {
+    t.mock.method(Date, 'now', () => 1_000)
+    const expiryOf = (fields: string, start = '"key":"a","value":"1"') =>
+      (lineOf(`{${start},${fields}}`, 4) as { expires_at_ms?: number }).expires_at_ms
+    const ttls = ['60', '"60"', '0.5', '-1', 'null']
+    assert.deepEqual(
+      ttls.map(ttl => expiryOf(`"ttl":${ttl}`)),
+      [61_000, 61_000, 1_500, undefined, undefined],
+    )
+    assert.equal(expiryOf('"ttl":1', '"namespace":"n","place":"p","latitude":1,"longitude":2'), 2_000)
+    for (const bad of ['0', '-2', '"1h"', 'true', '1e99', '1,"expires_at_ms":5'])
+      assert.throws(() => expiryOf(`"ttl":${bad}`), /line 4, field "ttl"/, bad)
+  })
+
+  it('reports the fields that have no effect, which cannot change its kind', () => {
+    const ignored: string[] = []
+    for (const text of whole) lineOf(text, 1, name => ignored.push(name))
+    const line = lineOf('{"stream":"s","value":"v","place":"Rome","ttl":5}', 1, name => ignored.push(name))
+    assert.deepEqual([line, ignored], [{ stream: 's', value: 'v' }, ['place', 'ttl']])
+  })
+
   it('of any other form is refused with its number, and nothing else happens', () => {
     const random = new Prng(7)
     const pieces = [

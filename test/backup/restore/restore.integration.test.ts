@@ -212,13 +212,25 @@ describe('a restore', () => {
       { stream: 'orders', value: 'once', partition: 0 },
     ]
     const text = good.map(line => `${JSON.stringify(line)}\n`).join('')
-    await writeFile(file, `${text}{"key": "b", "value": 1}\n`)
+    await writeFile(file, `${text}{"key": "b", "value": null}\n`)
     const { err } = await attempt(to, 'import', file)
-    assert.match(err, /line 3: accepted is a key with another value/)
+    assert.match(err, /line 3, field "value": .* a string/)
     assert.match(err, /--from-line 3 goes on there/)
     await writeFile(file, `${text}{"key": "b", "value": "2"}\n`)
     assert.match(await run(to, 'import', file, '--from-line', '3'), /^imported: 1 key, 0 places, 0 records/)
     assert.equal((await target.streams.describe('orders')).parts[0]!.end, 7)
+  })
+
+  it('`import` reads a handwritten file: UTF-16, blank lines, JSON values, ttl and unknown fields', async () => {
+    await clear(target)
+    const file = join(home, 'handwritten.jsonl')
+    const lines = ['{"key":"a","value":{"n": 1},"ttl":600,"note":1}', ' ', '{"key":"b","value":2,"note":2}']
+    await writeFile(file, Buffer.from(`\ufeff${lines.join('\r\n')}`, 'utf16le'))
+    const { exit, err } = await attempt(to, 'import', file)
+    assert.deepEqual([exit, err.match(/"note"/g)], [0, ['"note"']])
+    assert.deepEqual([await target.get('a'), await target.get('b')], ['{"n": 1}', '2'])
+    const ttl = Number(await target.run('TTL', 'a'))
+    assert.ok(ttl > 0 && ttl <= 600, String(ttl))
   })
 
   it('`import` shows a long key when it is whole, and nothing of it where its lines are cut off', async () => {
@@ -234,7 +246,7 @@ describe('a restore', () => {
       const { exit, err } = await attempt(to, 'import', file)
       assert.equal(exit, 1)
       assert.match(err, /--from-line 2 goes on there/)
-      assert.match(err, /line [34]: accepted is/)
+      assert.match(err, /invalid line [34]/)
       assert.equal(await target.run('DBSIZE'), 1)
     }
     await writeFile(file, [first, next, part(['d'], expiry)].join('\n'))

@@ -112,17 +112,24 @@ describe('streams in the shell', () => {
   it('name the line that is no record', async () => {
     for (const [line, text] of [
       ['{', /line 2: /],
-      ['[]', /line 2: it is no object; accepted is \{"value"/],
+      ['[]', /line 2: it is not a JSON object; expected \{"value"/],
       ['{"key":"k"}', /line 2: it has no value/],
-      ['{"value":7}', /line 2: its value is no bytes/],
       ['{"value":"","type":-1}', /line 2: its type/],
-      ['{"value":{"base64":"no base64!"}}', /line 2: its value is no bytes/],
-      ['{"value":"","headers":["a"]}', /line 2: its headers are no list of \[name, value\]/],
+      ['{"value":{"base64":"no base64!"}}', /line 2: its value is neither a string nor valid/],
+      ['{"value":"","headers":["a"]}', /line 2: its headers are not a list of \[name, value\]/],
     ] as const) {
       const { exit, err } = await run('produce orders --json --partition 1', `{"value":"ok"}\n${line}\n`)
       assert.equal(exit, 2, line)
       assert.match(err, text)
     }
+  })
+
+  it('store JSON values as their text, skip blank lines, and warn once about each ignored field', async () => {
+    await run('stream create objects')
+    const input = '{"value":{"id":9007199254740993},"ttl":1}\n \t\n{"value":1.50,"ttl":2,"color":"red"}\n'
+    const { exit, err } = await run('produce objects --json', input)
+    assert.deepEqual([exit, err.match(/line \d+|"\w+"/g)], [0, ['line 1', '"ttl"', 'line 3', '"color"']])
+    assert.equal((await run('consume objects')).out, '{"id":9007199254740993}\n1.50\n')
   })
 
   it('may be no text in JSON but as base64', async () => {
@@ -151,12 +158,7 @@ describe('streams in the shell', () => {
     const tooLarge =
       /^2500 records were acknowledged before that\nerror: line 2501 is too large \(2,000,\d+ bytes; at most 1,04/
     for (const [line, input, code, said] of [
-      [
-        '--json',
-        `${json}{"value":7}\n${behind}`,
-        2,
-        /^2500 records .*\nerror: line 2501: its value is no bytes/,
-      ],
+      ['--json', `${json}{"key":"k"}\n${behind}`, 2, /^2500 records .*\nerror: line 2501: it has no value/],
       ['--json', `${json}{"value":"${long}"}\n${behind}`, 1, tooLarge],
       ['--key k', `${numbers.join('')}${long}\nbehind\n`, 1, tooLarge],
     ] as const) {
