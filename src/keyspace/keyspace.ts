@@ -141,7 +141,7 @@ export class Keyspace {
   deleteSome(keysMax: number): number {
     const { keys, rows } = this
     const found: (readonly [name: string, header: Header])[] = []
-    for (const [row, bytes] of rows.range(prefixes.header, endOf(prefixes.header))) {
+    for (const [row, bytes] of rows.range(prefixes.header, endOf(prefixes.header), true)) {
       if (found.length === keysMax) break
       found.push([row.slice(prefixes.header.length), decodeHeader(bytes)])
     }

@@ -10,11 +10,10 @@ import type { SessionTable } from './sessions.ts'
 import type { Hashes } from './types/hashes.ts'
 
 /**
- * Removes unreachable rows: expired keys, fields and sessions, and what deleted collections and trimmed lists left behind. No
- * reader sees a difference, but for `count`. And what takes silent members out of consumer groups: that does make a
- * difference, and is made nowhere else.
+ * Removes unreachable rows: expired keys, fields and sessions, and the elements of deleted collections and trimmed lists.
+ * Readers see no difference, except in the key count. A sweep also removes silent members from consumer groups.
  *
- * A sweep is an entry like any other and takes its share only, by rows and by bytes read.
+ * A sweep is a log entry, limited by rows and by bytes read. `shard/sweep-scheduler.ts` decides its time and size.
  */
 export class Sweeper {
   private readonly keys: Keys
@@ -44,8 +43,8 @@ export class Sweeper {
   nextDueMs(): number | null {
     const { rows } = this.keys
     if (this.fences.unfinished().length > 0) return 0
-    for (const _ of rows.range(prefixes.garbage, endOf(prefixes.garbage))) return 0
-    for (const [row] of rows.range(prefixes.due, endOf(prefixes.due))) return readNumberKey(row, 1)
+    for (const _ of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) return 0
+    for (const [row] of rows.range(prefixes.due, endOf(prefixes.due), true)) return readNumberKey(row, 1)
     return null
   }
 
@@ -56,7 +55,7 @@ export class Sweeper {
   sweep(rowsMax: number): number {
     const { keys } = this
     const due: string[] = []
-    for (const [row] of keys.rows.range(...dueRange(keys.logNowMs))) {
+    for (const [row] of keys.rows.range(...dueRange(keys.logNowMs), true)) {
       due.push(row)
       if (due.length >= rowsMax) break
     }
@@ -98,12 +97,12 @@ export class Sweeper {
     const isSpent = () => swept >= rowsMax || bytes > bytesMax
     while (!isSpent()) {
       let garbage: readonly [row: string, value: Uint8Array] | undefined
-      for (garbage of rows.range(prefixes.garbage, endOf(prefixes.garbage))) break
+      for (garbage of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) break
       if (garbage === undefined) return swept
       for (const [from, to] of this.garbageRanges(garbage[0].slice(1), toLatin1(garbage[1]))) {
         const gone: string[] = []
         if (isSpent()) break
-        for (const [row, value] of rows.range(from, to)) {
+        for (const [row, value] of rows.range(from, to, true)) {
           gone.push(row)
           swept++
           bytes += value.length

@@ -1,4 +1,5 @@
 import { Durations } from '../lib/durations.ts'
+import type { BackgroundBudget } from './background.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { Replica } from './replica.ts'
 
@@ -12,20 +13,32 @@ const readMs = 5_000
  *
  * A follower that nobody reads lets a few entries gather, for one heartbeat at most. Of writes over many shards each would meet
  * its shard's objects outside of the processor's cache; gathered, only the first does. To Raft that is a slow state machine.
- * Whoever reads the replica calls `catchUp` first, and so sees what it would have seen otherwise.
+ * A reader calls `catchUp` first, and so sees what it would have seen otherwise.
+ *
+ * Background entries (background.ts) are applied after all others of a turn, as far as the turn's budget allows.
  */
 export class Applier {
   private readonly options: HostOptions
   private readonly loop: Loop
   private readonly onProgress: (replica: Replica) => void
+  private readonly budget: BackgroundBudget
+  /** Replicas whose next entry is background work, in the order in which they reached it. */
+  private readonly deferred = new Set<Replica>()
+  private areLeadersFirst = true
   /** Entries since the start. */
   count = 0
   /** Of one replica's entries that were applied together. */
   readonly durations = new Durations()
 
-  constructor(options: HostOptions, loop: Loop, onProgress: (replica: Replica) => void) {
+  constructor(
+    options: HostOptions,
+    loop: Loop,
+    budget: BackgroundBudget,
+    onProgress: (replica: Replica) => void,
+  ) {
     this.options = options
     this.loop = loop
+    this.budget = budget
     this.onProgress = onProgress
   }
 
@@ -35,10 +48,44 @@ export class Applier {
     for (const replica of dirty) {
       if (replica.halted !== null || replica.isInstalling) continue
       const isThrough =
-        (this.mayGather(replica, nowMs) && !isDue(replica)) || this.apply(replica, nowMs + applyBudgetMs)
-      replica.serveReads()
-      if (replica.halted === null && (!isThrough || replica.raft.hasReady())) this.loop.touch(replica)
+        (this.mayGather(replica, nowMs) && !isDue(replica)) ||
+        this.apply(replica, nowMs + applyBudgetMs, null)
+      this.finish(replica, isThrough)
     }
+    if (this.isBehind) this.applyDeferred()
+  }
+
+  /** Committed background entries are waiting for a later turn. */
+  get isBehind(): boolean {
+    return this.deferred.size > 0
+  }
+
+  forget(replica: Replica): void {
+    this.deferred.delete(replica)
+  }
+
+  private applyDeferred(): void {
+    // Clients wait behind the entries of leaders. Leaders and followers go first in alternate turns, so that a backlog
+    // of followers delays a leader by one turn at most, and followers do not starve.
+    const rank = (replica: Replica) => Number(replica.isLeader !== this.areLeadersFirst)
+    for (const replica of [...this.deferred].sort((a, b) => rank(a) - rank(b))) {
+      if (this.budget.isSpent) break
+      this.deferred.delete(replica)
+      if (replica.halted !== null || replica.isInstalling) continue
+      this.finish(replica, this.apply(replica, this.options.clock.now() + applyBudgetMs, this.budget))
+      // The checkpointer must see what was applied, also if the replica was not dirty in this turn.
+      this.loop.touch(replica)
+    }
+    this.areLeadersFirst = !this.areLeadersFirst || !this.isBehind
+    if (this.isBehind) this.loop.wake()
+  }
+
+  private finish(replica: Replica, isThrough: boolean): void {
+    replica.serveReads()
+    if (replica.halted !== null) return
+    const isDeferred = !isThrough && replica.isAtBackground
+    if (isDeferred) this.deferred.add(replica)
+    if ((!isThrough && !isDeferred) || replica.raft.hasReady()) this.loop.touch(replica)
   }
 
   /** Somebody is about to read the replica's rows or changes. */
@@ -48,7 +95,7 @@ export class Applier {
     replica.readAtMs = nowMs
     if (!hasGathered || replica.halted !== null || replica.isInstalling || this.loop.isStopped) return
     try {
-      this.apply(replica, Number.POSITIVE_INFINITY)
+      this.apply(replica, Number.POSITIVE_INFINITY, this.budget)
       this.loop.touch(replica)
     } catch (error) {
       // In a turn this would end the process; a reader would take it for its own failure. An entry may be half applied: the
@@ -65,12 +112,12 @@ export class Applier {
   }
 
   /** True when no entry is left. */
-  private apply(replica: Replica, untilMs: number): boolean {
+  private apply(replica: Replica, untilMs: number, budget: BackgroundBudget | null): boolean {
     if (!replica.hasCommitted) return true
     const { clock } = this.options
     const before = replica.appliedIndex
     const beganMs = clock.now()
-    const isThrough = replica.applyCommitted(untilMs)
+    const isThrough = replica.applyCommitted(untilMs, budget)
     if (replica.appliedIndex > before) {
       this.durations.observe('', clock.now() - beganMs)
       this.count += replica.appliedIndex - before

@@ -2,6 +2,7 @@ import { RoundhouseError } from '../errors.ts'
 import { Durations, longDurationBoundsMs } from '../lib/durations.ts'
 import type { Message } from '../raft/types.ts'
 import { Applier } from './applier.ts'
+import { BackgroundBudget } from './background.ts'
 import { Checkpointer } from './checkpointer.ts'
 import type { Member } from './configuration.ts'
 import { Elections } from './elections.ts'
@@ -15,6 +16,7 @@ import { nodeUncommittedBytesMax, type Replica, type UncommittedRoom } from './r
 import { type Quarantined, Replicas, type Unreadable } from './replicas.ts'
 import { SnapshotReceiver } from './snapshot-receiver.ts'
 import { Snapshotter } from './snapshotter.ts'
+import { SweepScheduler } from './sweep-scheduler.ts'
 
 /**
  * The loop that drives all replicas of a node. It has no clock and no I/O of its own: frames, completions, callers and
@@ -30,6 +32,7 @@ export class Host implements Loop {
   readonly snapshotReceiver: SnapshotReceiver
   readonly checkpointer: Checkpointer
   readonly applier: Applier
+  readonly background: BackgroundBudget
   dirty = new Set<Replica>()
   isStopped = false
   private readonly options: HostOptions
@@ -38,6 +41,7 @@ export class Host implements Loop {
   private readonly replicas: Replicas
   private readonly recovery: Recovery
   private readonly elections: Elections
+  private readonly sweeps: SweepScheduler
   private readonly ready: ReadyHandler
   private progressed = new Set<Replica>()
   private inbox: { readonly from: string; readonly message: Message }[] = []
@@ -87,7 +91,9 @@ export class Host implements Loop {
     })
     this.journal = journal
     this.replicas = replicas
-    this.applier = new Applier(options, this, onProgress)
+    this.background = new BackgroundBudget(options.clock, () => this.wake())
+    this.sweeps = new SweepScheduler(options.clock, this)
+    this.applier = new Applier(options, this, this.background, onProgress)
     this.elections = new Elections(options, this, replicas, journal)
     this.checkpointer = new Checkpointer(options, this.limits, this, replicas, snapshotter)
     this.ready = new ReadyHandler({
@@ -160,6 +166,8 @@ export class Host implements Loop {
     const destroyed = this.replicas.destroy(id)
     if (replica !== undefined) {
       this.elections.forget(replica)
+      this.sweeps.forget(replica)
+      this.applier.forget(replica)
       this.snapshotter.forget(replica)
       this.snapshotReceiver.forget(replica)
     }
@@ -254,12 +262,9 @@ export class Host implements Loop {
     this.elections.isStandingDown = true
   }
 
-  /** A leader's housekeeping, once every cleanup_interval. */
+  /** Makes every leader sweep until nothing is due. Called once per cleanup_interval. */
   sweep(): void {
-    for (const replica of this.all()) {
-      replica.sweep()
-      if (replica.raft.hasReady()) this.touch(replica)
-    }
+    for (const replica of this.all()) if (replica.isLeader) this.sweeps.request(replica)
   }
 
   /** Settles everybody who waits, and resolves when no write is in flight any more: the ports may then be closed. */
@@ -267,6 +272,7 @@ export class Host implements Loop {
     this.isStopped = true
     const error = new RoundhouseError('SHUTTING_DOWN', {})
     for (const replica of this.all()) replica.close(error)
+    this.background.stop()
     // No turn comes any more: what is complete already is noted here.
     for (const work of this.completions.splice(0)) work()
     if (this.isBusy) await new Promise<void>(resolve => (this.onQuiet = resolve))
@@ -299,6 +305,7 @@ export class Host implements Loop {
 
   private turn(): void {
     this.counters.turns++
+    this.background.beginTurn()
     this.stepInbox()
     const completions = this.completions
     this.completions = []
@@ -306,6 +313,7 @@ export class Host implements Loop {
     this.elections.replaceDeadLeaders()
     const isTick = this.isTickDue
     if (isTick) this.tickAll()
+    this.sweeps.propose(this.applier.isBehind)
     // A checkpoint may end after its replica was destroyed, whose entries have left the journal by then.
     const dirty = [...this.dirty]
       .filter(each => this.replicas.get(each.id) === each)
@@ -327,6 +335,7 @@ export class Host implements Loop {
     this.ready.sendFrames()
     this.journal.write()
     this.applier.run(dirty, replica => isTick && this.isTickOf(replica))
+    this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
     this.checkpointer.startNext(isTick && this.ticks % this.options.raft.heartbeatTicks === 0, dirty)
     if (this.progressed.size > 0) {
@@ -376,12 +385,12 @@ export class Host implements Loop {
     this.isTickDue = false
     this.ticks++
     this.elections.tick()
+    this.sweeps.tick()
     const now = this.options.clock.now()
     const { mayCampaign } = this.elections
     for (const replica of this.all()) {
       if (replica.halted !== null) continue
       if (mayCampaign || replica.isLeader) replica.raft.tick()
-      if (replica.isSweeping) replica.sweep()
       // A leader that has not heard of a quorum steps down without a word to anybody.
       if (replica.raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
       if (replica.waitsForDeadlines) replica.expire(now)

@@ -20,6 +20,7 @@ import type { Random } from '../lib/prng.ts'
 import { type Config, type ProposeResult, productionConfig } from '../raft/raft.ts'
 import { RawNode } from '../raft/raw-node.ts'
 import type { ConfChange, Entry, HardState, Message, Snapshot } from '../raft/types.ts'
+import { type BackgroundBudget, isBackgroundEntry } from './background.ts'
 import {
   type Configuration,
   decodeChange,
@@ -174,8 +175,10 @@ export class Replica {
   private awaitingClock: Read[] = []
   private clockEntryIndex: number | null = null
   private sweepEntryIndex: number | null = null
-  /** The last sweep may have left something: the next one is due at once. */
-  isSweeping = false
+  /** The result of the last sweep that this replica proposed and applied. */
+  lastSweep = { rows: 0, elapsedMs: 0 }
+  /** The last `applyCommitted` stopped in front of a background entry. */
+  isAtBackground = false
   private readonly applyQueue: ApplyBatch[] = []
   /** Of the entries that came since the queue was empty. */
   private gatheredBytes = 0
@@ -575,23 +578,26 @@ export class Replica {
     return this.options.clusterMs(this.voters.nodes)
   }
 
-  /** A leader's housekeeping, now and then: expired rows go by a replicated sweep, one at a time. */
-  sweep(): void {
-    if (this.sweepEntryIndex !== null) return
-    this.isSweeping = false
-    if (!this.isLeader) return
-    const stampMs = this.stampMs()
-    if (stampMs === null) return
+  /** A sweep that this replica proposed is in flight. */
+  get isSweeping(): boolean {
+    return this.sweepEntryIndex !== null
+  }
+
+  /** Proposes a sweep of up to `rows` rows if this replica leads and something is due. Returns whether it did. */
+  proposeSweep(rows: number): boolean {
+    const stampMs = this.isLeader && !this.isSweeping ? this.stampMs() : null
+    if (stampMs === null) return false
     try {
       const due = this.machine.nextExpiry()
-      if (due === null || due > stampMs) return
+      if (due === null || due > stampMs) return false
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       this.halt(error.message)
-      return
+      return false
     }
-    this.sweepEntryIndex = this.proposeOwn(sweepEnvelope(stampMs))
-    this.isSweeping = this.sweepEntryIndex !== null
+    this.lastSweep = { rows: 0, elapsedMs: 0 }
+    this.sweepEntryIndex = this.proposeOwn(sweepEnvelope(stampMs, rows))
+    return this.isSweeping
   }
 
   get wantsCheckpoint(): boolean {
@@ -668,21 +674,31 @@ export class Replica {
       for (const response of batch.responses) this.raft.step(response)
   }
 
-  /** Applies committed entries until `untilMs`; true when none is left. Raft is notified after each batch. */
-  applyCommitted(untilMs: number): boolean {
-    const isThrough = this.applyQueued(untilMs)
+  /**
+   * Applies committed entries until `untilMs`; true when none is left. It stops in front of a background entry unless
+   * `budget` has time left. Raft is notified after each batch.
+   */
+  applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
+    this.isAtBackground = false
+    const isThrough = this.applyQueued(untilMs, budget)
     // On every way out: the same turn may freeze the rows for a checkpoint, which must hold the index of its last entry.
     this.machine.endBatch()
     return isThrough
   }
 
-  private applyQueued(untilMs: number): boolean {
+  private applyQueued(untilMs: number, budget: BackgroundBudget | null): boolean {
     let applied = 0
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
         if (++applied % entriesBetweenLooks === 0 && this.options.clock.now() > untilMs) return false
-        this.applyEntry(batch.entries[batch.next]!)
+        const entry = batch.entries[batch.next]!
+        if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
+        else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
+        else {
+          this.isAtBackground = true
+          return false
+        }
         batch.next++
         if (this.halted !== null || this.markedAt !== null) return true
       }
@@ -692,6 +708,12 @@ export class Replica {
       this.options.journal.release(this.id, this.raft.doneIndex)
     }
     return true
+  }
+
+  private applyBackground(entry: Entry, budget: BackgroundBudget): void {
+    const isOwnSweep = entry.index === this.sweepEntryIndex
+    const elapsedMs = budget.spend(() => this.applyEntry(entry))
+    if (isOwnSweep) this.lastSweep.elapsedMs = elapsedMs
   }
 
   private applyEntry(entry: Entry): void {
@@ -718,7 +740,11 @@ export class Replica {
     if (this.machine.marked === entry.index) this.markedAt = entry.index
     this.noteCaughtUp()
     if (this.clockEntryIndex !== null && entry.index >= this.clockEntryIndex) this.clockEntryIndex = null
-    if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) this.sweepEntryIndex = null
+    if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) {
+      const reply = applied?.kind === 'replies' ? applied.replies[0] : undefined
+      this.lastSweep.rows = reply?.kind === 'count' ? Number(reply.count) : 0
+      this.sweepEntryIndex = null
+    }
     if (isNewTerm) this.refuseOvertaken(entry)
     if (waiting === undefined) return
     this.proposed.delete(entry.index)

@@ -5,6 +5,7 @@ import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { Overlay } from '../../src/keyspace/rows/overlay.ts'
 import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
 import { fromLatin1, toLatin1 } from '../../src/lib/bytes.ts'
+import { Prng } from '../../src/lib/prng.ts'
 
 const key = fc.string({ unit: fc.constantFrom('a', 'b', '\u0000', '\u00ff'), maxLength: 3 })
 const step = fc.oneof(
@@ -83,5 +84,22 @@ describe('Overlay', () => {
       ['c', '3'],
     ])
     assert.deepEqual(listed(overlay, '', 'z'), listed(base, '', 'z'))
+  })
+})
+
+describe('draining a range through an overlay', () => {
+  it('returns the same rows as a plain range, after any puts, deletes and discards', () => {
+    const random = new Prng(7)
+    const overlay = new Overlay(new MemoryRows())
+    const key = () => `${'ef'[random.below(2)]}${random.below(20)}`
+    for (let step = 0; step < 5_000; step++) {
+      const action = random.below(8)
+      if (action < 2) overlay.put(key(), new Uint8Array(0))
+      else if (action < 5) overlay.delete(key())
+      else if (action < 7) overlay.commit()
+      else overlay.discard()
+      const [from, to] = [random.below(10) === 0 ? key() : 'e', random.below(2) === 0 ? key() : 'g']
+      if (from < to) assert.deepEqual([...overlay.range(from, to, true)], [...overlay.range(from, to)])
+    }
   })
 })

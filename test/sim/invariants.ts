@@ -146,9 +146,9 @@ export class Invariants extends Books {
     this.bounds.watch(replica)
     const apply = replica.applyCommitted.bind(replica)
     // Whoever puts it off sees to it that the replica is looked at again.
-    replica.applyCommitted = untilMs => {
+    replica.applyCommitted = (untilMs, budget) => {
       const heldMs = this.holdApply?.(node, replica) ?? 0
-      if (heldMs === 0) return apply(untilMs)
+      if (heldMs === 0) return apply(untilMs, budget)
       this.sightings.see('applyLate')
       return true
     }

@@ -96,6 +96,22 @@ export function envelopeBytes(envelope: Envelope): number {
   return bytes
 }
 
+/** Returns the first command of an entry without a session, without decoding its arguments; otherwise null. */
+export function sessionlessCommandOf(bytes: Bytes): string | null {
+  if (bytes.length < 2 || bytes[0] !== version || (bytes[1]! & flagSession) !== 0) return null
+  try {
+    const reader = new ByteReader(bytes)
+    reader.byte()
+    reader.byte()
+    reader.varint()
+    return reader.count() === 0 ? null : reader.name()
+  } catch (error) {
+    // `decodeEnvelope` reports it when the entry is applied.
+    if (error instanceof Malformed) return null
+    throw error
+  }
+}
+
 /** Arguments are views of `bytes`. Throws UNSUPPORTED_ENTRY (made by a newer version) or CORRUPT. */
 export function decodeEnvelope(bytes: Bytes): Envelope {
   try {

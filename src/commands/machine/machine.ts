@@ -82,6 +82,7 @@ export class StateMachine {
 
   /** A snapshot replaced the rows: drops what was cached of the old ones. */
   reload(): void {
+    this.rows.forgetGaps()
     const bytes = this.rows.get(systemRows.clock)
     this.clockMs = bytes === undefined ? 0 : readNumber(bytes, 0)
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
@@ -292,8 +293,8 @@ function bytesOf(reply: Reply): number {
 }
 
 /** To propose when `nextExpiry()` has passed. */
-export function sweepEnvelope(timestampMs: number): Envelope {
-  const args = [integerBytes(limits.sweepRowsMax)]
+export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax): Envelope {
+  const args = [integerBytes(rows)]
   return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
 }
 

@@ -24,6 +24,12 @@ export class Overlay implements RowStore {
   } | null = null
   /** What is to be done to the logs of records, in order. */
   private readonly recordWrites: ((records: RecordStore) => void)[] = []
+  /**
+   * By namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
+   * checkpoint; without this, each step of draining a range would skip the tombstones of all earlier steps again.
+   * Invariant: every put into the base goes through `commit`, which shortens the gap that it falls into.
+   */
+  private readonly gaps = new Array<{ readonly from: string; to: string } | null>(256).fill(null)
   /** An entry that writes records reads none, so reads go to the logs as they are. */
   readonly records: RecordStore
 
@@ -88,16 +94,38 @@ export class Overlay implements RowStore {
     this.undo = null
   }
 
-  range(from: string, to: string): Iterable<readonly [key: string, value: Bytes]> {
-    if (this.count === 0) return this.base.range(from, to)
+  range(from: string, to: string, isDraining = false): Iterable<readonly [key: string, value: Bytes]> {
+    const below = isDraining ? this.afterGap(from, to) : this.base.range(from, to)
+    if (this.count === 0) return below
     const touched = this.keys.slice(0, this.count).filter(key => key >= from && key < to)
-    return touched.length === 0 ? this.base.range(from, to) : this.merged(from, to, touched.sort())
+    return touched.length === 0 ? below : this.merged(below, touched.sort())
+  }
+
+  /** Must be called when the base was changed in another way than by `commit`. */
+  forgetGaps(): void {
+    this.gaps.fill(null)
+  }
+
+  private *afterGap(from: string, to: string): Generator<readonly [string, Bytes]> {
+    const namespace = from.charCodeAt(0)
+    const known = this.gaps[namespace]
+    const start = known?.from === from ? known.to : from
+    if (start >= to) return
+    let isFirst = true
+    for (const row of this.base.range(start, to)) {
+      if (isFirst && row[0].charCodeAt(0) === namespace) this.gaps[namespace] = { from, to: row[0] }
+      isFirst = false
+      yield row
+    }
   }
 
   /** Two ordered runs in one: at equal keys the written row hides the one below. */
-  private *merged(from: string, to: string, touched: string[]): Generator<readonly [string, Bytes]> {
+  private *merged(
+    below: Iterable<readonly [string, Bytes]>,
+    touched: string[],
+  ): Generator<readonly [string, Bytes]> {
     let next = 0
-    for (const row of this.base.range(from, to)) {
+    for (const row of below) {
       for (; next < touched.length && touched[next]! < row[0]; next++) yield* this.row(touched[next]!)
       if (touched[next] !== row[0]) yield row
     }
@@ -119,7 +147,11 @@ export class Overlay implements RowStore {
       const value = this.values[at]!
       before(key, value)
       if (value === null) this.base.delete(key)
-      else this.base.put(key, value)
+      else {
+        this.base.put(key, value)
+        const gap = this.gaps[key.charCodeAt(0)]
+        if (gap != null && key >= gap.from && key < gap.to) gap.to = key
+      }
     }
     for (const write of this.recordWrites) write(this.base.records)
     this.discard()

@@ -19,8 +19,11 @@ export interface RowStore {
   get(key: string, isGlance?: boolean): Bytes | undefined
   put(key: string, value: Bytes): void
   delete(key: string): void
-  /** Rows with from ≤ key < to in key order, read lazily. The store is not written while an iteration is open. */
-  range(from: string, to: string): Iterable<readonly [key: string, value: Bytes]>
+  /**
+   * Rows with from ≤ key < to in key order, read lazily. The store is not written while an iteration is open.
+   * `isDraining` is a hint that does not change the result: the caller deletes rows from the front and asks again.
+   */
+  range(from: string, to: string, isDraining?: boolean): Iterable<readonly [key: string, value: Bytes]>
 }
 
 /**

@@ -107,7 +107,7 @@ export interface PlacedRecord {
 const fixedBytes = 36
 const compactedBytes = 36
 /** Of one step of a compaction: what an entry takes. */
-const stepLimits = { records: 5_000, bytes: 1024 * 1024 }
+const stepLimits = { records: 1_000, bytes: 1024 * 1024 }
 /**
  * An end must stay a safe integer: this leaves room for as many appends again. Refused here, where every replica does.
  */

@@ -13,6 +13,7 @@ export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'reg
   /** Shards that this node leads. */
   readonly led: () => readonly number[]
   readonly shardOf: (key: Uint8Array) => number
+  /** Runs the call within the node's budget for background work (shard/background.ts). */
   readonly execute: (call: Call) => Promise<CallResult>
 }
 

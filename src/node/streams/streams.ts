@@ -98,7 +98,7 @@ export class Streams implements StreamService {
           .filter(each => each.isLeader && each.group !== metaGroup)
           .map(each => each.group),
       shardOf: key => this.shardOf(key),
-      execute: call => options.router.execute(call),
+      execute: call => options.host.background.run(() => options.router.execute(call)),
     })
     this.appends = new AppendQueue({
       clock: options.clock,

@@ -3,6 +3,7 @@
  * they are. What was found goes to figures.json, to figures.md (a section for docs/reference/benchmarks.md) and into plots. Ends
  * with 0 when all could be measured.
  */
+
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
@@ -12,6 +13,7 @@ import { programPath } from '../../lib/cluster-program.ts'
 import { areas } from './areas.ts'
 import { backup } from './backups.ts'
 import { etcd, failover } from './beside.ts'
+import { expiry } from './expiry.ts'
 import { factsNow } from './facts.ts'
 import { keys, nodes, shards, values } from './growth.ts'
 import { type Part, sectionOf } from './markdown.ts'
@@ -37,6 +39,7 @@ const suites: readonly Suite[] = [
     simulated,
     idle,
     restart,
+    expiry,
     move,
     redis,
     areas,
@@ -64,6 +67,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n'
   --things 1000000              of areas; --area-shards 1,64
   --idle 10s          looked at so long; --idle-shards 64,1024
   --restart-keys 1000000        of three nodes and of one; --restart-streams 1GiB of records on one node; 0 for none
+  --expiry-keys 1000000         expire at the same moment; --expiry-nodes 1,3
   --move 100MiB       comes to a node that joins; --move-rate 500 writes a second meanwhile, --move-quiet 10s before and after
   --limit 30m         a suite that takes longer is ended
   --out docs/plots    figures.json, figures.md and the plots go there; an earlier run's are replaced
@@ -84,6 +88,8 @@ const { values: flags, positionals } = parseArgs({
     simulated: { type: 'string', default: '10,100,1000' },
     ...{ things: { type: 'string', default: '1000000' }, 'area-shards': { type: 'string', default: '1,64' } },
     ...{ idle: { type: 'string', default: '10s' }, 'idle-shards': { type: 'string', default: '64,1024' } },
+    'expiry-keys': { type: 'string', default: '1000000' },
+    'expiry-nodes': { type: 'string', default: '1,3' },
     'restart-keys': { type: 'string', default: '1000000' },
     'restart-streams': { type: 'string', default: '1GiB' },
     ...{ move: { type: 'string', default: '100MiB' }, 'move-rate': { type: 'string', default: '500' } },
@@ -114,6 +120,8 @@ function optionsOf(): SuiteOptions {
     ...{ nodes: list('nodes'), shards: list('shards'), values: list('values', size), keys: list('keys') },
     ...{ simulated: list('simulated'), idleMs: one('idle', parseDuration), idleShards: list('idle-shards') },
     ...{ things: one('things'), areaShards: list('area-shards') },
+    expiryKeys: one('expiry-keys'),
+    expiryNodes: list('expiry-nodes'),
     restartKeys: one('restart-keys', integer, 0),
     restartStreamBytes: one('restart-streams', size, 0),
     ...{ moveBytes: one('move', size), moveRate: one('move-rate') },

@@ -32,6 +32,8 @@ export interface SuiteOptions {
   readonly simulated: readonly number[]
   readonly idleMs: number
   readonly idleShards: readonly number[]
+  readonly expiryKeys: number
+  readonly expiryNodes: readonly number[]
   readonly restartKeys: number
   /** Values of the records that a node alone holds. */
   readonly restartStreamBytes: number

@@ -50,7 +50,7 @@ class Bench {
     }
     this.node = new Streams({
       nodeId: 'n1',
-      host: { all: () => [] },
+      host: { all: () => [], background: { run: (step: () => unknown) => step() } },
       peers: { ask: async () => assert.fail('not in this test') },
       clock: {
         now: () => 0,

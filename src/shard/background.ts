@@ -1,0 +1,74 @@
+/**
+ * The time budget that all background work of a node shares: sweeps (expiry, the rows of deleted keys), retention,
+ * compaction and FLUSHALL. Once a turn has used the budget, it starts no further step, so client calls wait for one budget
+ * and one step at most per turn.
+ *
+ * The budget decides only when an entry is applied, never what it does, so replicas stay deterministic.
+ */
+import { sessionlessCommandOf } from '../commands/machine/envelope.ts'
+import type { Bytes } from '../lib/bytes.ts'
+import type { Clock } from '../lib/clock.ts'
+
+export const backgroundMsPerTurn = 4
+
+const backgroundCommands: ReadonlySet<string | null> = new Set([
+  'SWEEP',
+  'STREAM.TRIM',
+  'STREAM.COMPACT',
+  'STREAM.DROP',
+  'FLUSHALL',
+  'FLUSHDB',
+])
+
+export function isBackgroundEntry(data: Bytes): boolean {
+  return backgroundCommands.has(sessionlessCommandOf(data))
+}
+
+export class BackgroundBudget {
+  private readonly clock: Clock
+  private readonly wake: () => void
+  /** Jobs await their steps, so this holds at most one step per job and shard. */
+  private readonly steps: (() => void)[] = []
+  private spentMs = 0
+  private isStopped = false
+
+  constructor(clock: Clock, wake: () => void) {
+    this.clock = clock
+    this.wake = wake
+  }
+
+  get isSpent(): boolean {
+    return this.spentMs >= backgroundMsPerTurn
+  }
+
+  /** Runs `work`, charges it to this turn, and returns its duration in ms. */
+  spend(work: () => void): number {
+    const startMs = this.clock.now()
+    work()
+    const elapsedMs = this.clock.now() - startMs
+    this.spentMs += elapsedMs
+    return elapsedMs
+  }
+
+  /** Runs one step of an asynchronous job at the start of a turn. Its synchronous part is charged to that turn. */
+  run<Result>(step: () => Promise<Result>): Promise<Result> {
+    if (this.isStopped) return step()
+    return new Promise(resolve => {
+      // The async wrapper turns a synchronous throw into a rejection, which keeps it out of the host's loop.
+      this.steps.push(() => resolve((async () => step())()))
+      this.wake()
+    })
+  }
+
+  /** There are no more turns. Waiting steps run now, so that their callers get an error instead of hanging. */
+  stop(): void {
+    this.isStopped = true
+    for (const step of this.steps.splice(0)) step()
+  }
+
+  beginTurn(): void {
+    this.spentMs = 0
+    while (this.steps.length > 0 && !this.isSpent) this.spend(this.steps.shift()!)
+    if (this.steps.length > 0) this.wake()
+  }
+}
