@@ -1,7 +1,9 @@
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
+import type { EventRule } from './redis/events.ts'
 import type { RedisFacts } from './redis/facts.ts'
+import type { Rights } from './rights.ts'
 
 /**
  * A command is data plus functions. Help, CLI and every wire know a command from this description alone; a new command
@@ -24,6 +26,10 @@ export interface Command {
   /** stored: the key that the result goes to, as an option names it. */
   readonly destination?: (args: readonly Bytes[]) => Bytes | undefined
   readonly access: 'read' | 'write'
+  /** The rights that a caller needs. If absent, `auth/rules/needs.ts` derives them from `access`, `keys` and `across`. */
+  readonly rights?: Rights | ((args: readonly Bytes[]) => Rights)
+  /** The keyspace notifications of a write. `write()` defaults it to the command's name in lowercase. */
+  readonly events?: EventRule
   /**
    * Fields and members among the arguments of a command of the first releases: in an entry long ones need feature level 3
    * (element-names.ts).
@@ -86,13 +92,14 @@ export interface Command {
 }
 
 /** Defaults: the first argument is the key, and the number of arguments follows from `usage`. */
-type Description = Omit<Command, 'access' | 'arity' | 'keys'> & Partial<Pick<Command, 'arity' | 'keys'>>
+type Description = Omit<Command, 'access' | Defaulted> & Partial<Pick<Command, Defaulted>>
+type Defaulted = 'arity' | 'keys'
 
 export const read = (about: Description): Command => describe('read', about)
 export const write = (about: Description): Command => describe('write', about)
 
 function describe(access: Command['access'], about: Description): Command {
-  return { access, keys: 'first', arity: arityOf(about.usage), ...about }
+  return { access, keys: 'first', arity: arityOf(about.usage), events: about.name.toLowerCase(), ...about }
 }
 
 /** Brackets mark optional arguments, of which there may be several; of `A | B` one is given. */

@@ -111,6 +111,7 @@ const bitop = write({
   name: 'BITOP',
   summary: 'Stores the bitwise AND, OR, XOR or NOT of values in the same slot; answers its length in bytes',
   usage: 'AND | OR | XOR | NOT destination key [key …]',
+  events: 'set',
   keys: 'behind-first',
   redis: { since: '2.6.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
   since: 3,
@@ -145,6 +146,7 @@ const bitfield = write({
   summary: "Reads, sets and adds to integers of any width within the key's value",
   usage:
     'key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset increment] …',
+  events: 'setbit',
   redis: { since: '3.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integers' },
   since: 3,
   check: ([, ...fields]) => void parseBitFields(fields),

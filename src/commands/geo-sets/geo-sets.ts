@@ -1,7 +1,9 @@
 /** Redis's geospatial commands, which store positions as scores in a sorted set. */
+
 import { distanceOf, positionOf, scoreOf, world } from '../../geometry/cells.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read, write } from '../command.ts'
+import { writeOnly } from '../rights.ts'
 import { refuseNotANumber, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 import { radiusCommand } from './radius.ts'
@@ -21,6 +23,8 @@ const geoadd = write({
   name: 'GEOADD',
   summary: 'Puts places into a sorted set; answers how many are new, with CH how many moved too',
   usage: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member …]',
+  rights: writeOnly,
+  events: 'zadd',
   redis: { since: '3.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
   since: 3,
   check: args => void parseGeoadd(args),

@@ -24,6 +24,7 @@ export function radiusCommand(name: string, begins: 'position' | 'member', redis
       reply: args => (parse(args).destination === undefined ? 'array' : 'integer'),
       value: (reply, args) => placesValue(reply, parse(args)),
     },
+    events: 'georadiusstore',
     since: 3,
     across: 'stored',
     check: args => void parse(args),

@@ -10,6 +10,7 @@ export const fenceSet = write({
   name: 'FENCE.SET',
   summary: 'Gives a shard the fences of the catalogue, as of a version; answers which one it has',
   usage: 'version fences',
+  rights: { kind: 'cluster-admin' },
   keys: 'every-shard',
   since: 3,
   mayBeAtomic: false,

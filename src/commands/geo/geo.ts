@@ -58,6 +58,7 @@ const geoList = read({
   name: 'GEO.LIST',
   summary: 'Namespaces by name, with how many things each has; expired things count until they are swept',
   usage: '',
+  rights: { kind: 'names', of: 'geo' },
   keys: 'every-shard',
   since: 3,
   run: keyspace => ({
@@ -90,6 +91,7 @@ export const geoFenceCreate = write({
   summary: 'Appends events to a stream when things enter, leave or move within an area',
   usage:
     'namespace fence stream BOX latitude west latitude east | CIRCLE latitude longitude metres | POLYGON latitude longitude … [DETECT enter,exit,inside] [INITIAL] [SPREAD]',
+  rights: ([namespace, , stream]) => ({ kind: 'fence', namespace: namespace!, stream: stream! }),
   arity: { min: 7, max: Number.POSITIVE_INFINITY },
   check: args => void readFenceRequest(args),
 })

@@ -4,6 +4,7 @@ import type { Joining } from '../../keyspace/groups/groups.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
+import { groupStreams } from '../rights.ts'
 import {
   checkGroup,
   checkMember,
@@ -20,6 +21,7 @@ export const groupJoin = write({
   name: 'GROUP.JOIN',
   summary: 'Makes a member of a consumer group; answers its generation and its partitions',
   usage,
+  rights: args => groupStreams(args, 4, 2),
   arity: { min: 6, max: 4 + 2 * limits.groupStreamsMax },
   check: args => void parse(args),
   run: (keyspace, args) => membershipReply(keyspace.groups.join(args[0]!, parse(args))),

@@ -3,6 +3,7 @@
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read, write } from '../command.ts'
+import { allGroupStreams, groupMember, groupStreams } from '../rights.ts'
 import {
   checkGroup,
   checkMember,
@@ -23,6 +24,7 @@ const groupHeartbeat = write({
   name: 'GROUP.HEARTBEAT',
   summary: 'Keeps a member of a consumer group; answers the generation, its partitions, and what to give up',
   usage: 'group member generation',
+  rights: groupMember,
   // It replaces a row and takes no space, so consumers keep working while disks are nearly full.
   frees: true,
   check([group, member, generation]) {
@@ -39,6 +41,7 @@ const groupLeave = write({
   name: 'GROUP.LEAVE',
   summary: 'Removes a member of a consumer group; its partitions are free at once',
   usage: 'group member [generation]',
+  rights: groupMember,
   arity: { min: 2, max: 3 },
   frees: true,
   check([group, member, generation]) {
@@ -62,6 +65,7 @@ const groupCommit = write({
   summary:
     'Commits offsets of partitions that a member of a consumer group has; the offset is the next to read',
   usage: 'group member generation stream partition offset [stream partition offset …]',
+  rights: args => groupStreams(args, 3, 3),
   check([group, member, generation, ...offsets]) {
     checkGroup(groupCommit, group!)
     checkMember(groupCommit, member!)
@@ -79,6 +83,7 @@ const groupOffsets = read({
   name: 'GROUP.OFFSETS',
   summary: 'Committed offsets of a consumer group: stream and partition, and the offset that is next to read',
   usage: 'group [stream]',
+  rights: args => (args.length > 1 ? groupStreams(args, 1, 1) : allGroupStreams),
   arity: { min: 1, max: 2 },
   check([group, stream]) {
     checkGroup(groupOffsets, group!)
@@ -100,6 +105,7 @@ const groupReset = write({
   name: 'GROUP.RESET',
   summary: 'Sets committed offsets of a consumer group, forwards or backwards; NONE deletes one',
   usage: 'group [FORCE] stream partition offset|NONE [stream partition offset|NONE …]',
+  rights: args => groupStreams(args, isWord(args[1], 'FORCE') ? 2 : 1, 3),
   check: args => void parseGroupReset(args),
   run(keyspace, args) {
     const { offsets, isForced } = parseGroupReset(args)
@@ -139,6 +145,7 @@ const groupList = read({
   name: 'GROUP.LIST',
   summary: 'Consumer groups by name, with members and generation; of one stream: who reads it or did',
   usage: '[stream]',
+  rights: args => (args.length > 0 ? groupStreams(args, 0, 1) : allGroupStreams),
   arity: { min: 0, max: 1 },
   keys: 'every-shard',
   check: ([stream]) => void (stream === undefined || parseStream(stream)),

@@ -3,6 +3,8 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
+import { removes } from '../redis/events.ts'
+import { writeOnly } from '../rights.ts'
 import { checkChoice, readChoice } from '../shared/chosen.ts'
 import { addFloat, readFloat } from '../shared/float.ts'
 import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
@@ -15,6 +17,8 @@ const hsetnx = write({
   name: 'HSETNX',
   summary: 'Sets a field of a hash only if it is missing: 1 if it was',
   usage: 'key field value',
+  rights: writeOnly,
+  events: 'hset',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
   names: args => args.slice(1, 2),
   run(keyspace, [key, field, value]) {
@@ -53,6 +57,8 @@ const hdel = write({
   name: 'HDEL',
   summary: 'Deletes fields of a hash; without a field the hash. Answers how many there were',
   usage: 'key [field …]',
+  rights: writeOnly,
+  events: removes('hdel'),
   redis: {
     since: '2.0.0',
     group: 'hash',
@@ -140,6 +146,8 @@ const hmset = write({
   name: 'HMSET',
   summary: 'Sets fields of a hash; the old form of HSET',
   usage,
+  rights: writeOnly,
+  events: 'hset',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'ok' },
   since: 3,
   check(args) {

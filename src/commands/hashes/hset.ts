@@ -1,6 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
+import { writeOnly } from '../rights.ts'
 import { absoluteMs, readAbsoluteMs, seconds } from '../shared/expiry.ts'
 import { integerBytes, parseAmount } from '../shared/integer.ts'
 
@@ -14,6 +15,7 @@ export const hset = write({
   name: 'HSET',
   summary: 'Sets fields of a hash; one field may have a time to live',
   usage,
+  rights: writeOnly,
   arity: { min: 3, max: Number.POSITIVE_INFINITY },
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer', check: refuseOdd },
   names: args => args.filter((_, i) => i % 2 === 1 && i + 1 < args.length),

@@ -1,5 +1,7 @@
 /** HyperLogLog commands. */
+
 import { read, write } from '../command.ts'
+import { writeOnly } from '../rights.ts'
 import { mergedRegisters, registersAt } from '../shared/registers-at.ts'
 import { count, done } from '../shared/replies.ts'
 import { addElement, encodeRegisters, estimate, registerCount } from './registers.ts'
@@ -8,6 +10,7 @@ const pfadd = write({
   name: 'PFADD',
   summary: 'Adds elements to a HyperLogLog: 1 if its count may have changed',
   usage: 'key [element …]',
+  rights: writeOnly,
   redis: { since: '2.8.9', group: 'hyperloglog', flags: 'denyoom fast', reply: 'integer' },
   since: 3,
   run(keyspace, [key, ...elements]) {
@@ -35,6 +38,7 @@ const pfmerge = write({
   name: 'PFMERGE',
   summary: 'Merges HyperLogLogs into the first',
   usage: 'destination [key …]',
+  events: 'pfadd',
   keys: 'all',
   redis: { since: '2.8.9', group: 'hyperloglog', flags: 'denyoom', reply: 'ok' },
   since: 3,

@@ -3,6 +3,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, equalBytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
+import { hasWord, readFirstWriteOthers, readOnly, writeOnly } from '../rights.ts'
 import { expireCommand, expiryReply, milliseconds, seconds } from '../shared/expiry.ts'
 import { parseAmount, parseSafeInteger, revisionOf } from '../shared/integer.ts'
 import { refuseNoSuchKey, refuseOptions, refuseSameKey, refuseSyntax } from '../shared/refusals.ts'
@@ -18,6 +19,7 @@ const del = write({
   name: 'DEL',
   summary: 'Deletes keys of any type; answers how many there were',
   usage: 'key [key …]',
+  rights: writeOnly,
   keys: 'all',
   redis: { since: '1.0.0', group: 'generic', reply: 'integer' },
   frees: true,
@@ -105,6 +107,7 @@ const persist = write({
   name: 'PERSIST',
   summary: "Removes a key's expiry; 1 if it had one",
   usage: 'key',
+  rights: writeOnly,
   redis: { since: '2.2.0', group: 'generic', flags: 'fast', reply: 'integer' },
   run(keyspace, [key]) {
     const expiresAtMs = keyspace.expiryOf(key!)
@@ -119,6 +122,7 @@ const rename = write({
   name: 'RENAME',
   summary: 'Renames a key within its slot; overwrites a key that has the new name',
   usage: 'key newkey',
+  events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
   redis: { since: '1.0.0', group: 'generic', reply: 'ok' },
   run(keyspace, [from, to]) {
@@ -131,6 +135,8 @@ const copy = write({
   name: 'COPY',
   summary: 'Copies a value and its expiry to another key of the same slot: 1 if it did',
   usage: 'source destination [DB 0] [REPLACE]',
+  rights: readFirstWriteOthers,
+  events: 'copy_to',
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
   redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
@@ -204,6 +210,7 @@ const renamenx = write({
   name: 'RENAMENX',
   summary: 'Renames a key within its slot if the new name is free: 1 if it was',
   usage: 'key newkey',
+  events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -239,6 +246,8 @@ const sort = write({
   summary: 'Elements of a list, set or sorted set in order; STORE makes a list of them',
   usage:
     'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA] [STORE destination]',
+  rights: args => ({ ...readFirstWriteOthers, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),
+  events: 'sortstore',
   keys: 'stored',
   destination: args => parseSort(args, true).destination,
   redis: {
@@ -264,6 +273,7 @@ const sortRo = read({
   name: 'SORT_RO',
   summary: 'Elements of a list, set or sorted set in order',
   usage: 'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA]',
+  rights: args => ({ ...readOnly, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),
   redis: { since: '7.0.0', group: 'generic', flags: 'movablekeys', reply: 'array' },
   since: 3,
   check: args => void parseSort(args, false),

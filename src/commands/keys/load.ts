@@ -15,6 +15,7 @@ export const load = write({
   summary:
     'Writes keys whole, with type, elements and expiry, as a restore does; answers a letter for each: w written, k kept, e expired',
   usage: 'key value [key value …]',
+  events: 'restore',
   keys: 'alternate',
   since: 3,
   isPacked: true,

@@ -19,6 +19,7 @@ export const keys = read({
   name: 'KEYS',
   summary: 'All keys that match a pattern; use SCAN where there are many',
   usage: 'pattern',
+  rights: { kind: 'names', of: 'key' },
   arity: { min: 1, max: 2 },
   keys: 'shard-by-shard',
   redis: { since: '1.0.0', group: 'generic', reply: 'array', arity: { min: 1, max: 1 } },

@@ -3,6 +3,8 @@
 import type { End } from '../../keyspace/types/lists.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
+import { isRowOf, removal, removes } from '../redis/events.ts'
+import { writeOnly } from '../rights.ts'
 import { readPop } from '../shared/counted-keys.ts'
 import { parseInt64 } from '../shared/integer.ts'
 import { parseIndex, popCommand, pushCommand, pushIfThereCommand } from '../shared/lists.ts'
@@ -57,6 +59,7 @@ const lset = write({
   name: 'LSET',
   summary: 'Sets an element of a list; without an index the whole list',
   usage: 'key index element, or key element [element …]',
+  rights: writeOnly,
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   redis: {
     since: '1.0.0',
@@ -84,6 +87,8 @@ const ltrim = write({
   name: 'LTRIM',
   summary: 'Trims a list to elements start to stop, both included',
   usage: 'key start stop',
+  rights: writeOnly,
+  events: removes('ltrim'),
   redis: { since: '1.0.0', group: 'list', reply: 'ok' },
   frees: true,
   check(args) {
@@ -100,6 +105,8 @@ const lrem = write({
   name: 'LREM',
   summary: 'Removes elements equal to one: the first count, the last if count is negative, all if it is 0',
   usage: 'key count element',
+  rights: writeOnly,
+  events: removes('lrem'),
   redis: { since: '1.0.0', group: 'list', reply: 'integer' },
   frees: true,
   check: args => void parseIndex(args[1]!),
@@ -116,6 +123,7 @@ const linsert = write({
   summary:
     'Inserts an element before or after the first that equals pivot; answers the new length, -1 without a pivot',
   usage: 'key BEFORE | AFTER pivot element',
+  rights: writeOnly,
   redis: { since: '2.2.0', group: 'list', flags: 'denyoom', reply: 'integer' },
   since: 3,
   check: args => void sideOf(args),
@@ -132,6 +140,7 @@ const lmove = write({
   name: 'LMOVE',
   summary: 'Moves an element from an end of a list to an end of another in the same slot',
   usage: 'source destination LEFT | RIGHT LEFT | RIGHT',
+  events: (args, isGone, row) => moveEvents(args, isGone, row, endOf(args[2]!), endOf(args[3]!)),
   keys: 'pair',
   takes: true,
   redis: { since: '6.2.0', group: 'list', flags: 'denyoom', reply: 'bulk' },
@@ -151,10 +160,18 @@ function endOf(text: Bytes): End {
   return word === 'RIGHT' ? 'tail' : refuseSyntax('LEFT or RIGHT, twice')
 }
 
+/** The source and the destination may be the same key. */
+function moveEvents(args: readonly Bytes[], isGone: boolean, row: string, from: End, to: End): string {
+  const events = isRowOf(row, args[1]!) ? [to === 'head' ? 'lpush' : 'rpush'] : []
+  if (isRowOf(row, args[0]!)) events.push(removal(from === 'head' ? 'lpop' : 'rpop', isGone))
+  return events.join(' ')
+}
+
 const rpoplpush = write({
   name: 'RPOPLPUSH',
   summary: 'Moves the last element of a list to the head of another in the same slot',
   usage: 'source destination',
+  events: (args, isGone, row) => moveEvents(args, isGone, row, 'tail', 'head'),
   keys: 'pair',
   takes: true,
   redis: { since: '1.2.0', group: 'list', flags: 'denyoom', reply: 'bulk' },
@@ -166,6 +183,8 @@ const lmpop = write({
   name: 'LMPOP',
   summary: 'Removes and answers elements at an end of the first list that is not empty',
   usage: 'numkeys key [key …] LEFT | RIGHT [COUNT count]',
+  events: (args, isGone) =>
+    removal(readPop(args, ['LEFT', 'RIGHT']).side === 'LEFT' ? 'lpop' : 'rpop', isGone),
   keys: 'counted',
   takes: true,
   redis: { since: '7.0.0', group: 'list', reply: 'popped' },

@@ -1,5 +1,6 @@
 import type { ChangeKind, EventSource } from '../../keyspace/watch/changes.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Command } from '../command.ts'
 import { eventsOf } from '../redis/events.ts'
 import { sweep } from '../server/sweep.ts'
 
@@ -37,16 +38,16 @@ export class KeyEvents implements EventSource {
   }
 
   /** The operation under way was applied. */
-  applied(command: string, args: readonly Bytes[]): void {
+  applied(command: Command, args: readonly Bytes[]): void {
     const { rows, kinds, events, count } = this
     let kept = this.begun
     for (let i = kept; i < count; i++) {
       const row = rows[i]!
-      const isOver = kinds[i] === 'expire' || command === sweep.name
+      const isOver = kinds[i] === 'expire' || command === sweep
       // Replaced, or written on.
       if (!isOver && i + 1 < count && row === rows[i + 1]) continue
       rows[kept] = row
-      events[kept++] = isOver ? 'expired' : eventsOf(command, args, row, kinds[i] === 'delete')
+      events[kept++] = isOver ? 'expired' : eventsOf(command.events ?? '', args, row, kinds[i] === 'delete')
     }
     this.count = this.begun = kept
   }

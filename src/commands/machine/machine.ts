@@ -203,7 +203,7 @@ export class StateMachine {
         const reply = isIndependent
           ? this.runAlone(command, operations[i]!.args)
           : command.run(this.keyspace, operations[i]!.args)
-        this.events.applied(command.name, operations[i]!.args)
+        this.events.applied(command, operations[i]!.args)
         // Of several the one whose condition is not met guards the others.
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
         if (commands.length > 1 && isUnmet && !isIndependent)

@@ -11,6 +11,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
+import { readOnly } from '../rights.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 import { refuseSyntax } from '../shared/refusals.ts'
 import { count, done } from '../shared/replies.ts'
@@ -44,6 +45,7 @@ export const guard = write({
   name: 'KEY.GUARD',
   summary: 'Lets the other commands of its entry be applied only if a key still has a revision',
   usage: 'key revision',
+  rights: readOnly,
   since: 3,
   isGuard: true,
   frees: true,

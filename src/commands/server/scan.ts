@@ -20,6 +20,7 @@ export const scan = read({
   name: 'SCAN',
   summary: 'A page of keys, and the cursor of the next; begin with 0, the end is 0',
   usage: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
+  rights: { kind: 'names', of: 'key' },
   keys: 'shard-by-shard',
   redis: { since: '2.8.0', group: 'generic', reply: 'page' },
   check(args) {

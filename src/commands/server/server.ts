@@ -102,6 +102,7 @@ const flushall = write({
   name: 'FLUSHALL',
   summary: 'Deletes all keys; streams and consumer groups stay',
   usage: '[ASYNC | SYNC]',
+  events: () => '',
   arity: { min: 0, max: 1 },
   keys: 'shard-by-shard',
   redis: { since: '1.0.0', group: 'server', reply: 'ok', arity: { min: 0, max: Number.POSITIVE_INFINITY } },

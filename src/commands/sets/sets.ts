@@ -2,6 +2,8 @@
 
 import { type Bytes, equalBytes } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
+import { isRowOf, removal, removes } from '../redis/events.ts'
+import { writeOnly } from '../rights.ts'
 import { readChoice } from '../shared/chosen.ts'
 import { readCountedKeys, readLimit } from '../shared/counted-keys.ts'
 import { integerBytes } from '../shared/integer.ts'
@@ -14,6 +16,7 @@ const sadd = write({
   name: 'SADD',
   summary: 'Adds members to a set; answers how many were not there before',
   usage: 'key member [member …]',
+  rights: writeOnly,
   redis: { since: '1.0.0', group: 'set', flags: 'denyoom fast', reply: 'integer' },
   names: args => args.slice(1),
   run: (keyspace, [key, ...members]) => count(keyspace.sets.add(key!, members)),
@@ -23,6 +26,8 @@ const srem = write({
   name: 'SREM',
   summary: 'Removes members of a set; answers how many were there',
   usage: 'key member [member …]',
+  rights: writeOnly,
+  events: removes('srem'),
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
   frees: true,
   names: args => args.slice(1),
@@ -70,6 +75,7 @@ const smove = write({
   name: 'SMOVE',
   summary: 'Moves a member to another set in the same slot: 1 if it was there',
   usage: 'source destination member',
+  events: ([source], isGone, row) => (isRowOf(row, source!) ? removal('srem', isGone) : 'sadd'),
   keys: 'pair',
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -91,6 +97,7 @@ const spop = write({
   name: 'SPOP',
   summary: 'Removes a random member of a set, or count of them, and answers them',
   usage: 'key [count]',
+  events: removes('spop'),
   arity: { min: 1, max: 2 },
   takes: true,
   redis: {

@@ -3,6 +3,7 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, quote, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Reply, write } from '../command.ts'
+import { writeOnly } from '../rights.ts'
 import { integerBytes, parseAmount, parseSafeInteger } from './integer.ts'
 import { refuseOptions } from './refusals.ts'
 import { count } from './replies.ts'
@@ -55,6 +56,8 @@ export function expireCommand(name: string, unit: TimeUnit, unitName: string): C
     name,
     summary: `Lets a key expire ${unit.isRelative ? `in so many ${unitName}` : `at a time in ${unitName} since 1970`}`,
     usage: `key ${unit.isRelative ? unitName : `unix-time-${unitName}`} [NX | XX | GT | LT]`,
+    events: 'expire',
+    rights: writeOnly,
     arity: { min: 2, max: 4 },
     redis: {
       // PEXPIRE and PEXPIREAT came together with milliseconds.

@@ -2,6 +2,8 @@ import { limits } from '../../keyspace/limits.ts'
 import type { End } from '../../keyspace/types/lists.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Command, write } from '../command.ts'
+import { removes } from '../redis/events.ts'
+import { writeOnly } from '../rights.ts'
 import { parseAmount, parseInt64 } from './integer.ts'
 import { refuseNotPositive } from './refusals.ts'
 import { count, nil, valueList, valueOrNil } from './replies.ts'
@@ -12,6 +14,7 @@ export function pushCommand(name: string, end: End): Command {
     name,
     summary: `Adds elements at the ${end} of a list, one after another; answers its new length`,
     usage: 'key element [element …]',
+    rights: writeOnly,
     redis: { since: '1.0.0', group: 'list', flags: 'denyoom fast', reply: 'integer' },
     run: (keyspace, [key, ...elements]) => count(keyspace.lists.push(key!, elements, end)),
   })
@@ -22,6 +25,8 @@ export function pushIfThereCommand(name: string, end: End): Command {
     name,
     summary: `Adds elements at the ${end} of a list that exists; answers its length`,
     usage: 'key element [element …]',
+    events: end === 'head' ? 'lpush' : 'rpush',
+    rights: writeOnly,
     redis: { since: '2.2.0', group: 'list', flags: 'denyoom fast', reply: 'integer' },
     since: 3,
     run: ({ lists }, [key, ...elements]) =>
@@ -36,6 +41,7 @@ export function popCommand(name: string, end: End): Command {
     summary: `Removes and answers the element at the ${end} of a list, or count of them`,
     usage: 'key [count]',
     arity: { min: 1, max: 2 },
+    events: removes(name.toLowerCase()),
     takes: true,
     redis: {
       since: '1.0.0',

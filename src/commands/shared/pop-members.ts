@@ -2,6 +2,7 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { type Command, write } from '../command.ts'
+import { removes } from '../redis/events.ts'
 import { checkRedisCount, parseCount } from './lists.ts'
 import { memberList } from './replies.ts'
 
@@ -30,6 +31,7 @@ export function popMembersCommand(name: string, side: Side): Command {
     summary: `Removes and answers the member with the ${side} score, or count of them, with scores`,
     usage: 'key [count]',
     arity: { min: 1, max: 2 },
+    events: removes(name.toLowerCase()),
     takes: true,
     redis: {
       since: '5.0.0',

@@ -1,5 +1,7 @@
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { type Command, write } from '../command.ts'
+import { removes } from '../redis/events.ts'
+import { writeOnly } from '../rights.ts'
 import type { Range } from './ranges.ts'
 import { count } from './replies.ts'
 
@@ -14,6 +16,8 @@ export function removeRange(
     name,
     ...words,
     redis: { since: redisSince, group: 'sorted-set', reply: 'integer' },
+    events: removes(name.toLowerCase()),
+    rights: writeOnly,
     since: 3,
     frees: true,
     check: ([, low, high]) => void rangeOf(low!, high!),

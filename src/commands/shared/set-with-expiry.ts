@@ -1,4 +1,5 @@
 import { type Command, write } from '../command.ts'
+import { writeOnly } from '../rights.ts'
 import { absoluteMs, parseExpiry, readAbsoluteMs, type TimeUnit } from './expiry.ts'
 import { integerBytes } from './integer.ts'
 import { done } from './replies.ts'
@@ -10,6 +11,8 @@ export function setWithExpiry(name: string, unit: TimeUnit, unitName: string): C
     summary: `Sets a key that expires in so many ${unitName}`,
     usage: `key ${unitName} value`,
     redis: { since: unit.ms === 1n ? '2.6.0' : '2.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
+    events: 'set expire',
+    rights: writeOnly,
     since: 3,
     check: args => void parseExpiry(name, args[1]!),
     prepare: ([key, amount, value], { wallMs }) => [

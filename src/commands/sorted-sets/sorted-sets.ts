@@ -4,6 +4,8 @@ import { shuffled } from '../../keyspace/types/choice.ts'
 import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read, write } from '../command.ts'
+import { removal, removes } from '../redis/events.ts'
+import { writeOnly } from '../rights.ts'
 import { checkChoice, readChoice } from '../shared/chosen.ts'
 import { readLimit, readPop } from '../shared/counted-keys.ts'
 import { popMembers, popMembersCommand } from '../shared/pop-members.ts'
@@ -21,6 +23,8 @@ const zrem = write({
   name: 'ZREM',
   summary: 'Removes members of a sorted set; answers how many were there',
   usage: 'key member [member …]',
+  rights: writeOnly,
+  events: removes('zrem'),
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   frees: true,
   names: args => args.slice(1),
@@ -71,6 +75,7 @@ const zincrby = write({
   name: 'ZINCRBY',
   summary: "Adds to a member's score, 0 if it is missing; answers the new one",
   usage: 'key increment member',
+  events: 'zincr',
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'denyoom fast', reply: 'double' },
   names: args => args.slice(2),
   check: args => void readScore(args[1]!),
@@ -223,6 +228,8 @@ const zmpop = write({
   summary:
     'Removes and answers members with the lowest or highest scores of the first sorted set that is not empty',
   usage: 'numkeys key [key …] MIN | MAX [COUNT count]',
+  events: (args, isGone) =>
+    removal(readPop(args, ['MIN', 'MAX']).side === 'MIN' ? 'zpopmin' : 'zpopmax', isGone),
   keys: 'counted',
   takes: true,
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'popped-pairs' },

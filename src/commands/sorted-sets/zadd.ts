@@ -1,6 +1,7 @@
 import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
+import { readWrite, writeOnly } from '../rights.ts'
 import { refuseNotANumber, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
 import { count, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
@@ -9,6 +10,8 @@ export const zadd = write({
   name: 'ZADD',
   summary: 'Sets scores of members of a sorted set; answers how many are new, with CH how many changed too',
   usage: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]',
+  rights: args => (readOptions(args).options.has('INCR') ? readWrite : writeOnly),
+  events: (args, isGone) => (isGone ? 'del' : readOptions(args).options.has('INCR') ? 'zincr' : 'zadd'),
   redis: {
     since: '1.2.0',
     group: 'sorted-set',
@@ -30,8 +33,8 @@ export const zadd = write({
   },
 })
 
-/** Throws SYNTAX, NOT_FLOAT, TOO_LARGE. */
-function parse(args: readonly Bytes[]) {
+/** Returns the options, which precede the first score, and the index of that score. */
+function readOptions(args: readonly Bytes[]) {
   const options = new Set<string>()
   let at = 1
   for (; at < args.length; at++) {
@@ -39,6 +42,12 @@ function parse(args: readonly Bytes[]) {
     if (!['NX', 'XX', 'GT', 'LT', 'CH', 'INCR'].includes(option)) break
     options.add(option)
   }
+  return { options, at }
+}
+
+/** Throws SYNTAX, NOT_FLOAT, TOO_LARGE. */
+function parse(args: readonly Bytes[]) {
+  const { options, at } = readOptions(args)
   const rest = args.slice(at)
   if (rest.length === 0 || rest.length % 2 !== 0) refuseSyntax('scores and members come in pairs')
   if (options.has('NX') && options.has('XX'))

@@ -4,6 +4,7 @@ import { Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { asPacked, type Packed, PackedWalk } from '../../lib/packed.ts'
 import { write } from '../command.ts'
+import { produces } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import { checkRecord, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
@@ -12,6 +13,7 @@ export const streamBatch = write({
   name: 'STREAM.BATCH',
   summary: 'Appends packed records to a partition of a stream; answers the offset of the first',
   usage: `${partitionUsage} records [records …]`,
+  rights: produces,
   since: 2,
   mayBeAtomic: false,
   isPacked: true,

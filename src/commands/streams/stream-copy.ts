@@ -11,6 +11,7 @@ export const streamCopy = write({
   name: 'STREAM.COPY',
   summary: 'Appends records of another partition with their offsets and times; answers the end',
   usage,
+  rights: { kind: 'stream', action: 'admin', isAppend: true },
   mayBeAtomic: false,
   check(args) {
     if (args.length % 2 !== 0) throw new RoundhouseError('WRONG_ARITY', { command: 'STREAM.COPY', usage })

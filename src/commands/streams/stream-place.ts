@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { PlacedRecord } from '../../keyspace/streams/partitions.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
+import { administersStream } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf, checkRecord, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
@@ -13,6 +14,7 @@ export const streamPlace = write({
   summary:
     'Appends the records that another, compacted partition has from an offset on, with their offsets and times; answers the end',
   usage,
+  rights: administersStream,
   since: 3,
   mayBeAtomic: false,
   check(args) {

@@ -5,6 +5,7 @@ import { recordCount } from '../../keyspace/streams/partitions.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
 import { pack } from '../../lib/packed.ts'
 import { type Command, read, write } from '../command.ts'
+import { administersStream, consumes, produces } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import {
   amountOf,
@@ -23,6 +24,7 @@ const streamAppend = write({
   name: 'STREAM.APPEND',
   summary: 'Appends records to a partition of a stream; answers the offset of the first',
   usage: `${partitionUsage} record [record …]`,
+  rights: produces,
   check(args) {
     partitionOf(args)
     args.slice(3).forEach(checkRecord)
@@ -39,6 +41,7 @@ const streamRead = read({
   name: 'STREAM.READ',
   summary: 'Records of a partition from an offset on, at least one if there is one',
   usage: `${partitionUsage} offset bytes`,
+  rights: consumes,
   mayBeAtomic: false,
   check(args) {
     partitionOf(args)
@@ -65,6 +68,7 @@ const streamSeek = read({
   name: 'STREAM.SEEK',
   summary: 'The first offset whose record is of a time (ms since 1970) or later; the end when there is none',
   usage: `${partitionUsage} milliseconds`,
+  rights: consumes,
   mayBeAtomic: false,
   check(args) {
     partitionOf(args)
@@ -78,6 +82,7 @@ const streamInfo = read({
   summary:
     "A partition's start, end, time of its last record (ms since 1970), bytes on the disk of who answers, and number of records",
   usage: partitionUsage,
+  rights: consumes,
   mayBeAtomic: false,
   check: args => void partitionOf(args),
   run(keyspace, args) {
@@ -93,6 +98,7 @@ const streamTrim = write({
   name: 'STREAM.TRIM',
   summary: "Deletes the records before an offset; answers the partition's start",
   usage: `${partitionUsage} start`,
+  rights: administersStream,
   frees: true,
   check(args) {
     partitionOf(args)

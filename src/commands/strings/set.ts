@@ -2,6 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, equalBytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
+import { hasWord, readWrite, writeOnly } from '../rights.ts'
 import { absoluteMs, expiryUnits, parseExpiry, readAbsoluteMs, type TimeUnit } from '../shared/expiry.ts'
 import { integerBytes, revisionOf } from '../shared/integer.ts'
 import { done, notDone, valueOrNil } from '../shared/replies.ts'
@@ -15,6 +16,8 @@ export const set = write({
   summary: 'Sets a key; IFEQ only if it holds that value, IFREV only if its last change has that revision',
   usage:
     'key value [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL] [NX | XX | IFEQ value | IFREV revision] [GET]',
+  rights: args => (args.length > 2 && hasWord(args, 2, ['GET', 'IFEQ']) ? readWrite : writeOnly),
+  events: args => (args.length > 2 && expires(args) ? 'set expire' : 'set'),
   takes: true,
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
   check(args) {
@@ -103,6 +106,11 @@ function parseOptions(args: readonly Bytes[]): Options {
     } else throw new RoundhouseError('SYNTAX', { detail: `${quote(args[i]!)} does not fit here` })
   }
   return options
+}
+
+function expires(args: readonly Bytes[]): boolean {
+  const { expiry } = optionsOf(args)
+  return expiry !== null && expiry !== 'keep'
 }
 
 function expiryIn(args: readonly Bytes[], { unit, position }: Expiry): number {

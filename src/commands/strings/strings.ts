@@ -3,6 +3,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
+import { writeOnly } from '../rights.ts'
 import {
   absoluteMs,
   expiryUnits,
@@ -61,6 +62,8 @@ const mset = write({
   name: 'MSET',
   summary: 'Sets keys; atomic among keys of one hash tag only',
   usage: 'key value [key value …]',
+  rights: writeOnly,
+  events: 'set',
   keys: 'alternate',
   redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'ok' },
   gather: () => done,
@@ -88,6 +91,7 @@ const append = write({
   name: 'APPEND',
   summary: "Appends to the key's value; answers its new length in bytes",
   usage: 'key value',
+  rights: writeOnly,
   redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   run(keyspace, [key, tail]) {
     const old = keyspace.getString(key!)
@@ -115,6 +119,7 @@ export const incr = write({
   name: 'INCR',
   summary: 'Adds one to an integer',
   usage: 'key',
+  events: 'incrby',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   run: (keyspace, [key]) => increment(keyspace, key!, 1n),
 })
@@ -132,6 +137,7 @@ const decr = write({
   name: 'DECR',
   summary: 'Subtracts one from an integer',
   usage: 'key',
+  events: 'incrby',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   run: (keyspace, [key]) => increment(keyspace, key!, -1n),
 })
@@ -140,6 +146,7 @@ const decrby = write({
   name: 'DECRBY',
   summary: 'Subtracts from an integer',
   usage: 'key amount',
+  events: 'incrby',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   check(args) {
     // Its negation is no 64-bit integer; Redis refuses it whatever it would be taken from.
@@ -153,6 +160,8 @@ const setnx = write({
   name: 'SETNX',
   summary: 'Sets a key only if it is missing: 1 if it was',
   usage: 'key value',
+  rights: writeOnly,
+  events: 'set',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   since: 3,
   run(keyspace, [key, value]) {
@@ -170,6 +179,7 @@ const getset = write({
   name: 'GETSET',
   summary: 'Sets a key and answers the value that it had',
   usage: 'key value',
+  events: 'set',
   takes: true,
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
   since: 3,
@@ -186,6 +196,7 @@ const getex = write({
   isReplyLong: true,
   summary: "The key's value; sets or removes its expiry",
   usage: 'key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]',
+  events: (args, isGone) => (isGone ? 'del' : args.length === 2 ? 'persist' : 'expire'),
   arity: { min: 1, max: 3 },
   redis: { since: '6.2.0', group: 'string', flags: 'fast', reply: 'bulk' },
   since: 3,
@@ -251,6 +262,7 @@ const setrange = write({
   name: 'SETRANGE',
   summary: "Overwrites the key's value from an offset on, padded with zeros; answers its length",
   usage: 'key offset value',
+  rights: writeOnly,
   redis: { since: '2.2.0', group: 'string', flags: 'denyoom', reply: 'integer' },
   since: 3,
   check([, offset]) {
@@ -289,6 +301,8 @@ const msetnx = write({
   name: 'MSETNX',
   summary: 'Sets keys of one slot if none of them exists: 1 if it did',
   usage: 'key value [key value …]',
+  rights: writeOnly,
+  events: 'set',
   keys: 'alternate',
   redis: { since: '1.0.1', group: 'string', flags: 'denyoom', reply: 'integer' },
   since: 3,

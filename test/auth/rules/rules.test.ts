@@ -59,6 +59,9 @@ describe('what a command needs', () => {
   const table: Readonly<Record<string, string>> = {
     'GET k': 'read key:k',
     'SET k v': 'write key:k',
+    'SET k get EX 1': 'write key:k',
+    'ZADD k 1 incr': 'write key:k',
+    'ZADD k NX INCR 1 m': 'read key:k, write key:k',
     'SET k v GET': 'read key:k, write key:k',
     'GETDEL k': 'read key:k, write key:k',
     'LPOP k': 'read key:k, write key:k',
