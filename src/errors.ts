@@ -23,9 +23,9 @@ const define = <Facts>(kind: ErrorKind, text: (facts: Facts) => string): Definit
 
 /** Redis's words come first where Redis has them, then ": " and the facts. */
 const definitions = {
-  UNKNOWN_COMMAND: define<{ command: string; known?: string }>(
+  UNKNOWN_COMMAND: define<{ command: string; meant?: string }>(
     'invalid',
-    f => `ERR unknown command '${f.command}'${f.known === undefined ? '' : `: known are ${f.known}`}`,
+    f => `ERR unknown command '${f.command}'${f.meant === undefined ? '' : `: did you mean ${f.meant}?`}`,
   ),
   WRONG_ARITY: define<{ command: string; usage: string }>(
     'invalid',

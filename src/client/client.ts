@@ -3,36 +3,40 @@
  * cheap view of one engine; `with`, `stale` and `buffers` make further views of the same one, with other settings.
  */
 
+import { keysAmong, type ResultKind } from '../api/command-facts.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
+import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
+import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
 import { Pipeline } from './commands/pipeline.ts'
 import {
   type Decode,
   decodeBytes,
   decodeText,
   type Page,
-  type ReplyKind,
   type ReplyTypes,
   readReply,
   readValue,
   type Value,
 } from './commands/reply.ts'
-import {
-  type CommandSpec,
-  commands,
-  type Duration,
-  factsOf,
-  type Input,
-  type KeyPositions,
-  keysAmong,
-  type ScanOptions,
-} from './commands/table.ts'
+import { type commands, defineMethods, type ScanOptions } from './commands/table.ts'
 import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './core/addresses.ts'
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
 import { Engine } from './core/engine.ts'
 import { engineDefaults } from './core/engine-options.ts'
-import { inputBytes, refusedInput } from './core/input.ts'
-import { any, duration, integer, type Kinds, oneOf, optionsOf, size, text, wordsOf } from './core/options.ts'
+import { type Duration, type Input, inputBytes, refusedInput } from './core/input.ts'
+import {
+  type AnyCase,
+  any,
+  duration,
+  integer,
+  type Kinds,
+  oneOf,
+  optionsOf,
+  size,
+  text,
+  wordsOf,
+} from './core/options.ts'
 import { authorizationOf, securityOf, type TlsOptions } from './core/tls.ts'
 import { Geo } from './geo/geo.ts'
 import { acquire, type LockOptions, lockRequest, tryAcquire } from './locks/acquire.ts'
@@ -98,12 +102,16 @@ export interface Reply<Data> {
 }
 
 type Table = typeof commands
-type ArgsOf<Spec> = Spec extends { readonly args: (...args: infer Args) => unknown } ? Args : never
-type KindOf<Spec> = Spec extends { readonly reply: infer Kind extends ReplyKind } ? Kind : never
+type Method<Spec, Data> =
+  Spec extends MethodSpec<infer Args, infer Kind extends ResultKind>
+    ? (...args: Args) => Promise<ReplyTypes<Data>[Kind]>
+    : never
 
-/** A method for each command of the table. */
+/** A typed method for each command. */
 export type CommandMethods<Data> = {
-  [Name in keyof Table]: (...args: ArgsOf<Table[Name]>) => Promise<ReplyTypes<Data>[KindOf<Table[Name]>]>
+  [Name in keyof Table]: Table[Name] extends { counted: infer Counted }
+    ? Method<Counted, Data> & Method<Table[Name], Data>
+    : Method<Table[Name], Data>
 }
 
 const timeoutMsDefault = 5_000
@@ -238,6 +246,21 @@ class Base<Data> {
     }
   }
 
+  /**
+   * Sets a key only if it has not changed since `revision`, which may come from `getrev`, `execute`, a watch event or an
+   * earlier `compareAndSet` of this key. Revision 0 means that the key must not exist. Resolves with the key's new
+   * revision, or with null if the key has changed or is gone.
+   */
+  compareAndSet(
+    key: Input,
+    value: Input,
+    revision: number,
+    options?: CompareAndSetOptions,
+  ): Promise<number | null> {
+    const view = this.with({ read: 'linearizable' })
+    return compareAndSet((command, ...args) => view.execute(command, ...args), key, value, revision, options)
+  }
+
   /** Collects calls and sends them in order: `await client.pipeline().set('a', 1).incr('a').run()`. */
   pipeline(): Pipeline<Data, []> {
     return new Pipeline((spec, args) => this.invoke(spec, args, true))
@@ -245,7 +268,7 @@ class Base<Data> {
 
   /** Keys of all shards. One that is there all the while comes exactly once. */
   async *scan(
-    options: ScanOptions & { readonly type?: string | undefined } = {},
+    options: ScanOptions & AnyCase<{ readonly type?: string | undefined }> = {},
   ): AsyncGenerator<Data, void, void> {
     for await (const page of this.pages('SCAN', [], options, { type: any<Input>() }))
       for (const item of page) yield item as Data
@@ -407,7 +430,7 @@ class Base<Data> {
 
   /** What the methods of the table do. */
   protected async invoke(
-    spec: CommandSpec<readonly unknown[], ReplyKind>,
+    spec: AnyMethodSpec,
     args: readonly unknown[],
     isOrdered: boolean,
   ): Promise<unknown> {
@@ -434,7 +457,7 @@ class Base<Data> {
 
   private send(
     command: string,
-    { access, keys }: { readonly access: 'read' | 'write'; readonly keys: KeyPositions },
+    { access, keys }: CommandFacts,
     args: readonly Input[],
     isOrdered: boolean,
   ): Promise<EngineReply> {
@@ -458,15 +481,9 @@ export interface Client<Data = string> extends CommandMethods<Data> {}
 // biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the loop below defines what the interface declares
 export class Client<Data = string> extends Base<Data> {}
 
-for (const [name, spec] of Object.entries(commands)) {
-  Object.defineProperty(Client.prototype, name, {
-    value: function method(this: Client<unknown>, ...args: readonly unknown[]) {
-      return this.invoke(spec as unknown as CommandSpec<readonly unknown[], ReplyKind>, args, false)
-    },
-    writable: true,
-    configurable: true,
-  })
-}
+defineMethods(Client.prototype, function (this: Client<unknown>, spec, args) {
+  return this.invoke(spec, args, false)
+})
 
 function argumentBytes(value: Input, command: string, place: number): Buffer {
   const bytes = inputBytes(value)

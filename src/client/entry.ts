@@ -9,14 +9,29 @@ export {
   type ProduceOptions,
   type Reply,
 } from './client.ts'
+export type { Limit } from './commands/arguments.ts'
 export type { AtomicAppend, AtomicCommand, AtomicResult } from './commands/atomic.ts'
+export type { CompareAndSetOptions } from './commands/compare-and-set.ts'
+export type * from './commands/generated/options.ts'
 export type { Pipeline } from './commands/pipeline.ts'
-export type { Page, ScoredMember, Value } from './commands/reply.ts'
 export type {
-  ExpireOptions,
+  CommonSubsequence,
+  Coordinates,
+  GeoMember,
+  Page,
+  ScoredMember,
+  Value,
+  Versioned,
+} from './commands/reply.ts'
+export type {
+  BitfieldGet,
+  BitfieldOperation,
+  GeoaddOptions,
+  GeosearchCenter,
+  GeosearchOptions,
+  GeosearchShape,
   Input,
   ScanOptions,
-  SetOptions,
   ZaddOptions,
   ZrangeOptions,
 } from './commands/table.ts'

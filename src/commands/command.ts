@@ -1,3 +1,4 @@
+import type { KeyPlaces, ResultKind } from '../api/command-facts.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
@@ -28,6 +29,12 @@ export interface Command {
   readonly access: 'read' | 'write'
   /** The rights that a caller needs. If absent, `auth/rules/needs.ts` derives them from `access`, `keys` and `across`. */
   readonly rights?: Rights | ((args: readonly Bytes[]) => Rights)
+  /**
+   * The result of the client's generated method (test/generate). It is needed where the shape of the Redis reply does not
+   * imply it. `count` is the result if the optional count is given, and an uppercase key is an option that gets a method
+   * of its own, such as `sortStore`. `custom` marks a method that is written by hand in client/commands/table.ts.
+   */
+  readonly returns?: ResultKind | 'custom' | ({ readonly default: ResultKind } & Record<string, ResultKind>)
   /** The keyspace notifications of a write. `write()` defaults it to the command's name in lowercase. */
   readonly events?: EventRule
   /**
@@ -109,31 +116,6 @@ function arityOf(usage: string): Command['arity'] {
   const min = required.replaceAll(/ \| \S+/g, '').match(/[^\s…]+/g)?.length ?? 0
   return { min, max: required === usage ? min : Number.POSITIVE_INFINITY }
 }
-
-export type KeyPlaces =
-  /** No key: it runs anywhere, and without state. */
-  | 'none'
-  | 'first'
-  /** The first two. */
-  | 'pair'
-  | 'all'
-  /** The first, the third, … */
-  | 'alternate'
-  | 'second'
-  /** All but the first. */
-  | 'behind-first'
-  /** The first says how many follow it. */
-  | 'counted'
-  /** The first, and those that the second counts. */
-  | 'destination-counted'
-  /** The first, and what `destination` finds. */
-  | 'stored'
-  /** It runs once on each shard. */
-  | 'every-shard'
-  /** It runs where `plan` says. */
-  | 'shard-by-shard'
-  /** It runs where the catalogue of the cluster is (node/fences.ts), and `run` is not called. */
-  | 'catalogue'
 
 export interface PrepareContext {
   /**

@@ -2,6 +2,7 @@ import { slotOf } from '../api/slot.ts'
 import { RoundhouseError } from '../errors.ts'
 import { limits, wideLimits } from '../keyspace/limits.ts'
 import { type Bytes, quote } from '../lib/bytes.ts'
+import { nearest } from '../lib/nearest.ts'
 import { bitmapCommands } from './bitmaps/bitmaps.ts'
 import type { Command } from './command.ts'
 import { geoCommands } from './geo/geo.ts'
@@ -57,8 +58,7 @@ export function parseCall(
   isChecked = false,
 ): ParsedCall {
   const command = table.get(name) ?? table.get(name.toUpperCase())
-  if (command === undefined || command.isInternal === true)
-    throw new RoundhouseError('UNKNOWN_COMMAND', { command: name.slice(0, 64), known: knownIn(table) })
+  if (command === undefined || command.isInternal === true) throw unknownCommand(name, table)
   const { arity, keys, usage } = command
   if (args.length < arity.min || args.length > arity.max || (keys === 'alternate' && args.length % 2 !== 0))
     throw new RoundhouseError('WRONG_ARITY', {
@@ -119,11 +119,9 @@ function checkSize(what: string, bytes: number, max: number): void {
   if (bytes > max) throw new RoundhouseError('TOO_LARGE', { what, bytes, max })
 }
 
-/** Those with a dot are what nodes make of calls to other services. */
-function knownIn(table: CommandTable): string {
-  return [...table.values()]
-    .filter(({ name, isInternal }) => isInternal !== true && !name.includes('.'))
-    .map(command => command.name)
-    .sort()
-    .join(' ')
+function unknownCommand(name: string, table: CommandTable): RoundhouseError {
+  const command = name.slice(0, 64)
+  const known = [...table.values()].filter(({ isInternal }) => isInternal !== true).map(({ name }) => name)
+  const meant = nearest(command.toUpperCase(), known)
+  return new RoundhouseError('UNKNOWN_COMMAND', meant === null ? { command } : { command, meant })
 }

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import { commands, factsOf } from '../../src/client/commands/table.ts'
+import { commands } from '../../src/client/commands/table.ts'
 import { type Client, connect, type GeoArea } from '../../src/client/entry.ts'
-import { commands as served } from '../../src/commands/table.ts'
 import { type Cluster, startCluster } from '../../src/testing.ts'
 import { errorOf } from './fake-nodes.ts'
 
@@ -28,14 +27,6 @@ after(async () => {
   await client?.close()
   await cluster?.stop()
 })
-
-/**
- * Those with a dot are what nodes make of calls to other services: streams and their groups. The younger ones have no method; `run`
- * takes them.
- */
-const own = [...served.values()].filter(
-  ({ name, since }) => !name.includes('.') && name !== 'ATOMIC' && since === undefined,
-)
 
 describe("the client's commands", () => {
   it('save things with a position, and find them by area and distance', async () => {
@@ -122,23 +113,6 @@ describe("the client's commands", () => {
     }
     assert.deepEqual(seen, ['enter cab 0', 'inside cab 1', 'exit cab 5', 'enter cab 1', 'exit cab 1'])
     await geo.drop('vans')
-  })
-
-  it('know the access and keys that the nodes know', () => {
-    for (const { name, access, keys } of own) {
-      const mine = factsOf(name)
-      const isPlaced = keys === 'every-shard' || keys === 'shard-by-shard' ? 'none' : keys
-      assert.deepEqual({ name, ...mine }, { name, access, keys: isPlaced })
-    }
-  })
-
-  it('have a method for every command, scans aside', () => {
-    const names = new Set<string>(Object.values(commands).map(spec => spec.name))
-    const scans = ['SCAN', 'HSCAN', 'SSCAN', 'ZSCAN']
-    assert.deepEqual(
-      own.filter(({ name }) => !names.has(name) && !scans.includes(name)),
-      [],
-    )
   })
 
   it('reach the younger ones by run, also where their keys are in several shards', async () => {
@@ -309,6 +283,244 @@ describe("the client's commands", () => {
     )
     assert.equal(await client.zincrby('z', -1.5, 'b'), 1)
     assert.equal(await client.zrem('z', 'b', 'x'), 1)
+  })
+
+  it('change and read parts of strings', async () => {
+    assert.deepEqual([await client.setnx('{s}a', 'hello'), await client.setnx('{s}a', 'x')], [true, false])
+    assert.equal(await client.set('{s}a', 'x', { NX: true, EX: 10 }), false)
+    assert.equal(await client.setrange('{s}a', 5, ' world'), 11)
+    assert.deepEqual(
+      [await client.getrange('{s}a', 0, 4), await client.substr('{s}a', -5, -1)],
+      ['hello', 'world'],
+    )
+    assert.equal(await client.getset('{s}a', 'ohmytext'), 'hello world')
+    assert.equal(await client.msetnx({ '{s}b': 'mynewtext', '{s}n': 1 }), true)
+    assert.deepEqual([await client.lcs('{s}a', '{s}b'), await client.lcsLen('{s}a', '{s}b')], ['mytext', 6])
+    assert.deepEqual(await client.lcsIdx('{s}a', '{s}b', { minMatchLen: 4 }), {
+      matches: [{ first: [4, 7], second: [5, 8], length: 4 }],
+      length: 6,
+    })
+    assert.equal(await client.incrbyfloat('{s}n', 0.5), 1.5)
+    await client.setex('{s}a', '1h', 'v')
+    await client.psetex('{s}b', 3_600_000, 'w')
+    assert.ok((await client.ttl('{s}a')) > 3_000 && (await client.ttl('{s}b')) > 3_000)
+    assert.equal(await client.getex('{s}a', { exAt: new Date(4e12) }), 'v')
+    assert.deepEqual([await client.expiretime('{s}a'), await client.pexpiretime('{s}a')], [4e9, 4e12])
+    assert.equal(await client.renamenx('{s}a', '{s}b'), false)
+    assert.deepEqual(
+      [await client.objectEncoding('{s}a'), await client.objectEncoding('none')],
+      ['embstr', null],
+    )
+    assert.deepEqual([await client.memoryUsage('{s}a'), await client.memoryUsage('none')], [5, null])
+    assert.deepEqual((await client.keys('{s}?')).sort(), ['{s}a', '{s}b', '{s}n'])
+    assert.deepEqual(
+      [await client.touch('{s}a', 'none'), await client.unlink('{s}a', '{s}b', '{s}n')],
+      [1, 3],
+    )
+  })
+
+  it('compare and set by revision', async () => {
+    const created = await client.compareAndSet('{c}k', 'a', 0)
+    assert.deepEqual(await client.getrev('{c}k'), { value: 'a', revision: created })
+    assert.deepEqual([await client.keyRevision('{c}k'), await client.getrev('none')], [created, null])
+    assert.equal(await client.compareAndSet('{c}k', 'b', 0), null)
+    // Another key of the shard changes, so a read reports a later revision than the key's own.
+    await client.set('{c}other', 'x')
+    const read = await client.execute('GET', '{c}k')
+    assert.ok(read.revision > created!)
+    assert.equal(await client.set('{c}k', 'b', { ifRevision: read.revision }), false)
+    const changed = await client.compareAndSet('{c}k', 'b', read.revision, { ex: '1h' })
+    assert.deepEqual(await client.getrev('{c}k'), { value: 'b', revision: changed })
+    assert.ok((await client.ttl('{c}k')) > 0)
+    for (const wrong of [created!, read.revision, changed! + 1_000])
+      assert.equal(await client.compareAndSet('{c}k', 'c', wrong), null)
+    assert.equal(await client.delex('{c}k', { ifRevision: created! }), false)
+    assert.equal(await client.delex('{c}k', { IFREV: changed! }), true)
+    assert.equal(await client.compareAndSet('{c}k', 'c', changed!), null)
+    await assert.rejects(client.compareAndSet('{c}k', 'c', undefined as never), TypeError)
+  })
+
+  it('lose no update when compareAndSet calls race', async () => {
+    await client.set('{c}n', 0)
+    const increment = async () => {
+      for (;;) {
+        await client.set('{c}other', 'x')
+        const { value, revision } = await client.execute('GET', '{c}n')
+        if ((await client.compareAndSet('{c}n', Number(value) + 1, revision)) !== null) return
+      }
+    }
+    await Promise.all(Array.from({ length: 8 }, increment))
+    assert.equal(await client.get('{c}n'), '8')
+  })
+
+  it('pick random fields and members, with or without a count', async () => {
+    await client.hmset('rh1', { f: 1 })
+    assert.deepEqual(
+      [await client.hincrbyfloat('rh1', 'f', '0.25'), await client.hstrlen('rh1', 'f')],
+      [1.25, 4],
+    )
+    assert.deepEqual([await client.hrandfield('rh1'), await client.hrandfield('rh1', -2)], ['f', ['f', 'f']])
+    assert.deepEqual(await client.hrandfieldWithValues('rh1', 1), [['f', '1.25']])
+    await client.sadd('rs1', 'm')
+    assert.deepEqual([await client.srandmember('rs1'), await client.srandmember('rs1', 2)], ['m', ['m']])
+    assert.deepEqual([await client.spop('rs1', 2), await client.spop('rs1')], [['m'], null])
+    await client.zadd('rz1', { m: 2 }, { NX: true, CH: true })
+    assert.deepEqual([await client.zrandmember('rz1'), await client.zrandmember('rz1', 2)], ['m', ['m']])
+    assert.deepEqual(await client.zrandmemberWithScores('rz1', 1), [{ member: 'm', score: 2 }])
+  })
+
+  it('pop several elements, and move, find and sort elements', async () => {
+    await client.rpush('{l}a', 1, 2, 3, 4, 5, 6)
+    const popped: string[] | null = await client.lpop('{l}a', 2)
+    assert.deepEqual(popped, ['1', '2'])
+    const piped: [string[] | null, string | null] = await client.pipeline().rpop('{l}a', 1).rpop('{l}a').run()
+    assert.deepEqual(piped, [['6'], '5'])
+    assert.deepEqual([await client.lpushx('{l}a', 4), await client.rpushx('none', 1)], [3, 0])
+    assert.equal(await client.linsert('{l}a', 'AFTER', 3, 10), 4)
+    assert.deepEqual([await client.lpos('{l}a', 4, { rank: 2 }), await client.lpos('{l}a', 9)], [3, null])
+    assert.deepEqual(await client.lposCount('{l}a', 4, 0), [0, 3])
+    assert.deepEqual(await client.sort('{l}a', { desc: true, limit: { offset: 0, count: 2 } }), ['10', '4'])
+    assert.deepEqual(await client.sortRo('{l}a', { get: ['#', '{l}x*'], limit: { offset: 0, count: 1 } }), [
+      '3',
+      null,
+    ])
+    assert.equal(await client.sortStore('{l}a', '{l}b', { get: [] }), 4)
+    assert.deepEqual(
+      [await client.lmove('{l}b', '{l}c', 'LEFT', 'RIGHT'), await client.rpoplpush('{l}b', '{l}c')],
+      ['3', '10'],
+    )
+    assert.deepEqual(await client.lmpop(['none', '{l}c'], 'LEFT', { count: 5 }), {
+      key: '{l}c',
+      elements: ['10', '3'],
+    })
+    assert.equal(await client.lmpop(['{l}c'], 'LEFT'), null)
+  })
+
+  it('combine sets', async () => {
+    await client.pipeline().sadd('{t}a', 1, 2, 3).sadd('tb', 2, 3, 4).run()
+    const both = ['{t}a', 'tb']
+    assert.deepEqual(await client.smismember('tb', 1, 2), [false, true])
+    assert.deepEqual([await client.sinter(...both), await client.sdiff(...both)], [['2', '3'], ['1']])
+    assert.deepEqual((await client.sunion(...both)).sort(), ['1', '2', '3', '4'])
+    assert.equal(await client.sintercard(both, { limit: 1 }), 1)
+    assert.equal(await client.sinterstore('tc', ...both), 2)
+    assert.equal(await client.sunionstore('tc', ...both), 4)
+    assert.equal(await client.sdiffstore('tc', ...both), 1)
+    assert.equal(await client.smove('{t}a', '{t}d', 1), true)
+  })
+
+  it('read, combine and trim ranges of sorted sets', async () => {
+    const [a, b, c] = ['a', 'b', 'c'].map((member, i) => ({ member, score: i + 1 }))
+    await client.pipeline().zadd('za', { a: 1, b: 2, c: 3 }).zadd('zb', { b: 0, c: 0, d: 0 }).run()
+    assert.deepEqual([await client.zmscore('za', 'a', 'x'), await client.zrevrank('za', 'a')], [[1, null], 2])
+    assert.deepEqual(
+      [await client.zcount('za', '(1', Infinity), await client.zlexcount('zb', '[c', '+')],
+      [2, 2],
+    )
+    assert.deepEqual(
+      [await client.zrevrange('za', 0, 0), await client.zrevrangeWithScores('za', 0, 0)],
+      [['c'], [c]],
+    )
+    assert.deepEqual(await client.zrangebyscore('za', -Infinity, 9, { limit: { offset: 1, count: 1 } }), [
+      'b',
+    ])
+    assert.deepEqual(await client.zrangebyscoreWithScores('za', 1, 2), [a, b])
+    assert.deepEqual(await client.zrevrangebyscore('za', 2, 1), ['b', 'a'])
+    assert.deepEqual(await client.zrevrangebyscoreWithScores('za', 2, 1), [b, a])
+    assert.deepEqual(await client.zrangebylex('zb', '-', '[c'), ['b', 'c'])
+    assert.deepEqual(await client.zrevrangebylex('zb', '[c', '-'), ['c', 'b'])
+    const both = ['za', 'zb']
+    assert.deepEqual(await client.zunion(both, { aggregate: 'MIN' }), ['b', 'c', 'd', 'a'])
+    assert.deepEqual(await client.zunionWithScores(both), [{ member: 'd', score: 0 }, a, b, c])
+    assert.deepEqual(await client.zinter(both, { weights: [-1, 1] }), ['c', 'b'])
+    assert.deepEqual([await client.zinterWithScores(both), await client.zintercard(both)], [[b, c], 2])
+    assert.deepEqual([await client.zdiff(both), await client.zdiffWithScores(both)], [['a'], [a]])
+    assert.equal(await client.zinterstore('zc', both), 2)
+    assert.equal(await client.zdiffstore('zc', both), 1)
+    assert.equal(await client.zrangestore('zc', 'za', 1, 2, { by: 'score' }), 2)
+    assert.equal(await client.zunionstore('zc', both), 4)
+    assert.deepEqual(
+      [await client.zremrangebyrank('zc', 0, 0), await client.zremrangebyscore('zc', 1, 2)],
+      [1, 2],
+    )
+    assert.equal(await client.zremrangebylex('zb', '-', '+'), 3)
+    assert.deepEqual([await client.zpopmin('za'), await client.zpopmax('za', 1)], [a, [c]])
+    assert.deepEqual(await client.zmpop(['zb', 'za'], 'MIN'), { key: 'za', members: [b] })
+    assert.deepEqual([await client.zpopmin('za'), await client.zmpop(['za'], 'MAX')], [null, null])
+  })
+
+  it('work on bitmaps and HyperLogLogs', async () => {
+    assert.deepEqual([await client.setbit('ba', 9, 1), await client.getbit('ba', 9)], [0, 1])
+    assert.deepEqual([await client.bitcount('ba'), await client.bitcount('ba', 0, 8, 'BIT')], [1, 0])
+    assert.deepEqual([await client.bitpos('ba', 1), await client.bitop('NOT', 'bb', 'ba')], [9, 2])
+    const changed = await client.bitfield('ba', [
+      ['SET', 'u8', 0, 255],
+      ['OVERFLOW', 'FAIL'],
+      ['INCRBY', 'u8', 0, 1],
+    ])
+    assert.deepEqual([changed, await client.bitfieldRo('ba', [['GET', 'u8', '#1']])], [[0, null], [64]])
+    await assert.rejects(client.bitfieldRo('ba', [['GET', 'u63', 0]]), RangeError)
+    assert.deepEqual([await client.pfadd('pa', 1, 2), await client.pfadd('pa', 1)], [true, false])
+    await client.pfmerge('pb', 'pa')
+    assert.equal(await client.pfcount('pb'), 2)
+  })
+
+  it('search the positions in a sorted set', async () => {
+    const palermo = { member: 'Palermo', longitude: 13.361389, latitude: 38.115556 }
+    assert.equal(
+      await client.geoadd('g', [palermo, { member: 'Catania', longitude: 15.087269, latitude: 37.502669 }]),
+      2,
+    )
+    assert.equal(await client.geodist('g', 'Palermo', 'Catania', 'KM'), 166.2742)
+    assert.deepEqual(await client.geohash('g', 'Palermo', 'none'), ['sqc8b49rny0', null])
+    const [position, missing] = await client.geopos('g', 'Palermo', 'none')
+    assert.deepEqual(
+      [position!.longitude.toFixed(4), position!.latitude.toFixed(4), missing],
+      ['13.3614', '38.1156', null],
+    )
+    const detailed = [{ member: 'Palermo', distance: 0, hash: 3479099956230698, ...position }]
+    const box = { width: 400, height: 400, unit: 'KM' } as const
+    assert.deepEqual(await client.geosearch('g', { longitude: 15, latitude: 37 }, box, { asc: true }), [
+      'Catania',
+      'Palermo',
+    ])
+    assert.deepEqual(
+      await client.geosearchWithDetails('g', { member: 'Palermo' }, { radius: 1, unit: 'M' }),
+      detailed,
+    )
+    assert.equal(await client.geosearchstore('g2', 'g', { member: 'Palermo' }, box), 2)
+    assert.equal(await client.geosearchstoreDist('g2', 'g', { member: 'Palermo' }, box, { count: 1 }), 1)
+    assert.equal(await client.zscore('g2', 'Palermo'), 0)
+    const near = ['g', position!.longitude, position!.latitude, 1, 'KM'] as const
+    const beside = ['g', 'Palermo', 1, 'KM'] as const
+    for (const found of [
+      client.georadius(...near),
+      client.georadiusRo(...near),
+      client.georadiusbymember(...beside),
+      client.georadiusbymemberRo(...beside),
+    ])
+      assert.deepEqual(await found, ['Palermo'])
+    for (const found of [
+      client.georadiusWithDetails(...near),
+      client.georadiusRoWithDetails(...near),
+      client.georadiusbymemberWithDetails(...beside),
+      client.georadiusbymemberRoWithDetails(...beside),
+    ])
+      assert.deepEqual(await found, detailed)
+    for (const stored of [
+      client.georadiusStore(...near, 'g3'),
+      client.georadiusStoreDist(...near, 'g4'),
+      client.georadiusbymemberStore(...beside, 'g5'),
+      client.georadiusbymemberStoreDist(...beside, 'g6'),
+    ])
+      assert.equal(await stored, 1)
+  })
+
+  it('delete all keys', async () => {
+    await client.flushall()
+    await client.set('one', 1)
+    await client.flushdb({ sync: true })
+    assert.equal(await client.dbsize(), 0)
   })
 
   it('were all called in this file', () => {

@@ -32,11 +32,11 @@ describe('the table of commands', () => {
 describe('the door for calls', () => {
   it('takes names in any case', () => assert.equal(parse('gEt', 'k').command.name, 'GET'))
 
-  it('refuses an unknown command and names those it knows, internal ones not', () => {
-    assert.throws(
-      () => parse('NOPE', 'k'),
-      /ERR unknown command 'NOPE': known are APPEND ATOMIC .* COPY DBSIZE .* ZSCORE/,
-    )
+  it('rejects an unknown or internal command, and suggests the nearest one', () => {
+    assert.throws(() => parse('hgetal', 'k'), {
+      message: "ERR unknown command 'hgetal': did you mean HGETALL?",
+    })
+    assert.throws(() => parse('NONSENSE', 'k'), { message: "ERR unknown command 'NONSENSE'" })
     assert.throws(() => parse('SWEEP', '1'), refusal('UNKNOWN_COMMAND'))
     assert.throws(() => parse('constructor'), refusal('UNKNOWN_COMMAND'))
   })

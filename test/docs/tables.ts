@@ -2,10 +2,12 @@
  * The tables in the documentation that the program makes, each between `<!-- NAME -->` and `<!-- /NAME -->` of its page.
  * `npm run docs` writes them; the tests of each area fail where its table is not up to date.
  */
+
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { familyOf } from '../../src/cli/core/help.ts'
+import { commands as clientMethods } from '../../src/client/commands/table.ts'
 import { commands } from '../../src/commands/table.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/config/table.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
@@ -15,6 +17,7 @@ import { errorsTable } from './error-codes.ts'
 export const tables = [
   { name: 'settings', page: 'docs/reference/configuration.md', make: settingsTable },
   { name: 'commands', page: 'docs/reference/commands.md', make: commandsTable },
+  { name: 'methods', page: 'docs/guides/typescript.md', make: methodsTable },
   { name: 'metrics', page: 'docs/reference/metrics.md', make: metricsTable },
   { name: 'errors', page: 'docs/reference/errors.md', make: errorsTable },
   { name: 'deliberate bugs', page: 'docs/internals/testing.md', make: mutationsTable },
@@ -49,6 +52,19 @@ function settingsTable(): string {
 function metricsTable(): string {
   const rows = families.map(({ name, type, help }) => `| \`${name}\` | ${type} | ${help} |`)
   return `| Metric | Type | Description |\n|---|---|---|\n${rows.join('\n')}`
+}
+
+function methodsTable(): string {
+  const groups = new Map<string, string[]>()
+  for (const command of commands.values()) {
+    const names = Object.entries(clientMethods).flatMap(([name, spec]) =>
+      spec.name === command.name ? [name] : [],
+    )
+    if (command.redis?.reply === 'page') names.push(command.name.toLowerCase())
+    if (names.length > 0) groups.set(familyOf(command), [...(groups.get(familyOf(command)) ?? []), ...names])
+  }
+  const rows = [...groups].map(([group, names]) => `| ${group} | \`${names.join(' ')}\` |`)
+  return ['| Group | Methods |', '|---|---|', ...rows].join('\n')
 }
 
 function commandsTable(): string {

@@ -595,7 +595,16 @@ const clientReplies: Family = {
   refuses: 'CallError, RangeError for what no number holds, or what protobuf throws',
   share: 1,
   open: async random => {
-    const kinds = ['value', 'text', 'integer', 'rank', 'score', 'boolean', 'done', 'list'] as const
+    const kinds = [
+      'value',
+      'text',
+      'integer',
+      'maybeInteger',
+      'maybeFloat',
+      'boolean',
+      'done',
+      'list',
+    ] as const
     const all = [...kinds, 'values', 'maybeList', 'record', 'scored'] as const
     const mutator = new Mutator(
       replies(random).map(reply =>
@@ -614,7 +623,7 @@ const clientReplies: Family = {
         try {
           const spec = { name: 'X', access, reply: all[each.below(all.length)]! } as const
           const reply: unknown = readClientReply(spec, response, decodeText)
-          if (typeof reply === 'number' && !(spec.reply === 'score' || Number.isSafeInteger(reply)))
+          if (typeof reply === 'number' && !(spec.reply === 'maybeFloat' || Number.isSafeInteger(reply)))
             throw new Error(`${spec.reply} ${reply}`)
           return 'taken'
         } catch (error) {

@@ -24,12 +24,12 @@ export async function rebalance(nodes: Nodes, action: 'show' | 'pause' | 'resume
   return rebalance ?? RebalanceStatus.create()
 }
 
-/** A refusal that lists every command becomes one that names what was probably meant. */
+/** Rewrites an unknown-command error to point to the help. Nodes of older releases list every command in it. */
 export function withSuggestion(error: unknown, command: string): unknown {
   if (!(error instanceof RemoteError) || error.code !== 'UNKNOWN_COMMAND') return error
   const meant = suggest(command, [...commands.keys()])
   return new RemoteError(
     error.code,
-    `ERR unknown command '${command}'${meant}${meant === '' ? ':' : ''} "roundhouse help commands" has them all`,
+    `ERR unknown command '${command}'${meant}${meant === '' ? ':' : ''} "roundhouse help commands" lists all commands`,
   )
 }

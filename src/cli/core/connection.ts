@@ -3,9 +3,10 @@
  * names. The first node that answers passes on what is not its own; verbs with much to do ask for the map (`connected`).
  */
 
+import { keysAmong } from '../../api/command-facts.ts'
 import type { Client } from '../../client/client.ts'
+import { factsOf } from '../../client/commands/method.ts'
 import { decodeBytes } from '../../client/commands/reply.ts'
-import { factsOf, keysAmong } from '../../client/commands/table.ts'
 import { defaultNodes, parseAddresses } from '../../client/core/addresses.ts'
 import { agentOf } from '../../client/core/agent.ts'
 import { Engine } from '../../client/core/engine.ts'

@@ -8,12 +8,11 @@ import {
 import { carriedBy } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import { inBandFailure } from '../core/failure.ts'
-import { toBytes } from '../core/input.ts'
+import { type Input, toBytes } from '../core/input.ts'
 import { askOnce, type Deadline } from '../core/pending-call.ts'
 import { partitionKey } from '../streams/partitions.ts'
 import { bytesOf, type NewRecord, wireRecord } from '../streams/record.ts'
 import { type Decode, readValue, type Value } from './reply.ts'
-import type { Input } from './table.ts'
 
 /** A command with its arguments, the key first. */
 export type AtomicCommand = readonly [command: string, key: Input, ...args: readonly Input[]]

@@ -2,28 +2,29 @@
  * Calls that are collected first and then sent together. Those of one shard are applied in the order in which they were
  * added; those of different shards concurrently. It is no transaction: each call succeeds or fails by itself.
  */
-import type { ReplyKind, ReplyTypes } from './reply.ts'
-import { type CommandSpec, commands } from './table.ts'
+import type { ResultKind } from '../../api/command-facts.ts'
+import type { AnyMethodSpec, MethodSpec } from './method.ts'
+import type { ReplyTypes } from './reply.ts'
+import { type commands, defineMethods } from './table.ts'
 
 type Table = typeof commands
-type ArgsOf<Spec> = Spec extends { readonly args: (...args: infer Args) => unknown } ? Args : never
-type ResultOf<Spec, Data> = Spec extends { readonly reply: infer Kind extends ReplyKind }
-  ? ReplyTypes<Data>[Kind]
-  : never
+type Method<Spec, Data, Results extends readonly unknown[]> =
+  Spec extends MethodSpec<infer Args, infer Kind extends ResultKind>
+    ? (...args: Args) => Pipeline<Data, [...Results, ReplyTypes<Data>[Kind]]>
+    : never
 
-/** The commands' methods again: each adds its call, and its result to the results. */
+/** The client's command methods. Each adds a call to the pipeline, and the type of its result to `Results`. */
 export type PipelineMethods<Data, Results extends readonly unknown[]> = {
-  [Name in keyof Table]: (
-    ...args: ArgsOf<Table[Name]>
-  ) => Pipeline<Data, [...Results, ResultOf<Table[Name], Data>]>
+  [Name in keyof Table]: Table[Name] extends { counted: infer Counted }
+    ? Method<Counted, Data, Results> & Method<Table[Name], Data, Results>
+    : Method<Table[Name], Data, Results>
 }
 
-type AnySpec = CommandSpec<readonly unknown[], ReplyKind>
-type Invoke = (spec: AnySpec, args: readonly unknown[]) => Promise<unknown>
+type Invoke = (spec: AnyMethodSpec, args: readonly unknown[]) => Promise<unknown>
 
 class Base<Results extends readonly unknown[]> {
   private readonly invoke: Invoke
-  private readonly calls: { readonly spec: AnySpec; readonly args: readonly unknown[] }[] = []
+  private readonly calls: { readonly spec: AnyMethodSpec; readonly args: readonly unknown[] }[] = []
 
   constructor(invoke: Invoke) {
     this.invoke = invoke
@@ -47,7 +48,7 @@ class Base<Results extends readonly unknown[]> {
     return results as { -readonly [Place in keyof Results]: PromiseSettledResult<Results[Place]> }
   }
 
-  protected add(spec: AnySpec, args: readonly unknown[]): void {
+  protected add(spec: AnyMethodSpec, args: readonly unknown[]): void {
     this.calls.push({ spec, args })
   }
 }
@@ -57,13 +58,7 @@ export interface Pipeline<Data, Results extends readonly unknown[]> extends Pipe
 // biome-ignore lint/correctness/noUnusedVariables: Data is the interface's
 export class Pipeline<Data, Results extends readonly unknown[]> extends Base<Results> {}
 
-for (const [name, spec] of Object.entries(commands)) {
-  Object.defineProperty(Pipeline.prototype, name, {
-    value: function method(this: Pipeline<unknown, []>, ...args: readonly unknown[]) {
-      this.add(spec as unknown as AnySpec, args)
-      return this
-    },
-    writable: true,
-    configurable: true,
-  })
-}
+defineMethods(Pipeline.prototype, function (spec, args) {
+  this.add(spec, args)
+  return this
+})

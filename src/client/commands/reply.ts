@@ -1,4 +1,5 @@
 /** Replies as JavaScript values. A command has one kind of reply, so its method has one type. */
+import type { ResultKind } from '../../api/command-facts.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
 
@@ -14,36 +15,73 @@ export interface ScoredMember<Data> {
   readonly score: number
 }
 
-/** Kinds of replies, and what they are to the caller. */
+export interface Versioned<Data> {
+  readonly value: Data
+  /** The revision of the key's last change. */
+  readonly revision: number
+}
+
+export interface Coordinates {
+  readonly longitude: number
+  readonly latitude: number
+}
+
+export interface GeoMember<Data> extends Coordinates {
+  readonly member: Data
+  /** The distance from the center, in the unit of the search. */
+  readonly distance: number
+  /** The member's score in the sorted set. */
+  readonly hash: number
+}
+
+/** Byte offsets; both ends are included. */
+type ByteRange = readonly [start: number, end: number]
+
+export interface CommonSubsequence {
+  /** Where each part is in the first and in the second value, last part first. */
+  readonly matches: { readonly first: ByteRange; readonly second: ByteRange; readonly length: number }[]
+  readonly length: number
+}
+
+/** The type of each kind of result. null stands for a key, field, element or member that does not exist. */
 export interface ReplyTypes<Data> {
-  /** null: there is no such key, field, element. */
   value: Data | null
+  data: Data
   text: string
+  maybeText: string | null
   integer: number
-  /** null: there is no such member. */
-  rank: number | null
-  score: number | null
-  /** Whether it was done (SET NX) or is so (EXISTS of one key). */
+  maybeInteger: number | null
+  float: number
+  maybeFloat: number | null
   boolean: boolean
   done: undefined
   list: Data[]
-  /** In the order that was asked, null for what is missing. */
   values: (Data | null)[]
-  /** null: there is no such key. */
   maybeList: Data[] | null
+  integers: number[]
+  maybeIntegers: (number | null)[]
+  maybeFloats: (number | null)[]
+  booleans: boolean[]
   record: Record<string, Data>
+  entries: [field: Data, value: Data][]
   scored: ScoredMember<Data>[]
+  maybeScored: ScoredMember<Data> | null
+  popped: { key: Data; elements: Data[] } | null
+  poppedScored: { key: Data; members: ScoredMember<Data>[] } | null
+  versioned: Versioned<Data> | null
+  positions: (Coordinates | null)[]
+  locations: GeoMember<Data>[]
+  matches: CommonSubsequence
 }
-export type ReplyKind = keyof ReplyTypes<unknown>
 
-interface Answered<Kind extends ReplyKind> {
+interface Answered<Kind extends ResultKind> {
   readonly name: string
   readonly access: 'read' | 'write'
   readonly reply: Kind
 }
 
 /** Throws CallError where the reply is of another kind than the command's. */
-export function readReply<Data, Kind extends ReplyKind>(
+export function readReply<Data, Kind extends ResultKind>(
   { name, access, reply }: Answered<Kind>,
   response: CommandResponse,
   decode: Decode<Data>,
@@ -87,10 +125,15 @@ class Reader<Data> {
         : response?.$case === 'success'
           ? (affected ?? (response.value ? 1n : 0n))
           : this.unexpected(response?.$case)
+    return this.exact(count)
+  }
+
+  /** Throws RangeError instead of rounding. */
+  exact(count: bigint): number {
     const number = Number(count)
     if (!Number.isSafeInteger(number)) {
       throw new RangeError(
-        `${this.command} answered ${count}, which a number can't hold exactly; run('${this.command}', …) answers it as a bigint`,
+        `${this.command} returned ${count}, which a number cannot hold exactly; use run('${this.command}', …) to get the exact value`,
       )
     }
     return number
@@ -123,8 +166,12 @@ class Reader<Data> {
     return this.itemValue(item) ?? this.itemKey(item)
   }
 
-  score({ value }: KeyValue): number {
-    return value === undefined ? Number.NaN : parseScore(value.toString('latin1'))
+  itemInteger({ value }: KeyValue): number {
+    return this.exact(BigInt(String(value)))
+  }
+
+  scored(item: KeyValue): ScoredMember<Data> {
+    return { member: this.itemKey(item), score: parseScore(String(item.value)) }
   }
 
   private unexpected(found = 'nothing'): never {
@@ -145,24 +192,70 @@ function parseScore(text: string): number {
   return text === '-inf' ? Number.NEGATIVE_INFINITY : Number(text)
 }
 
-const readers: { [Kind in ReplyKind]: <Data>(reply: Reader<Data>) => ReplyTypes<Data>[Kind] } = {
+/** Some replies pack several numbers into one value, such as `4-7 5-8`. */
+const numbersIn = (text: unknown, separator: string | RegExp = ' ') =>
+  String(text).split(separator).map(Number)
+
+const readers: { [Kind in ResultKind]: <Data>(reply: Reader<Data>) => ReplyTypes<Data>[Kind] } = {
   value: reply => reply.value(),
+  data: reply => reply.value()!,
   text: reply => reply.bytes()?.toString('utf8') ?? '',
+  maybeText: reply => reply.bytes()?.toString('utf8') ?? null,
   integer: reply => reply.integer(),
-  rank: reply => (reply.isNil ? null : reply.integer()),
-  score: reply => {
-    const bytes = reply.bytes()
-    return bytes === null ? null : parseScore(bytes.toString('latin1'))
-  },
+  maybeInteger: reply => (reply.isNil ? null : reply.integer()),
+  float: reply => parseScore(String(reply.bytes())),
+  maybeFloat: reply => (reply.isNil ? null : parseScore(String(reply.bytes()))),
   boolean: reply => reply.success(),
   done: () => undefined,
   list: reply => reply.items().map(item => reply.item(item)),
   values: reply => reply.items().map(item => reply.itemValue(item)),
   maybeList: reply => (reply.isNil ? null : reply.items().map(item => reply.item(item))),
-  // Not by assignment: a field may be called __proto__.
+  integers: reply => reply.items().map(item => reply.itemInteger(item)),
+  maybeIntegers: reply =>
+    reply.items().map(item => (item.value === undefined ? null : reply.itemInteger(item))),
+  maybeFloats: reply =>
+    reply.items().map(({ value }) => (value === undefined ? null : parseScore(String(value)))),
+  booleans: reply => reply.items().map(item => reply.itemInteger(item) > 0),
+  // Assignment would mishandle a field named __proto__.
   record: reply =>
     Object.fromEntries(reply.items().map(item => [reply.itemName(item), reply.itemValue(item)!])),
-  scored: reply => reply.items().map(item => ({ member: reply.itemKey(item), score: reply.score(item) })),
+  entries: reply => reply.items().map(item => [reply.itemKey(item), reply.itemValue(item)!]),
+  scored: reply => reply.items().map(item => reply.scored(item)),
+  maybeScored: reply => readers.scored(reply)[0] ?? null,
+  popped(reply) {
+    if (reply.isNil) return null
+    const [first, ...rest] = reply.items()
+    return { key: reply.itemKey(first!), elements: rest.map(item => reply.item(item)) }
+  },
+  poppedScored(reply) {
+    if (reply.isNil) return null
+    const [first, ...rest] = reply.items()
+    return { key: reply.itemKey(first!), members: rest.map(item => reply.scored(item)) }
+  },
+  versioned(reply) {
+    if (reply.isNil) return null
+    const [value, revision] = reply.items()
+    return { value: reply.item(value!), revision: reply.itemInteger(revision!) }
+  },
+  positions: reply =>
+    reply.items().map(({ value }) => {
+      if (value === undefined) return null
+      const [longitude, latitude] = numbersIn(value) as [number, number]
+      return { longitude, latitude }
+    }),
+  locations: reply =>
+    reply.items().map(item => {
+      const [distance, hash, longitude, latitude] = numbersIn(item.value) as [number, number, number, number]
+      return { member: reply.itemKey(item), distance, hash, longitude, latitude }
+    }),
+  matches(reply) {
+    const items = reply.items()
+    const matches = items.slice(0, -1).map(item => {
+      const [a, b, c, d] = numbersIn(reply.itemName(item), /[- ]/) as [number, number, number, number]
+      return { first: [a, b] as const, second: [c, d] as const, length: reply.itemInteger(item) }
+    })
+    return { matches, length: reply.itemInteger(items.at(-1)!) }
+  },
 }
 
 // --- Without a type -------------------------------------------------------------------------------------------------

@@ -1,5 +1,10 @@
 /** What callers give, as bytes for the wire. */
-import type { Input } from '../commands/table.ts'
+
+/** A key, value or argument. Strings are sent as UTF-8, and numbers in decimal. */
+export type Input = string | Uint8Array | number | bigint
+
+/** A number, or a string with a unit, such as `90s` or `7d`. */
+export type Duration = number | string
 
 /** null: it is nothing that is stored. */
 export function inputBytes(value: Input): Buffer | null {

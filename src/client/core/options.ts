@@ -3,7 +3,7 @@
  * known is refused: an option that is passed over in silence is a lock without its time, or a stream that grows for ever.
  */
 import { parseAge, parseSize } from '../../lib/units.ts'
-import type { Input } from '../commands/table.ts'
+import type { Input } from './input.ts'
 
 /** What an option may be. */
 export interface Kind<Value> {
@@ -15,6 +15,13 @@ export interface Kind<Value> {
   readonly alias?: string
   /** What a command calls it, where that is another word than its name. */
   readonly word?: string
+  /** True if the value is a list of arguments that follow the option's word. An empty list omits the option. */
+  readonly isList?: true
+}
+
+/** Adds the uppercase spelling of each option: `{ NX: true }` beside `{ nx: true }`. */
+export type AnyCase<Given> = Given & {
+  readonly [Name in keyof Given & string as Uppercase<Name>]?: Given[Name]
 }
 
 export type Kinds = Readonly<Record<string, Kind<unknown>>>
@@ -58,9 +65,10 @@ export function wordsOf(given: readonly unknown[], known: Kinds, where: string):
   const isWords = typeof given[0] === 'string'
   if (!isWords && given.length > 1) throw new TypeError(`${where}: options come in one object`)
   const options = optionsOf(isWords ? fromWords(given, known) : given[0], known, where)
-  return Object.entries(known).flatMap(([name, { word = name }]) => {
+  return Object.entries(known).flatMap(([name, { word = name, isList }]) => {
     const value = options[name]
     if (value === undefined || value === false) return []
+    if (isList && Array.isArray(value)) return value.length === 0 ? [] : [word.toUpperCase(), ...value]
     return value === true ? [word.toUpperCase()] : [word.toUpperCase(), value as Input]
   })
 }

@@ -146,6 +146,7 @@ const bitfield = write({
   summary: "Reads, sets and adds to integers of any width within the key's value",
   usage:
     'key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset increment] …',
+  returns: 'custom',
   events: 'setbit',
   redis: { since: '3.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integers' },
   since: 3,
@@ -166,6 +167,7 @@ const bitfieldRo = read({
   name: 'BITFIELD_RO',
   summary: "Reads integers of any width within the key's value",
   usage: 'key [GET type offset …]',
+  returns: 'custom',
   redis: { since: '6.0.0', group: 'bitmap', flags: 'fast', reply: 'integers' },
   since: 3,
   check([, ...fields]) {

@@ -23,6 +23,7 @@ const geoadd = write({
   name: 'GEOADD',
   summary: 'Puts places into a sorted set; answers how many are new, with CH how many moved too',
   usage: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member …]',
+  returns: 'custom',
   rights: writeOnly,
   events: 'zadd',
   redis: { since: '3.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },
@@ -61,6 +62,7 @@ const geodist = read({
   name: 'GEODIST',
   summary: 'How far two places are from each other, in metres or the unit given',
   usage: 'key member1 member2 [M | KM | FT | MI]',
+  returns: 'maybeFloat',
   redis: { since: '3.2.0', group: 'geo', reply: 'bulk' },
   since: 3,
   check([, , , unit, ...more]) {
@@ -83,6 +85,7 @@ const geohash = read({
   name: 'GEOHASH',
   summary: 'Places as geohash.org writes them, 11 letters each; nothing for one that is missing',
   usage: 'key [member …]',
+  returns: 'values',
   redis: { since: '3.2.0', group: 'geo', reply: 'array' },
   since: 3,
   run({ sortedSets }, [key, ...members]) {
@@ -106,6 +109,7 @@ const geopos = read({
   name: 'GEOPOS',
   summary: 'Longitude and latitude of places; nothing for one that is missing',
   usage: 'key [member …]',
+  returns: 'positions',
   redis: {
     since: '3.2.0',
     group: 'geo',
@@ -136,6 +140,7 @@ const geosearch = read({
   summary: 'Places within a circle or a box around a position or a member',
   usage:
     'key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
+  returns: 'custom',
   arity: { min: 6, max: Number.POSITIVE_INFINITY },
   redis: {
     since: '6.2.0',
@@ -160,6 +165,7 @@ const geosearchstore = write({
     'Makes a sorted set of the places that GEOSEARCH finds in another of the same slot; answers how many',
   usage:
     'destination source FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]] [STOREDIST]',
+  returns: 'custom',
   arity: { min: 7, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
   redis: { since: '6.2.0', group: 'geo', flags: 'denyoom', reply: 'integer' },

@@ -25,6 +25,11 @@ export function radiusCommand(name: string, begins: 'position' | 'member', redis
       value: (reply, args) => placesValue(reply, parse(args)),
     },
     events: 'georadiusstore',
+    returns: {
+      default: 'list',
+      'WITHCOORD WITHDIST WITHHASH': 'locations',
+      ...(isReadOnly ? {} : { STORE: 'integer', STOREDIST: 'integer' }),
+    },
     since: 3,
     across: 'stored',
     check: args => void parse(args),

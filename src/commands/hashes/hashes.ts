@@ -17,6 +17,7 @@ const hsetnx = write({
   name: 'HSETNX',
   summary: 'Sets a field of a hash only if it is missing: 1 if it was',
   usage: 'key field value',
+  returns: 'boolean',
   rights: writeOnly,
   events: 'hset',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
@@ -31,6 +32,7 @@ const hget = read({
   name: 'HGET',
   summary: "A field's value; of several fields a list of them",
   usage: 'key field [field …]',
+  returns: 'custom',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'bulk', arity: { min: 2, max: 2 } },
   names: args => args.slice(1),
   run(keyspace, [key, ...fields]) {
@@ -47,6 +49,7 @@ const hmget = read({
   name: 'HMGET',
   summary: 'The values of fields of a hash, in order; nothing for a field that is missing',
   usage: 'key field [field …]',
+  returns: 'values',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'array' },
   names: args => args.slice(1),
   run: (keyspace, [key, ...fields]) =>
@@ -57,6 +60,7 @@ const hdel = write({
   name: 'HDEL',
   summary: 'Deletes fields of a hash; without a field the hash. Answers how many there were',
   usage: 'key [field …]',
+  returns: 'custom',
   rights: writeOnly,
   events: removes('hdel'),
   redis: {
@@ -117,6 +121,7 @@ const hexists = read({
   name: 'HEXISTS',
   summary: 'Whether a hash has a field: 1 or 0',
   usage: 'key field',
+  returns: 'boolean',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
   names: args => args.slice(1),
   run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0] === undefined ? 0 : 1),
@@ -174,6 +179,7 @@ const hincrbyfloat = write({
   name: 'HINCRBYFLOAT',
   summary: 'Adds to a decimal number in a field of a hash; answers the new one',
   usage: 'key field increment',
+  returns: 'float',
   redis: { since: '2.6.0', group: 'hash', flags: 'denyoom fast', reply: 'bulk' },
   since: 3,
   check([, , increment]) {
@@ -191,6 +197,7 @@ const hrandfield = read({
   name: 'HRANDFIELD',
   summary: 'A random field of a hash, or count of them; they may repeat if count is negative',
   usage: 'key [count [WITHVALUES]]',
+  returns: { default: 'value', count: 'list', WITHVALUES: 'entries' },
   arity: { min: 1, max: 3 },
   redis: {
     since: '6.2.0',

@@ -15,6 +15,7 @@ export const hset = write({
   name: 'HSET',
   summary: 'Sets fields of a hash; one field may have a time to live',
   usage,
+  returns: 'custom',
   rights: writeOnly,
   arity: { min: 3, max: Number.POSITIVE_INFINITY },
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer', check: refuseOdd },

@@ -10,6 +10,7 @@ const pfadd = write({
   name: 'PFADD',
   summary: 'Adds elements to a HyperLogLog: 1 if its count may have changed',
   usage: 'key [element …]',
+  returns: 'boolean',
   rights: writeOnly,
   redis: { since: '2.8.9', group: 'hyperloglog', flags: 'denyoom fast', reply: 'integer' },
   since: 3,

@@ -14,6 +14,7 @@ export const memory = read({
   name: 'MEMORY',
   summary: 'About how many bytes a key and what it holds take',
   usage: 'USAGE key [SAMPLES count]',
+  returns: 'maybeInteger',
   arity: { min: 2, max: 4 },
   keys: 'second',
   redis: { since: '4.0.0', group: 'server', reply: 'integer' },

@@ -13,6 +13,7 @@ export const object = read({
   name: 'OBJECT',
   summary: "A key's encoding as Redis 7.0 would have it; REFCOUNT is 1 and IDLETIME 0, which are not kept",
   usage: 'ENCODING | REFCOUNT | IDLETIME | FREQ key',
+  returns: 'custom',
   keys: 'behind-first',
   redis: {
     since: '2.2.3',

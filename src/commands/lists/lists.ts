@@ -59,6 +59,7 @@ const lset = write({
   name: 'LSET',
   summary: 'Sets an element of a list; without an index the whole list',
   usage: 'key index element, or key element [element …]',
+  returns: 'custom',
   rights: writeOnly,
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   redis: {

@@ -10,6 +10,7 @@ export const lpos = read({
   name: 'LPOS',
   summary: 'The index of an element of a list; with COUNT of so many, 0 for all',
   usage: 'key element [RANK rank] [COUNT count] [MAXLEN length]',
+  returns: { default: 'maybeInteger', COUNT: 'integers' },
   redis: { since: '6.0.6', group: 'list', reply: args => (parse(args).isList ? 'integers' : 'integer') },
   since: 3,
   check: args => void parse(args),

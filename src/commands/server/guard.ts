@@ -20,6 +20,7 @@ export const revision = read({
   name: 'KEY.REVISION',
   summary: 'The revision of a key: higher after each change, 0 without the key',
   usage: 'key',
+  returns: 'integer',
   since: 3,
   run: (keyspace, [key]) => count(keyspace.revisionOf(key!) ?? 0),
 })
@@ -29,6 +30,7 @@ export const watch = write({
   summary:
     'The revision of a key; for a missing key, a negative token with which KEY.GUARD detects any later write',
   usage: 'key',
+  rights: readOnly,
   since: 4,
   run(keyspace, [key]) {
     const current = keyspace.revisionOf(key!)

@@ -19,6 +19,7 @@ const ping = read({
   name: 'PING',
   summary: 'Answers PONG, or the message',
   usage: '[message]',
+  returns: 'text',
   arity: { min: 0, max: 1 },
   keys: 'none',
   redis: {
@@ -34,6 +35,7 @@ const echo = read({
   name: 'ECHO',
   summary: 'Answers the message',
   usage: 'message',
+  returns: 'text',
   keys: 'none',
   redis: { since: '1.0.0', group: 'connection', flags: 'loading stale fast', reply: 'bulk' },
   run: (_keyspace, [message]) => valueOrNil(message),

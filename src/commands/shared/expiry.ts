@@ -56,6 +56,7 @@ export function expireCommand(name: string, unit: TimeUnit, unitName: string): C
     name,
     summary: `Lets a key expire ${unit.isRelative ? `in so many ${unitName}` : `at a time in ${unitName} since 1970`}`,
     usage: `key ${unit.isRelative ? unitName : `unix-time-${unitName}`} [NX | XX | GT | LT]`,
+    returns: 'boolean',
     events: 'expire',
     rights: writeOnly,
     arity: { min: 2, max: 4 },

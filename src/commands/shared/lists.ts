@@ -42,6 +42,7 @@ export function popCommand(name: string, end: End): Command {
     usage: 'key [count]',
     arity: { min: 1, max: 2 },
     events: removes(name.toLowerCase()),
+    returns: { default: 'value', count: 'maybeList' },
     takes: true,
     redis: {
       since: '1.0.0',

@@ -32,6 +32,7 @@ export function popMembersCommand(name: string, side: Side): Command {
     usage: 'key [count]',
     arity: { min: 1, max: 2 },
     events: removes(name.toLowerCase()),
+    returns: { default: 'maybeScored', count: 'scored' },
     takes: true,
     redis: {
       since: '5.0.0',

@@ -87,6 +87,7 @@ export function rangeCommand(
       group: 'sorted-set',
       reply: args => (parse(args).withScores ? 'pairs' : 'array'),
     },
+    returns: form.by === 'BYLEX' ? 'list' : { default: 'list', WITHSCORES: 'scored' },
     since: 3,
     check: args => void parse(args),
     run(keyspace, args) {

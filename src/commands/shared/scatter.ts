@@ -1,7 +1,7 @@
+import { keysAmong } from '../../api/command-facts.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, GatherPart, ListItem, Reply } from '../command.ts'
-import { parseSafeInteger } from './integer.ts'
 import { count, ReplyBudget } from './replies.ts'
 
 /**
@@ -9,40 +9,10 @@ import { count, ReplyBudget } from './replies.ts'
  * concurrently and are not one transaction: a scattered MSET may be seen in part. Keys of one hash tag are one part.
  */
 
-/** The call's keys in order; none where the command has none. */
+/** Returns the keys of a call, in order. */
 export function keysOf(command: Command, args: readonly Bytes[]): readonly Bytes[] {
-  switch (command.keys) {
-    case 'first':
-      return args.slice(0, 1)
-    case 'pair':
-      return args.slice(0, 2)
-    case 'all':
-      return args
-    case 'alternate':
-      return args.filter((_, i) => i % 2 === 0)
-    case 'second':
-      return args.slice(1, 2)
-    case 'behind-first':
-      return args.slice(1)
-    case 'counted':
-      return args.slice(1, 1 + countIn(args[0]))
-    case 'destination-counted':
-      return [...args.slice(0, 1), ...args.slice(2, 2 + countIn(args[1]))]
-    case 'stored': {
-      const destination = command.destination?.(args)
-      return destination === undefined ? args.slice(0, 1) : [args[0]!, destination]
-    }
-    case 'none':
-    case 'every-shard':
-    case 'shard-by-shard':
-    case 'catalogue':
-      return []
-  }
-}
-
-/** 0 for what is no count: the command refuses that itself. */
-function countIn(text: Bytes | undefined): number {
-  return Math.max(0, (text && parseSafeInteger(text)) ?? 0)
+  const destination = command.destination?.(args)
+  return destination === undefined ? keysAmong(args, command.keys) : [args[0]!, destination]
 }
 
 /** The arguments of the part that has the keys at `positions` among the call's keys. */

@@ -121,6 +121,7 @@ const options = '[WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]'
 export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, redisSince }: About): Command {
   const parseArgs = (args: readonly Bytes[]) => parse(name, args, operation, false)
   return read({
+    returns: { default: 'list', WITHSCORES: 'scored' },
     name,
     summary,
     usage: `numkeys key [key …] ${operation === 'difference' ? '' : `${options} `}[WITHSCORES]`,

@@ -47,6 +47,7 @@ const zrange = read({
   name: 'ZRANGE',
   summary: 'Members of a sorted set by rank, score or name, from the lowest or (REV) the highest',
   usage: 'key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]',
+  returns: 'custom',
   redis: {
     since: '1.2.0',
     group: 'sorted-set',
@@ -89,6 +90,7 @@ const zrank = read({
   name: 'ZRANK',
   summary: 'Rank of a member of a sorted set, from 0 for the lowest score',
   usage: 'key member',
+  returns: 'maybeInteger',
   redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   names: args => args.slice(1),
   run(keyspace, [key, member]) {
@@ -116,6 +118,7 @@ const zrevrank = read({
   name: 'ZREVRANK',
   summary: 'Rank of a member of a sorted set, from 0 for the highest score',
   usage: 'key member',
+  returns: 'maybeInteger',
   redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   since: 3,
   run(keyspace, [key, member]) {
@@ -204,6 +207,7 @@ const zrangestore = write({
   name: 'ZRANGESTORE',
   summary: 'Makes a sorted set of a range of another in the same slot; answers how many members it has',
   usage: 'destination source min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]',
+  returns: 'custom',
   keys: 'pair',
   redis: { since: '6.2.0', group: 'sorted-set', flags: 'denyoom', reply: 'integer' },
   since: 3,
@@ -251,6 +255,7 @@ const zrandmember = read({
   name: 'ZRANDMEMBER',
   summary: 'A random member of a sorted set, or count of them; they may repeat if count is negative',
   usage: 'key [count [WITHSCORES]]',
+  returns: { default: 'value', count: 'list', WITHSCORES: 'scored' },
   arity: { min: 1, max: 3 },
   redis: {
     since: '6.2.0',

@@ -10,6 +10,7 @@ export const zadd = write({
   name: 'ZADD',
   summary: 'Sets scores of members of a sorted set; answers how many are new, with CH how many changed too',
   usage: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]',
+  returns: 'custom',
   rights: args => (readOptions(args).options.has('INCR') ? readWrite : writeOnly),
   events: (args, isGone) => (isGone ? 'del' : readOptions(args).options.has('INCR') ? 'zincr' : 'zadd'),
   redis: {

@@ -18,6 +18,7 @@ export const lcs = read({
   name: 'LCS',
   summary: 'The longest common subsequence of two values; LEN its length, IDX where its parts are',
   usage: 'key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]',
+  returns: { default: 'data', LEN: 'integer', 'IDX WITHMATCHLEN': 'matches' },
   keys: 'pair',
   redis: {
     since: '7.0.0',

@@ -15,7 +15,8 @@ export const set = write({
   name: 'SET',
   summary: 'Sets a key; IFEQ only if it holds that value, IFREV only if its last change has that revision',
   usage:
-    'key value [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | KEEPTTL] [NX | XX | IFEQ value | IFREV revision] [GET]',
+    'key value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NX | XX | IFEQ value | IFREV revision] [GET]',
+  returns: { default: 'boolean', GET: 'value' },
   rights: args => (args.length > 2 && hasWord(args, 2, ['GET', 'IFEQ']) ? readWrite : writeOnly),
   events: args => (args.length > 2 && expires(args) ? 'set expire' : 'set'),
   takes: true,

@@ -35,6 +35,7 @@ const getrev = read({
   name: 'GETREV',
   summary: "The key's value and the revision of its last change",
   usage: 'key',
+  returns: 'versioned',
   since: 3,
   run(keyspace, [key]) {
     const value = keyspace.getString(key!)
@@ -77,6 +78,7 @@ const mget = read({
   name: 'MGET',
   summary: 'The values of keys, in order; nothing for a key that is missing or no string',
   usage: 'key [key …]',
+  returns: 'values',
   keys: 'all',
   redis: { since: '1.0.0', group: 'string', flags: 'fast', reply: 'array' },
   gather: placeItems,
@@ -160,6 +162,7 @@ const setnx = write({
   name: 'SETNX',
   summary: 'Sets a key only if it is missing: 1 if it was',
   usage: 'key value',
+  returns: 'boolean',
   rights: writeOnly,
   events: 'set',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
@@ -195,7 +198,8 @@ const getex = write({
   name: 'GETEX',
   isReplyLong: true,
   summary: "The key's value; sets or removes its expiry",
-  usage: 'key [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds | PERSIST]',
+  usage:
+    'key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]',
   events: (args, isGone) => (isGone ? 'del' : args.length === 2 ? 'persist' : 'expire'),
   arity: { min: 1, max: 3 },
   redis: { since: '6.2.0', group: 'string', flags: 'fast', reply: 'bulk' },
@@ -234,6 +238,7 @@ const getrange = read({
   name: 'GETRANGE',
   summary: "Bytes start to end of the key's value, both included; -1 is the last",
   usage: 'key start end',
+  returns: 'data',
   redis: { since: '2.4.0', group: 'string', reply: 'bulk' },
   since: 3,
   check(args) {
@@ -287,6 +292,7 @@ const incrbyfloat = write({
   name: 'INCRBYFLOAT',
   summary: 'Adds to a decimal number, 0 if it is missing; answers the new one',
   usage: 'key increment',
+  returns: 'float',
   redis: { since: '2.6.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
   since: 3,
   check: ([, increment]) => void readFloat(increment!),
@@ -301,6 +307,7 @@ const msetnx = write({
   name: 'MSETNX',
   summary: 'Sets keys of one slot if none of them exists: 1 if it did',
   usage: 'key value [key value …]',
+  returns: 'boolean',
   rights: writeOnly,
   events: 'set',
   keys: 'alternate',

@@ -28,16 +28,16 @@ describe('options of a command', () => {
   })
 
   it('are refused by name where they are not known, with those that are', () => {
-    const known = /^SET: options are ex, px, exAt, pxAt, keepTtl, nx, xx, ifEqual; not ttl$/
+    const known = /^SET: options are ex, px, exAt, pxAt, keepTtl, nx, xx, ifEqual, ifRevision; not ttl$/
     assert.throws(() => words('set', 'k', 'v', { ttl: 10 }), { name: 'TypeError', message: known })
     for (const [name, args, message] of [
       ['set', ['k', 'v', 10], /^SET: options are .*, in an object; not 10$/],
       ['set', ['k', 'v', 'GET'], /not GET$/],
       ['set', ['k', 'v', { nx: 1 }], /^SET: nx: true or false is accepted, not 1$/],
       ['set', ['k', 'v', { ex: 'soon' }], /such as 90s or 7d, is accepted, not "soon"/],
-      ['zadd', ['z', 1], /^ZADD: an object or a Map is accepted, not 1$/],
-      ['hset', ['h', 'field'], /^HSET: an object or a Map is accepted, not "field"$/],
-      ['hset', ['h', 'a', '1', 'b'], /^HSET: a value for each field is needed/],
+      ['zadd', ['z', 1], /^ZADD: expected an object or a Map, got 1$/],
+      ['hset', ['h', 'field'], /^HSET: expected an object or a Map, got "field"$/],
+      ['hset', ['h', 'a', '1', 'b'], /^HSET: each field needs a value/],
     ] as const)
       assert.throws(() => words(name, ...args), { name: 'TypeError', message }, `${name} ${args}`)
   })

@@ -1,0 +1,48 @@
+/**
+ * Writes a key only if it has not changed since a revision.
+ *
+ * IFREV compares for equality with the revision of the key's last change. A read reports a revision that is usually
+ * later, that of its shard at the time. Both identify the same version of the key if its last change is not after the
+ * read, so this function accepts either, and sends IFREV with the key's own revision.
+ */
+import type { Input } from '../core/input.ts'
+import { amount, flag, moment, wordsOf } from '../core/options.ts'
+import type { SetOptions } from './generated/options.ts'
+
+type ExpiryOption = 'ex' | 'px' | 'exAt' | 'pxAt' | 'keepTtl'
+export type CompareAndSetOptions = Pick<SetOptions, ExpiryOption | Uppercase<ExpiryOption>>
+
+const expiryOptions = {
+  ex: amount(1_000),
+  px: amount(1),
+  exAt: moment(1_000),
+  pxAt: moment(1),
+  keepTtl: flag,
+}
+
+/** Runs a command linearizably. */
+type Execute = (
+  command: string,
+  ...args: Input[]
+) => Promise<{ readonly value: unknown; readonly revision: number }>
+
+export async function compareAndSet(
+  execute: Execute,
+  key: Input,
+  value: Input,
+  revision: number,
+  options: CompareAndSetOptions | undefined,
+): Promise<number | null> {
+  if (!Number.isSafeInteger(revision) || revision < 0)
+    throw new TypeError(`compareAndSet: revision: expected an integer of at least 0, got ${String(revision)}`)
+  const expiry = wordsOf([options], expiryOptions, 'compareAndSet')
+  const set = (...condition: Input[]) => execute('SET', key, value, ...expiry, ...condition)
+  const first = await (revision === 0 ? set('NX') : set('IFREV', revision))
+  if (first.value === true) return first.revision
+  // No earlier response of this shard can have carried a revision as high as that of the failed write.
+  if (revision === 0 || revision >= first.revision) return null
+  const changedAt = (await execute('KEY.REVISION', key)).value as number
+  if (changedAt === 0 || changedAt > revision) return null
+  const second = await set('IFREV', changedAt)
+  return second.value === true ? second.revision : null
+}

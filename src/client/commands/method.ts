@@ -1,0 +1,43 @@
+/** The description of a typed method, from which both the client and its pipelines define the method itself. */
+import type { KeyPlaces, ResultKind } from '../../api/command-facts.ts'
+import type { Input } from '../core/input.ts'
+import { commandFacts } from './generated/facts.ts'
+
+export interface CommandFacts {
+  readonly access: 'read' | 'write'
+  readonly keys: KeyPlaces
+}
+
+export interface MethodSpec<Args extends readonly unknown[], Kind extends ResultKind> extends CommandFacts {
+  /** The name of the command that the method sends. */
+  readonly name: string
+  readonly reply: Kind
+  /** Converts the method's parameters to the command's arguments. Throws TypeError. */
+  readonly args: (...args: Args) => readonly Input[]
+}
+
+export interface AnyMethodSpec extends MethodSpec<readonly unknown[], ResultKind> {
+  /** The overload that applies if the call has a count as its second argument. */
+  readonly counted?: AnyMethodSpec
+}
+
+export function method<Args extends readonly unknown[], Kind extends ResultKind>(
+  name: keyof typeof commandFacts,
+  reply: Kind,
+  args: (...args: Args) => readonly Input[],
+): MethodSpec<Args, Kind> {
+  const { access, keys } = commandFacts[name]
+  return { name, access, keys, reply, args }
+}
+
+/** A method with two overloads: `lpop(key)` returns one element, and `lpop(key, count)` returns a list. */
+export function withCount<Single, Counted>(single: Single, counted: Counted): Single & { counted: Counted } {
+  return { ...single, counted }
+}
+
+const factsByName: ReadonlyMap<string, CommandFacts> = new Map(Object.entries(commandFacts))
+
+/** A command of a later release is sent as a write to its first argument, which is safe for every command. */
+export function factsOf(name: string): CommandFacts {
+  return factsByName.get(name) ?? { access: 'write', keys: 'first' }
+}
