@@ -15,23 +15,26 @@ import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 /**
- * Fences as clients know them. The catalogue decides which there are; then every shard is given all of them, by an entry of
- * its own. The call that creates one waits for that. A shard that can't be reached meanwhile hears of it from its leader, which
- * compares what the shard has with the register now and then.
+ * Creates, deletes and lists fences. The cluster metadata holds the authoritative list, and each shard receives a complete
+ * copy in an entry of its own. Creating a fence waits for all shards. A shard that is unreachable at that time is updated
+ * later by its leader, which periodically compares the shard's version with the metadata.
  */
 export interface FencesOptions extends Pick<NodeContext, 'log' | 'register' | 'meta'> {
   readonly host: Pick<Host, 'all'>
   readonly execute: (call: Call) => Promise<CallResult>
-  /** Makes a stream with a partition in each shard, where there is none of that name; one that is there may get more of them. */
+  /**
+   * Creates a stream with a partition in every shard if the name is unused. With `maySpread`, it adds partitions to an
+   * existing one.
+   */
   readonly streamInAllShards: (name: string, maySpread: boolean) => Promise<StreamRecord>
 }
 
 const shardsAtOnce = 32
 const callMs = 5_000
-/** Of a refusal. */
+/** The number of shards that an error message lists. */
 const shardsShownMax = 8
 
-/** As clients write areas. */
+/** Converts a shape to the form in which clients specify areas. */
 function areaOf(shape: Shape): unknown {
   if (shape.kind === 'polygon') return { polygon: shape.corners }
   if (shape.kind === 'circle') {
@@ -42,7 +45,7 @@ function areaOf(shape: Shape): unknown {
   return { box: { south: Math.min(...latitudes), west, north: Math.max(...latitudes), east } }
 }
 
-/** Not of the clients' table: what a replica has, however old. */
+/** An internal command that reads the local replica, however stale it is. */
 const fenceVersion: Command = {
   ...{ name: 'FENCE.VERSION', summary: 'Which fences a shard has', usage: '', arity: { min: 0, max: 0 } },
   ...{ keys: 'none', access: 'read', isInternal: true },
@@ -53,14 +56,14 @@ export class Fences {
   private readonly options: FencesOptions
   private isSweeping = false
 
-  /** How often the node is to call `sweep`, ms. */
+  /** The interval at which the node calls `sweep`. */
   static readonly sweepMs = 5_000
 
   constructor(options: FencesOptions) {
     this.options = options
   }
 
-  /** Runs a command whose keys are the `catalogue`'s. */
+  /** Runs a command that is routed to the cluster metadata instead of a shard. */
   async execute(command: Command, args: readonly Bytes[]): Promise<CallResult> {
     return { reply: await this.run(command, args), revision: 0, lagMs: 0 }
   }
@@ -83,8 +86,8 @@ export class Fences {
   private async delete([namespace, name]: readonly Bytes[]): Promise<Reply> {
     const wanted: DeleteFenceRequest = readFenceName(namespace!, name!)
     const wasThere = await this.options.meta<boolean>('META.FENCE.DELETE', wanted)
-    // Also where there is none: an earlier call may have been interrupted here.
-    await this.sendToAllShards(`the end of fence ${wanted.name}`)
+    // This runs even if the fence did not exist, because an earlier call may have been interrupted at this point.
+    await this.sendToAllShards(`the deletion of fence ${wanted.name}`)
     return { kind: 'count', count: wasThere ? 1 : 0 }
   }
 
@@ -98,7 +101,7 @@ export class Fences {
     return { kind: 'list', items }
   }
 
-  /** Resolves when every shard has what the catalogue has now. Throws NOT_EVERYWHERE, which names the others. */
+  /** Resolves when every shard has the current fences. Throws NOT_EVERYWHERE, which lists the shards that do not. */
   private async sendToAllShards(what: string): Promise<void> {
     const catalogue = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
     if (catalogue.version === 0) return
@@ -109,7 +112,7 @@ export class Fences {
     const work = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop())
         try {
-          await this.tell(shard, catalogue)
+          await this.sendToShard(shard, catalogue)
         } catch (error) {
           failed.push(shard)
           why = (error as Error).message
@@ -123,7 +126,7 @@ export class Fences {
     throw new RoundhouseError('NOT_EVERYWHERE', { what, shards: shown + more, why })
   }
 
-  private async tell(shard: number, { version, fences, streams }: KnownFences): Promise<void> {
+  private async sendToShard(shard: number, { version, fences, streams }: KnownFences): Promise<void> {
     const { shardCount } = requireJoined(this.options.register()).settings
     const byId = new Map(streams.map(each => [each.id, each]))
     const own = fences.flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
@@ -137,7 +140,7 @@ export class Fences {
     await this.options.execute({ ...plainCall(fenceSet.name, args, callMs), shard })
   }
 
-  /** Gives the shards led here what they have missed. */
+  /** Updates the shards that this node leads if their fences are out of date. */
   async sweep(): Promise<void> {
     const { host, log } = this.options
     const register = this.options.register()
@@ -149,10 +152,12 @@ export class Fences {
         if (!replica.isLeader || replica.group === metaGroup) continue
         const known = replica.peek(fenceVersion, [])
         if (known?.kind === 'count' && Number(known.count) < catalogue.version)
-          await this.tell(replica.group, catalogue)
+          await this.sendToShard(replica.group, catalogue)
       }
     } catch (error) {
-      log.debug('fences are sent again later', { error: (error as Error).message })
+      log.debug('updating the fences of a shard failed and will be retried', {
+        error: (error as Error).message,
+      })
     } finally {
       this.isSweeping = false
     }

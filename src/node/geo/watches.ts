@@ -15,14 +15,14 @@ import type { OpenWatch, ThingWatchOptions, ThingWatchService, WatchResult } fro
 import type { Watches } from '../watch/watches.ts'
 
 /**
- * Located things as they move: what a watch of a namespace tells, seen from an area. A change's key is the thing's id, its
- * type what happened (enter, inside, exit) and its value where, as GEO.GET has it.
+ * Watches the geo objects of a namespace relative to an area. A change's key is the object's ID, its type is `enter`,
+ * `inside` or `exit`, and its value is the position as GEO.GET returns it.
  *
- * A watch may begin with what is there: it comes shard by shard, and then what came after the revision that it was of: no
- * thing is left out between the two, and none comes twice.
+ * A watch can start with the existing objects. They are sent shard by shard, followed by the changes after the revision at
+ * which each was read, so no object is missed or reported twice.
  */
 export interface ThingWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
-  /** Of things. */
+  /** The watches of object movements. */
   readonly watches: Pick<Watches, 'open'>
   readonly router: Pick<Router, 'execute'>
 }
@@ -30,7 +30,7 @@ export interface ThingWatchesOptions extends Pick<NodeContext, 'clock' | 'shardC
 const shardsAtOnce = 16
 const pageThings = 10_000
 
-/** Of a shard: behind this id, things were given as of this revision; null: from the first on. */
+/** A shard's objects after the ID `behind` (or from the first, if it is null) were sent as of `revision`. */
 interface Given {
   readonly behind: string | null
   readonly revision: number
@@ -91,9 +91,9 @@ export class ThingWatches implements ThingWatchService {
         ...(signal === undefined ? {} : { signal }),
       })
       if (reply.kind !== 'list' || reply.cursor === undefined)
-        throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the answer of another node' })
+        throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
       const next = readAreaCursor(reply.cursor)
-      // Another one than the page before: the shard's leader has changed.
+      // If the revision differs from that of the previous page, the shard's leader has changed.
       if (given.at(-1)?.revision !== next.view)
         given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
       if (reply.items.length > 0) await onThings(reply.items as readonly Required<ListItem>[])
@@ -128,10 +128,10 @@ class ThingWatch implements OpenWatch {
   async next(bytesMax: number, waitMs: number): Promise<WatchResult> {
     const untilMs = this.clock.now() + waitMs
     for (;;) {
-      const news = await this.watch.next(bytesMax, Math.max(0, untilMs - this.clock.now()))
-      if (news.kind === 'idle') return news
-      const changes = news.changes.flatMap(each => this.seen(news.shard, each))
-      if (changes.length > 0) return { ...news, changes }
+      const result = await this.watch.next(bytesMax, Math.max(0, untilMs - this.clock.now()))
+      if (result.kind === 'idle') return result
+      const changes = result.changes.flatMap(each => this.seen(result.shard, each))
+      if (changes.length > 0) return { ...result, changes }
       if (this.clock.now() >= untilMs) return { kind: 'idle' }
     }
   }
@@ -140,7 +140,7 @@ class ThingWatch implements OpenWatch {
     this.watch.close()
   }
 
-  /** A change as the area sees it; nothing where neither the old nor the new position is in it. */
+  /** Converts a movement to a change relative to the area. Returns nothing if both positions are outside it. */
   private seen(shard: number, change: Change): Change[] {
     const { id, to, from } = readMovement(change.key)
     const was = from !== null && this.area.contains(from)

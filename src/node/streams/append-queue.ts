@@ -4,24 +4,24 @@ import type { Packed } from '../../lib/packed.ts'
 import type { PartitionPlace } from '../ports.ts'
 
 /**
- * Group commit of appends: while a partition's append is under way, those that come meanwhile wait, and are the next one
- * together: one entry, one answer from each follower, one row, for all producers. So an append by itself leaves at once, and the
- * more there are, the less each costs. They keep the order in which they came, for there is one under way at a time.
+ * Group commit for appends. While a partition has an append in flight, new appends wait and then share the next entry, with
+ * one response from each follower and one row. A single append is sent at once, and the cost per append falls as the load
+ * rises. Only one entry is in flight at a time, so appends keep their arrival order.
  *
- * Callers get what is their own: the offset of their first record. An error is everybody's of its entry: it says what
- * became of all of its records. Appends with a session are not for this: an entry has one session at most.
+ * Each caller receives the offset of its own first record. An error applies to all appends of the entry. Appends with a
+ * session do not use this queue, because an entry has at most one session.
  */
 export interface AppendQueueOptions {
   readonly clock: Clock
-  /** Appends the records of all batches as one entry and answers the offset of the first. */
+  /** Appends the records of all batches as one entry and returns the offset of the first. */
   readonly append: (place: PartitionPlace, batches: readonly Packed[], timeoutMs: number) => Promise<number>
 }
 
 export const appendLimits = {
-  /** Of those that are put together; one that is larger goes by itself. */
+  /** The limits of a combined entry. A larger append is sent alone. */
   recordsMax: 2_000,
   bytesMax: 1024 * 1024,
-  /** Waiting, all partitions together. */
+  /** The limit for all partitions together. */
   waitingMax: 20_000,
 } as const
 
@@ -41,7 +41,7 @@ interface Queue {
 
 export class AppendQueue {
   private readonly options: AppendQueueOptions
-  /** By partition: there is one while an append is under way. */
+  /** A partition has a queue while it has an append in flight. */
   private readonly queues = new Map<string, Queue>()
   private waiting = 0
 
@@ -49,12 +49,12 @@ export class AppendQueue {
     this.options = options
   }
 
-  /** Appends that wait for the one before them. */
+  /** The number of appends that wait for an earlier one. */
   get size(): number {
     return this.waiting
   }
 
-  /** `isCalledOff` is asked when the turn comes. Rejects with what the append is refused with, OVERLOADED, NOT_READY. */
+  /** `isCalledOff` is checked just before the append is sent. Rejects with the append's error, OVERLOADED or NOT_READY. */
   append(
     place: PartitionPlace,
     batch: Packed,
@@ -92,23 +92,23 @@ export class AppendQueue {
           each.resolve(offset)
           offset += each.batch.count
         }
-        this.goOn(name, queue)
+        this.sendNext(name, queue)
       },
       error => {
         for (const each of together) each.reject(error)
-        // A producer that is refused may cancel what waits behind: that must be done before the next is begun.
-        clock.after(0, () => this.goOn(name, queue))
+        // After an error a producer may cancel its waiting appends, and it must get that chance before they are sent.
+        clock.after(0, () => this.sendNext(name, queue))
       },
     )
   }
 
-  private goOn(name: string, queue: Queue): void {
+  private sendNext(name: string, queue: Queue): void {
     const together = this.take(queue)
     if (together.length > 0) this.begin(name, queue, together)
     else this.queues.delete(name)
   }
 
-  /** What is the next entry; none is left when it is empty. */
+  /** Takes the appends of the next entry. An empty result means that the queue is empty. */
   private take(queue: Queue): Waiting[] {
     const { recordsMax, bytesMax } = appendLimits
     const now = this.options.clock.now()
@@ -124,8 +124,12 @@ export class AppendQueue {
         if (together.length > 0 && (records > recordsMax || bytes > bytesMax)) break
         together.push(each)
       } else {
-        // What its caller did not ask for any more must not be done.
-        each.reject(new RoundhouseError('NOT_READY', { why: 'the turn of the append did not come in time' }))
+        // An append that its caller has abandoned must not be applied.
+        each.reject(
+          new RoundhouseError('NOT_READY', {
+            why: 'the append was canceled or timed out while it was queued',
+          }),
+        )
       }
       taken++
     }

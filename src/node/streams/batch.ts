@@ -7,13 +7,13 @@ import type { StreamRecord } from '../../metadata/metadata.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import type { ProducedRecord } from '../ports.ts'
 
-/** What producers meet. The errors that name these are TOO_LARGE and INVALID_ARGUMENT. */
+/** The limits for producers. Exceeding one fails with TOO_LARGE or INVALID_ARGUMENT. */
 export const produceLimits = {
-  /** Of one batch. */
+  /** Per batch. */
   recordsMax: 10_000,
-  /** Of one batch of a copy: a time comes with each. */
+  /** Per batch of a copy, in which each record also has a timestamp argument. */
   copiedRecordsMax: 5_000,
-  /** With the lengths of its records: it is an argument of a call. */
+  /** Includes the length prefixes of the records, because the batch is one argument of a call. */
   batchBytesMax: limits.callBytesMax - 4096,
   /** A record with its key and headers, as it is stored. */
   recordBytesMax: limits.valueBytesMax,
@@ -21,7 +21,7 @@ export const produceLimits = {
   headerNameBytesMax: 255,
 } as const
 
-/** The records as they are stored, one by one. Throws INVALID_ARGUMENT, TOO_LARGE. */
+/** Encodes each record in its stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function encodeBatch(
   records: readonly ProducedRecord[],
   recordsMax: number = produceLimits.recordsMax,
@@ -29,7 +29,7 @@ export function encodeBatch(
   return unpack(packBatch(records, recordsMax).bytes)
 }
 
-/** The records as they are stored, if all of them may be. Throws INVALID_ARGUMENT, TOO_LARGE. */
+/** Validates the records and packs them in their stored form. Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function packBatch(
   records: readonly ProducedRecord[],
   recordsMax: number = produceLimits.recordsMax,
@@ -62,7 +62,7 @@ function checkRecord({ key, headers }: ProducedRecord): void {
     })
   for (const { name } of headers) {
     const bytes = fromUtf8(name).length
-    if (bytes > headerNameBytesMax) tooLarge("header's name", bytes, headerNameBytesMax)
+    if (bytes > headerNameBytesMax) tooLarge('header name', bytes, headerNameBytesMax)
   }
 }
 
@@ -73,8 +73,8 @@ function checkEncoded({ crc }: ProducedRecord, bytes: Bytes, from: number, to: n
   const seen = sumAt(bytes, from)
   if (crc !== seen)
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `record's crc ${crc}`,
-      accepted: `${seen}, which is that of what came`,
+      what: `record crc ${crc}`,
+      accepted: `${seen}, the checksum of the received record`,
     })
 }
 
@@ -87,7 +87,10 @@ export function partitionOfKey(hash64: Hash64, key: Bytes, partitions: number): 
   return Number(hash64(toUtf8(key)) % BigInt(partitions))
 }
 
-/** null: none of them has a key. Keys of several partitions are refused, for a batch is one entry. Throws INVALID_ARGUMENT. */
+/**
+ * Returns null if no record has a key. Throws INVALID_ARGUMENT if the keys belong to several partitions, because a batch is
+ * one entry.
+ */
 export function partitionOfKeys(
   hash64: Hash64,
   records: readonly ProducedRecord[],
@@ -100,19 +103,19 @@ export function partitionOfKeys(
     const partition = partitionOfKey(hash64, key, partitions)
     if (found !== null && found !== partition)
       throw new RoundhouseError('INVALID_ARGUMENT', {
-        what: `batch: its keys are of partitions ${found} and ${partition} of ${stream}`,
-        accepted: 'records of one partition, or a partition by its number',
+        what: `batch with keys in partitions ${found} and ${partition} of ${stream}`,
+        accepted: 'records of one partition, or an explicit partition number',
       })
     found = partition
   }
   return found
 }
 
-/** Throws INVALID_ARGUMENT: of records without a key a compacted stream would keep all, for ever. */
+/** Throws INVALID_ARGUMENT for a record without a key in a compacted stream, which would retain it forever. */
 export function checkKeys({ name, compactAfterMs }: StreamRecord, records: readonly ProducedRecord[]): void {
   if (compactAfterMs === undefined || records.every(({ key }) => key !== null)) return
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: `record for ${name}`,
-    accepted: 'one with a key: the stream keeps the last record of each',
+    accepted: 'a record with a key, because the stream is compacted',
   })
 }

@@ -5,9 +5,9 @@ import { type Call, type CallResult, type PartitionPlace, plainCall } from '../p
 import type { NodeContext } from '../routing/context.ts'
 
 /**
- * What the leader of a partition's shard does about its age: proposes to cut what retention gives up, compacts, and reports
- * deleted streams to the shard. Both are entries like any other, so all replicas cut at the same offset; a leader that
- * proposes what another one has proposed before changes nothing.
+ * The background work of a shard's leader on its partitions: retention, compaction and the removal of deleted streams. Each
+ * step is an ordinary log entry, so all replicas truncate at the same offset, and repeating an earlier leader's proposal has
+ * no effect.
  */
 export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'register'> {
   /** Shards that this node leads. */
@@ -20,21 +20,24 @@ export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'reg
 export const keeperLimits = {
   /** Interval between checks of retention. */
   retainMs: 10_000,
-  /** A record without value is there for so long; a reader that follows a compacted stream sees it within this time. */
+  /** How long a tombstone is retained. A consumer of a compacted stream must read it within this time. */
   deletionMs: 24 * 3_600_000,
   /** Interval between searches for partitions of deleted streams; a deletion triggers one at once. */
   sweepMs: 60_000,
   callMs: 5_000,
 } as const
 
-/** All streams below `next` but for `alive`. An id from `next` on may be of a stream that this register has not heard of. */
+/**
+ * The deleted streams: every ID below `next` except those in `alive`. Higher IDs may belong to streams that this copy of the
+ * metadata does not have yet.
+ */
 export interface GoneStreams {
   readonly next: number
-  /** Rising. */
+  /** In ascending order. */
   readonly alive: readonly number[]
 }
 
-/** In one form for one set: `next - 1` is gone, or nothing is. A stream that was made changes nothing. */
+/** Returns a canonical form, in which `next - 1` is deleted unless nothing is. Creating a stream does not change it. */
 export function goneOf({ streams, nextStream }: Pick<Register, 'streams' | 'nextStream'>): GoneStreams {
   const alive = [...streams.values()].map(each => each.id).sort((a, b) => a - b)
   let next = nextStream
@@ -49,14 +52,14 @@ function isGone({ next, alive }: GoneStreams, id: number): boolean {
 export class StreamKeeper {
   private readonly options: KeeperOptions
   private readonly busy = new Set<string>()
-  /** What each partition's last proposal was: the same one is not made again. */
+  /** The last truncation offset of each partition, so that it is not proposed again. */
   private readonly cuts = new Map<string, number>()
 
   constructor(options: KeeperOptions) {
     this.options = options
   }
 
-  /** Cuts the partitions led here to what their streams keep. */
+  /** Truncates the partitions that this node leads to their retention limits. */
   retain(): Promise<void> {
     return this.alone('retention', async register => {
       const isLimited = (each: StreamRecord) => each.retentionMs !== null || each.retentionBytes !== null
@@ -89,10 +92,10 @@ export class StreamKeeper {
     if (start <= (this.cuts.get(place) ?? 0)) return
     await this.count('STREAM.TRIM', [...args, text(start)], 'linearizable')
     this.cuts.set(place, start)
-    this.options.log.debug('retention cut a partition', { stream: name, partition, start })
+    this.options.log.debug('retention truncated a partition', { stream: name, partition, start })
   }
 
-  /** Compacts the partitions led here, in turns: a large one holds up no other. */
+  /** Compacts the partitions that this node leads, one step each in turn, so that a large one does not delay the others. */
   compact(): Promise<void> {
     return this.alone('compaction', async register => {
       let left = [...this.ledOf(register, ({ compactAfterMs }) => compactAfterMs !== undefined)]
@@ -109,12 +112,12 @@ export class StreamKeeper {
     })
   }
 
-  /** All that can be compacted, on any leader; less where another compaction is under way. */
+  /** Compacts a partition completely, wherever its leader is. It stops early if another compaction is in progress. */
   async compactWhole(place: PartitionPlace): Promise<void> {
     while (await this.compactStep(place, Number.MAX_SAFE_INTEGER, 'linearizable'));
   }
 
-  /** True: there may be more to do, and no other compaction is under way. */
+  /** Returns true if there may be more to compact and no other compaction is in progress. */
   private async compactStep(
     { key, id, partition }: Pick<PartitionPlace, 'key' | 'id' | 'partition'>,
     beforeMs: number,
@@ -136,7 +139,7 @@ export class StreamKeeper {
     return (await this.count('STREAM.COMPACT', args, 'linearizable')) === to
   }
 
-  /** Tells the shards led here which streams are gone, those that do not know it: their partitions go. */
+  /** Reports deleted streams to the shards that this node leads, which then remove their partitions. */
   sweep(): Promise<void> {
     return this.alone('sweep of streams', async register => {
       const gone = goneOf(register)
@@ -147,14 +150,14 @@ export class StreamKeeper {
         const { reply } = await this.options.execute({ ...call, shard, read: 'stale' })
         if (reply.kind !== 'list') continue
         const [next = 1, ...alive] = reply.items.map(({ value }) => Number(toUtf8(value!)))
-        // What it knows already, perhaps from a node that knows more, is not sent again.
+        // The shard may already know of these deletions, possibly from a node with newer metadata.
         const isUpdate = gone.next > next || alive.some(id => isGone(gone, id))
         if (isUpdate) await this.drop(shard, gone)
       }
     })
   }
 
-  /** Resolves when the shard knows that these are gone, and takes nothing for them any more. */
+  /** Resolves when the shard has recorded the deletions and rejects appends to those streams. */
   async drop(shard: number, { next, alive }: GoneStreams): Promise<void> {
     const call = plainCall('STREAM.DROP', [next, ...alive].map(text), keeperLimits.callMs)
     await this.options.execute({ ...call, shard })
@@ -165,7 +168,7 @@ export class StreamKeeper {
     return reply.kind === 'count' ? Number(reply.count) : 0
   }
 
-  /** One round at a time. What fails is tried again by the next. */
+  /** Runs one round at a time. The next round retries whatever fails. */
   private async alone(name: string, work: (register: Register) => Promise<void>): Promise<void> {
     const register = this.options.register()
     if (register === null || this.busy.has(name)) return

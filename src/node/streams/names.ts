@@ -3,16 +3,18 @@ import type { StreamRecord } from '../../metadata/metadata.ts'
 import { checkStreamName, defaultStream, type FindStreamRequest } from '../../metadata/streams.ts'
 import type { NodeContext } from '../routing/context.ts'
 
-/** Names that are being looked up in the meta shard. */
+/** The limit of concurrent name lookups in the metadata shard. */
 const lookupsMax = 256
 
-/** From names to streams, by this node's copy of the register, or by the meta shard where that copy may be behind. */
+/**
+ * Resolves stream names with this node's copy of the cluster metadata, or with the metadata shard if that copy may be stale.
+ */
 export class StreamNames {
   private readonly context: Pick<NodeContext, 'register' | 'meta'>
   private readonly createDefault: (name: string) => Promise<StreamRecord>
-  /** Under way, by name: all that ask meanwhile wait for the same answer, and get it in the order in which they asked. */
+  /** Lookups in flight, by name. Concurrent callers share one result and receive it in the order of their calls. */
   private readonly lookups = new Map<string, Promise<StreamRecord>>()
-  /** Streams that this node's register does not show yet. */
+  /** Streams that this node's copy of the metadata does not have yet. */
   private readonly early = new Map<string, StreamRecord>()
 
   constructor(
@@ -23,7 +25,7 @@ export class StreamNames {
     this.createDefault = createDefault
   }
 
-  /** The register shows all streams with ids below `nextStream`, or they are gone. */
+  /** Called when the local metadata covers every stream ID below `nextStream`. */
   registered(nextStream: number): void {
     for (const [name, { id }] of this.early) if (id < nextStream) this.early.delete(name)
   }
@@ -42,12 +44,12 @@ export class StreamNames {
     return [...all.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
-  /** undefined: this node knows none of that name, which may be because it is behind. */
+  /** Returns undefined if this node knows no such stream, possibly because its metadata is stale. */
   known(name: string): StreamRecord | undefined {
     return this.early.get(name) ?? this.context.register()?.streams.get(name)
   }
 
-  /** At once where the name is known here; those that wait for a name come before those that ask after it. */
+  /** Returns synchronously if the name is known. Callers that wait for a lookup resume before any later caller. */
   find(given: string): StreamRecord | Promise<StreamRecord> {
     const name = named(given)
     const pending = this.lookups.get(name)
@@ -58,27 +60,27 @@ export class StreamNames {
     return this.once(name, () => (name === defaultStream ? this.createDefault(name) : this.lookUp(name)))
   }
 
-  /** As the meta shard has it now. */
+  /** Reads the stream's current record from the metadata shard. */
   refresh(name: string): Promise<StreamRecord> {
     return this.once(name, () => this.lookUp(name))
   }
 
   /**
-   * By a linearizable read: a register that lacks a name, the meta leader's too until it has applied what is committed,
-   * proves nothing.
+   * Uses a linearizable read. A name that is missing from a local copy proves nothing, even on a metadata leader, which may
+   * not have applied every committed entry yet.
    */
   async lookUp(name: string): Promise<StreamRecord> {
     const request: FindStreamRequest = { name }
     return this.note(await this.context.meta<StreamRecord>('META.STREAM.FIND', request))
   }
 
-  /** One question a name at a time. */
-  private once(name: string, question: () => Promise<StreamRecord>): Promise<StreamRecord> {
+  /** Runs at most one lookup per name at a time. */
+  private once(name: string, lookUp: () => Promise<StreamRecord>): Promise<StreamRecord> {
     const pending = this.lookups.get(name)
     if (pending !== undefined) return pending
     if (this.lookups.size >= lookupsMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'streams being looked up', max: lookupsMax })
-    const settled = question().finally(() => this.lookups.delete(name))
+      throw new RoundhouseError('OVERLOADED', { what: 'concurrent stream lookups', max: lookupsMax })
+    const settled = lookUp().finally(() => this.lookups.delete(name))
     this.lookups.set(name, settled)
     return settled
   }

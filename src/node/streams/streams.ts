@@ -57,19 +57,19 @@ import { named, StreamNames } from './names.ts'
 import { StreamTails } from './tails.ts'
 
 /**
- * Streams as wires see them: names become ids by the catalogue (the meta register, which every node follows), a record's
- * partition becomes a key, and what is done to it a command of the key's shard, which takes the way of all commands.
+ * The stream service for all protocols. It resolves a name to an ID through the cluster metadata, maps a partition to a key,
+ * and runs each operation as an ordinary command on that key's shard.
  *
- * A batch goes to one partition and is one entry. Which one it is must not depend on the attempt: a session makes a retry
- * harmless only on the shard that saw the first try.
+ * A batch goes to one partition and is one entry. A retry must choose the same partition, because a session deduplicates only
+ * on the shard that received the first attempt.
  */
 export interface StreamsOptions extends NodeContext {
   readonly router: Pick<Router, 'execute'>
 }
 
-/** Partitions of one stream that are asked at the same time. */
+/** The number of partitions of one stream that are queried concurrently. */
 const describedAtOnceMax = 32
-/** How long this node's own copy of the register may take to show what was just changed. */
+/** How long to wait for the local copy of the metadata to show a change. */
 const shownMsMax = 1_000
 
 export class Streams implements StreamService {
@@ -79,7 +79,7 @@ export class Streams implements StreamService {
   private readonly appends: AppendQueue
   private readonly names: StreamNames
   private ids: ReadonlySet<number> = new Set()
-  /** Where the next batch without key or session goes. */
+  /** The round-robin counter for batches without a key or a session. */
   private turn: number
   readonly counters = { batches: 0, records: 0, reads: 0 }
 
@@ -108,7 +108,7 @@ export class Streams implements StreamService {
     this.turn = Math.floor(options.random.next() * 2 ** 20)
   }
 
-  /** How often the node is to call `retain` and `sweep`, ms. */
+  /** The intervals at which the node calls `retain` and `sweep`. */
   static readonly retainMs = keeperLimits.retainMs
   static readonly sweepMs = keeperLimits.sweepMs
 
@@ -121,7 +121,7 @@ export class Streams implements StreamService {
     void this.keeper.sweep()
   }
 
-  /** Replicas of this node applied something. */
+  /** Called when a local replica has applied entries. */
   progressed(replica: Replica): void {
     this.tails.progressed(replica)
   }
@@ -139,12 +139,12 @@ export class Streams implements StreamService {
     this.tails.stop()
   }
 
-  /** Followers that wait, here and for other nodes. */
+  /** The number of waiting readers, including the long polls of other nodes. */
   get waiting(): number {
     return this.tails.size
   }
 
-  // --- The catalogue ------------------------------------------------------------------------------------------------
+  // --- Metadata -----------------------------------------------------------------------------------------------------
 
   async create(options: StreamOptions): Promise<StreamRecord> {
     checkStreamName(options.name)
@@ -166,15 +166,15 @@ export class Streams implements StreamService {
     try {
       return this.names.note(await this.options.meta('META.STREAM.PLACE', placed))
     } catch (error) {
-      // Its leader has not heard of the level yet.
+      // The metadata leader has not reached the feature level yet.
       if (hasMore || !hasCode(error, 'LEVEL_TOO_LOW')) throw error
       return create()
     }
   }
 
   /**
-   * With a partition in each shard, for what shards write themselves. One of that name which has not gets more of them if it may;
-   * else throws INVALID_ARGUMENT.
+   * Returns a stream with a partition in every shard, for records that the shards write themselves. If an existing stream
+   * lacks some, it adds them with `maySpread` and throws INVALID_ARGUMENT otherwise.
    */
   async inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
     checkStreamName(name)
@@ -197,13 +197,13 @@ export class Streams implements StreamService {
       return meta('META.STREAM.EXTEND', { name, id, partitions, slots } satisfies ExtendStreamRequest)
     }
     throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: `stream ${name}: it has no partition in some shards`,
+      what: `stream ${name}, which lacks a partition in some shards`,
       accepted:
-        'the stream of another fence, or a name that no stream has: it is made then (SPREAD adds partitions to this one)',
+        'the stream of another fence, an unused name for a new stream, or SPREAD to add partitions to this one',
     })
   }
 
-  /** null: its name decides, as it did before the catalogue could say it. */
+  /** Returns null below the feature level that stores placements; the stream's name then determines its slots. */
   private slotsFor(name: string, partitions: number): readonly number[] | null {
     const { register, leaderOf, random } = this.options
     const known = register()
@@ -233,12 +233,12 @@ export class Streams implements StreamService {
     while (this.options.register()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
       await sleep(this.options.clock, 5)
     const register = this.options.register()
-    // This node's register does not yet show which earlier ids are gone. A node whose register does sweeps soon.
+    // The local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
     if (register === null || id >= register.nextStream) return
     const streams = new Map([...register.streams].filter(([, each]) => each.id !== id))
     const gone = goneOf({ streams, nextStream: register.nextStream })
     const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
-    // A shard that can't be reached now is informed later, by the sweep of its leader.
+    // A shard that is unreachable now is updated later by its leader's sweep.
     await Promise.allSettled([...new Set(shards)].map(shard => this.keeper.drop(shard, gone)))
   }
 
@@ -291,11 +291,11 @@ export class Streams implements StreamService {
     }))
   }
 
-  // --- From a name to a place ---------------------------------------------------------------------------------------
+  // --- Partition lookup ---------------------------------------------------------------------------------------------
 
   async find(name: string, partition: number, id = 0): Promise<PartitionPlace> {
     let stream = await this.names.find(name)
-    // They only grow: this node has not heard of that one yet.
+    // IDs only increase, so this node's metadata is stale.
     if (stream.id < id) stream = await this.names.refresh(stream.name)
     if (id !== 0 && stream.id !== id)
       throw new RoundhouseError('STREAM_REMADE', { stream: stream.name, asked: id, id: stream.id })
@@ -339,7 +339,7 @@ export class Streams implements StreamService {
         offset = countOf(result)
       }
     } catch (error) {
-      // The shard knows its key alone.
+      // The shard knows the partition's key but not the stream's name.
       throw hasCode(error, 'NO_SUCH_STREAM')
         ? new RoundhouseError('NO_SUCH_STREAM', { stream: stream.name })
         : error
@@ -349,7 +349,7 @@ export class Streams implements StreamService {
     return { partition: place.partition, offset, count: packed.count }
   }
 
-  /** While a member of the cluster can't read packed records, one by one. */
+  /** Sends the records one by one until every node can read packed records. */
   private appendCall(place: PartitionPlace, batches: readonly Packed[], timeoutMs: number): Call {
     const bytes = batches.map(batch => batch.bytes)
     const isKnown = (this.options.register()?.level ?? 1) >= streamBatch.since!
@@ -407,7 +407,7 @@ export class Streams implements StreamService {
       return await this.readOnce(place, from, options)
     } catch (error) {
       if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) throw error
-      // A replica that lags does not know yet what its leader has served.
+      // A lagging replica may not have the records that its leader has already served.
       if (!isLinearizable) return this.read(place, from, { ...options, isLinearizable: true })
       throw await this.withRange(error, place, from)
     }
@@ -422,7 +422,7 @@ export class Streams implements StreamService {
       ...(signal === undefined ? {} : { signal }),
     })
     if (reply.kind !== 'list' || reply.cursor === undefined)
-      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the answer of another node' })
+      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: 'the response of another node' })
     const [start = 0, end = 0] = toUtf8(reply.cursor).split(' ').map(Number)
     const offsets =
       reply.items[0]?.key === undefined ? null : reply.items.map(({ key }) => Number(toUtf8(key!)))
@@ -450,7 +450,7 @@ export class Streams implements StreamService {
     return this.tails.answer(request)
   }
 
-  /** Throws NO_SUCH_STREAM where the stream is gone, though another may have its name. */
+  /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */
   private checkPlace({ stream, id }: PartitionPlace): void {
     const register = this.options.register()
     if (register === null || id >= register.nextStream || register.streams.get(stream)?.id === id) return
@@ -471,7 +471,7 @@ export class Streams implements StreamService {
     return countOf(await this.options.router.execute(call))
   }
 
-  /** The error with the stream's name and the range that there is: facts do not travel between nodes. */
+  /** Adds the stream's name and its valid range to the error, because an error from another node has lost its facts. */
   private async withRange(error: unknown, place: PartitionPlace, offset: number): Promise<unknown> {
     if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) return error
     const what = `${place.stream}/${place.partition}`

@@ -8,10 +8,9 @@ import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 
 /**
- * Readers that wait at the end of a partition. This node's replica wakes them when it applies the next record: nothing
- * polls, and an idle follower costs a row in a map. Where this node has no replica of the partition's shard, one
- * long question to a node that has (for all who wait here together) takes its place; that node answers it when its own
- * replica has applied something, or when the question is old.
+ * Readers that wait at the end of a partition. The local replica wakes them when it applies the next record, so an idle
+ * reader costs one map entry. Without a local replica, all readers of the partition share one long poll to a node that has
+ * one. That node responds when its replica applies a record or the poll times out.
  */
 export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptions {
   readonly host: Pick<Host, 'readable'>
@@ -19,19 +18,19 @@ export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptio
 
 export interface TailPlace {
   readonly shard: number
-  /** Of the stream. */
+  /** The stream's ID. */
   readonly id: number
   readonly partition: number
 }
 
 export const tailLimits = {
-  /** Waiting at this node, for itself and for others. */
+  /** Per node, including the long polls of other nodes. */
   waitersMax: 10_000,
-  /** Length of a long poll. */
+  /** The duration of a long poll. */
   askMs: 20_000,
-  /** Time that the network may add. */
+  /** The allowance for network delay. */
   askSlackMs: 5_000,
-  /** A replica may come or go without anything being applied: as often as that, while somebody waits. */
+  /** The polling interval while readers wait, because a replica can be added or removed without applying an entry. */
   lookMs: 1_000,
   retryMs: { min: 20, max: 1_000 },
 } as const
@@ -44,12 +43,12 @@ interface Waiter {
 
 interface Tail extends TailPlace {
   readonly waiters: Set<Waiter>
-  /** The end as reported by other nodes; only where there is no replica here. */
+  /** The end that other nodes reported. It is used only without a local replica. */
   knownEnd: number
   isAsking: boolean
 }
 
-/** Not of the clients' table: it answers from a row, without looking at the disk. */
+/** An internal command that reads the end from a row, without opening the partition's files. */
 function endOf({ id, partition }: TailPlace): Command {
   return {
     name: 'STREAM.END',
@@ -68,25 +67,25 @@ function endOf({ id, partition }: TailPlace): Command {
 
 export class StreamTails {
   private readonly options: TailsOptions
-  private readonly questions: LongPolls
+  private readonly longPolls: LongPolls
   private readonly tails = new Map<number, Map<string, Tail>>()
   private waiters = 0
-  private cancelLook: (() => void) | null = null
+  private cancelCheck: (() => void) | null = null
   private isStopped = false
 
   constructor(options: TailsOptions) {
     this.options = options
-    this.questions = new LongPolls(options)
+    this.longPolls = new LongPolls(options)
   }
 
-  /** Waiting now. */
+  /** The number of waiting readers. */
   get size(): number {
     return this.waiters
   }
 
   /**
-   * Resolves true when there may be more than `offset`, false after `timeoutMs` or when the signal says so. Rejects
-   * OVERLOADED, and SHUTTING_DOWN: a reader that got "not yet" would ask again at once, for ever.
+   * Resolves with true when the partition may extend past `offset`, and with false after `timeoutMs` or an abort. Rejects
+   * with OVERLOADED, or with SHUTTING_DOWN, because false would make the reader retry in a tight loop.
    */
   async wait(place: TailPlace, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
@@ -97,7 +96,7 @@ export class StreamTails {
     if (end > offset) return true
     if (this.waiters >= tailLimits.waitersMax)
       throw new RoundhouseError('OVERLOADED', {
-        what: 'followers of streams at this node',
+        what: 'consumers waiting on this node',
         max: tailLimits.waitersMax,
       })
     const tail = found ?? this.add(place)
@@ -124,33 +123,33 @@ export class StreamTails {
       signal?.addEventListener('abort', onAbort, { once: true })
       tail.waiters.add(waiter)
       this.waiters++
-      this.lookLater()
+      this.scheduleCheck()
       if (replica === null) {
-        // A reader that waits behind an offset has seen that it is there.
+        // A reader that waits at an offset has already seen that the partition reaches it.
         this.learn(tail, offset)
         void this.ask(tail)
       }
     })
   }
 
-  /** Another node's question: answers the end as it is here, at the latest after the time that it gives. */
+  /** Serves another node's long poll. Returns the end of the local replica, at the latest after the requested timeout. */
   async answer(request: WaitRequest): Promise<{ readonly end: number }> {
     const { shard, offset } = request
     if (this.options.host.readable(shard) === null)
-      throw new RoundhouseError('NOT_READY', { why: `it has no replica of shard ${shard}` })
+      throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
     await this.wait(request, offset, Math.min(request.timeoutMs, tailLimits.askMs))
     const replica = this.options.host.readable(shard)
     return { end: replica === null ? 0 : this.endAt(replica, request) }
   }
 
-  /** A replica of this node has applied something. */
+  /** Called when a local replica has applied entries. */
   progressed(replica: Replica): void {
     const tails = this.tails.get(replica.group)
     if (tails === undefined) return
     for (const tail of [...tails.values()]) this.wake(tail, this.endAt(replica, tail))
   }
 
-  /** The stream is gone: its waiting readers are refused. */
+  /** Wakes the readers of a deleted stream, whose next read then fails. */
   dropped(id: number): void {
     for (const tails of [...this.tails.values()])
       for (const tail of [...tails.values()]) if (tail.id === id) this.wake(tail, Number.POSITIVE_INFINITY)
@@ -158,7 +157,7 @@ export class StreamTails {
 
   stop(): void {
     this.isStopped = true
-    this.cancelLook?.()
+    this.cancelCheck?.()
     for (const tails of [...this.tails.values()])
       for (const tail of [...tails.values()])
         for (const waiter of [...tail.waiters]) waiter.fail(new RoundhouseError('SHUTTING_DOWN', {}))
@@ -194,21 +193,21 @@ export class StreamTails {
     if (tails.size === 0) this.tails.delete(tail.shard)
   }
 
-  private lookLater(): void {
-    if (this.cancelLook !== null) return
-    this.cancelLook = this.options.clock.after(tailLimits.lookMs, () => {
-      this.cancelLook = null
-      this.questions.review()
+  private scheduleCheck(): void {
+    if (this.cancelCheck !== null) return
+    this.cancelCheck = this.options.clock.after(tailLimits.lookMs, () => {
+      this.cancelCheck = null
+      this.longPolls.review()
       for (const [shard, tails] of [...this.tails]) {
         const replica = this.options.host.readable(shard)
         if (replica !== null) this.progressed(replica)
         else for (const tail of tails.values()) void this.ask(tail)
       }
-      if (this.tails.size > 0 && !this.isStopped) this.lookLater()
+      if (this.tails.size > 0 && !this.isStopped) this.scheduleCheck()
     })
   }
 
-  /** Asks others for as long as somebody waits and no replica is here. */
+  /** Polls other nodes while there are waiting readers and no local replica. */
   private async ask(tail: Tail): Promise<void> {
     if (tail.isAsking) return
     tail.isAsking = true
@@ -226,12 +225,12 @@ export class StreamTails {
     tail.isAsking = false
   }
 
-  /** null: nobody answered. */
+  /** Returns null if no node responded. */
   private async askOnce({ shard, id, partition, waiters }: Tail, attempt: number): Promise<number | null> {
     const offset = Math.min(...[...waiters].map(waiter => waiter.offset))
     const { askMs, askSlackMs } = tailLimits
     const request: WaitRequest = { shard, id, partition, offset, timeoutMs: askMs }
-    const response = await this.questions.ask(shard, attempt, 'STREAM.WAIT', request, askMs + askSlackMs)
+    const response = await this.longPolls.ask(shard, attempt, 'STREAM.WAIT', request, askMs + askSlackMs)
     return response !== null && Number.isSafeInteger(response.end) ? response.end : null
   }
 }

@@ -1,12 +1,12 @@
 import type { Change, Target } from '../../keyspace/watch/changes.ts'
 
 /**
- * WATCH.READ: what one node asks another that has a replica of a shard, for the changes after an entry. With `waitMs` it is
- * answered when there is one that fits, or when the time is over.
+ * WATCH.READ asks a node that has a replica of a shard for the changes after an entry. With `waitMs`, the node responds when
+ * a change matches or the time is up.
  */
 export interface ChangesRequest {
   readonly shard: number
-  /** Index of an entry; -1: only where the replica stands. */
+  /** The index of an entry, or -1 to request only the replica's position. */
   readonly after: number
   readonly target: Target
   readonly bytesMax: number
@@ -14,12 +14,12 @@ export interface ChangesRequest {
 }
 
 export interface ChangesAnswer {
-  /** The replica has what came after this; where that is past `after`, nothing was read. */
+  /** The replica retains the changes after this index. If it is greater than `after`, nothing was read. */
   readonly start: number
-  /** Its last entry. */
+  /** The replica's last applied entry. */
   readonly end: number
   readonly changes: readonly Change[]
-  /** All up to here is in `changes`. */
+  /** `changes` is complete up to this index. */
   readonly upTo: number
 }
 
@@ -29,8 +29,8 @@ export interface ChangesJson extends Omit<ChangesAnswer, 'changes'> {
 }
 
 /**
- * Keys and values in base64. Keys are texts with a char a byte, of which JSON would make up to six: an entry's changes go
- * into one answer, and 4 MiB of them must fit into a message between nodes.
+ * Encodes keys and values in base64. A key has one character per byte, which JSON could expand to six bytes. All changes of
+ * an entry, up to 4 MiB, go into one response, and that must fit in a message between nodes.
  */
 export function writeAnswer({ changes, ...rest }: ChangesAnswer): ChangesJson {
   return {

@@ -1,25 +1,25 @@
 import type { Change, ChangeRing, Target } from '../../keyspace/watch/changes.ts'
 
 /**
- * The changes of one shard as the watches of this node get them, and who waits for which. A change wakes only those whose key
- * or prefix matches: what a watch costs while nothing happens to its keys is its row in a map.
+ * Indexes the subscriptions to one shard by key and prefix. A change wakes only the subscriptions that it matches, so an idle
+ * watch costs one map entry.
  *
- * A subscription *waits* when it has seen all that fits it up to `seen`, and then its place moves on with `seen`, without
- * being touched; or it is *behind* at a place of its own and reads from there at its own pace.
+ * A subscription is either *waiting* or *behind*. A waiting one has read every matching change up to `seen`, and its position
+ * advances with `seen` implicitly. One that is behind has its own position and reads at its own pace.
  *
- * Invariant: nothing after a waiting subscription's place and up to `seen` fits it.
+ * Invariant: no change after a waiting subscription's position and up to `seen` matches it.
  */
 export interface Subscription {
   readonly shard: number
   readonly target: Target
-  /** Index of the last entry that it is through with; while it waits, at least. */
+  /** The index of the last entry that it has read. While it is waiting, this is a lower bound. */
   place: number
   isWaiting: boolean
-  /** It is behind now. */
+  /** Called when the subscription falls behind. */
   readonly onBehind: (subscription: Subscription) => void
 }
 
-/** Changes up to the entry at `end`, complete after `ring.start`. */
+/** The changes after `ring.start`, up to the entry at `end`. */
 export interface Source {
   readonly ring: ChangeRing
   readonly end: number
@@ -27,12 +27,12 @@ export interface Source {
 
 export class WatchFeed {
   readonly shard: number
-  /** Up to here all were woken. */
+  /** Every subscription that matches a change up to this index has been woken. */
   seen = -1
   private readonly all = new Set<Subscription>()
   private readonly byKey = new Map<string, Set<Subscription>>()
   private readonly byPrefix = new Map<string, Set<Subscription>>()
-  /** Of the prefixes, each once. */
+  /** The distinct lengths of the prefixes. */
   private lengths: readonly number[] = []
 
   constructor(shard: number) {
@@ -68,16 +68,16 @@ export class WatchFeed {
     return isWaiting ? Math.max(place, this.seen) : place
   }
 
-  /** It has read all there is up to `place`. */
+  /** Marks a subscription as waiting after it has read everything up to `place`. */
   wait(subscription: Subscription, place: number): void {
     subscription.place = place
     subscription.isWaiting = true
   }
 
-  /** There may be more: wakes those whom it concerns. `end` is not before `seen`. */
+  /** Wakes the subscriptions that match new changes. `end` must not be less than `seen`. */
   progressed({ ring, end }: Source): void {
     const before = this.seen
-    // What is not in the ring may fit anybody.
+    // Changes that have left the ring may have matched any subscription.
     if (ring.start > before)
       for (const each of this.all)
         if (each.isWaiting && this.placeOf(each) < ring.start) this.wake(each, this.placeOf(each))
@@ -110,7 +110,7 @@ export class WatchFeed {
   }
 }
 
-/** What a read gave; compacted: it can't go on from where it was. */
+/** The result of a read. `compacted` means that the changes after the position are no longer available. */
 export type FeedRead =
   | { readonly kind: 'changes'; readonly changes: readonly Change[]; readonly place: number }
   | { readonly kind: 'compacted'; readonly start: number }

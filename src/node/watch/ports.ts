@@ -2,49 +2,52 @@ import type { ListItem } from '../../commands/command.ts'
 import type { Change } from '../../keyspace/watch/changes.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 
-/** Watches, as wires see them. One of `key` and `prefix` is null; an empty prefix stands for all keys. */
+/** The options of a watch. Exactly one of `key` and `prefix` is set; an empty prefix matches all keys. */
 export interface WatchOptions {
   readonly key: Bytes | null
   readonly prefix: Bytes | null
   /**
-   * By shard the entry after which to begin; a number: for a key, a revision from a reply. null: what comes after all that
-   * was acknowledged before the call.
+   * The entry to start after, by shard, or for a key a revision from a reply. With null, the watch starts after every write
+   * that was acknowledged before the call.
    */
   readonly from: ReadonlyMap<number, number> | number | null
-  /** A hash tag in the prefix means nothing: what begins so is in all shards. */
+  /** Watch all shards even if the prefix contains a hash tag. */
   readonly isSpread?: true
-  /** With `from` null: a shard that does not answer is watched from where a replica stands, in place of a refusal. */
+  /** With a null `from`, a shard that does not respond is watched from a replica's position instead of failing the call. */
   readonly isLenient?: true
   readonly signal?: AbortSignal
 }
 
 export interface WatchService {
-  /** Throws OVERLOADED, INVALID_ARGUMENT where the cursor can't be one of this cluster, and what a read may throw. */
+  /** Throws OVERLOADED, INVALID_ARGUMENT if the cursor cannot belong to this cluster, and the errors of a read. */
   open(options: WatchOptions): Promise<OpenWatch>
 }
 
 export interface ThingWatchOptions {
   readonly namespace: Bytes
-  /** The words of GEO.WITHIN: BOX, CIRCLE or POLYGON with its numbers. */
+  /** The area arguments of GEO.WITHIN: BOX, CIRCLE or POLYGON, followed by its numbers. */
   readonly area: readonly Bytes[]
-  /** By shard the entry after which to begin; null: what comes after all that was acknowledged before the call. */
+  /** The entry to start after, by shard. With null, the watch starts after every write acknowledged before the call. */
   readonly from: ReadonlyMap<number, number> | null
-  /** Is given all that is there first, with positions as GEO.GET has them; what comes follows exactly on that. */
+  /**
+   * Receives the existing objects first, with positions as GEO.GET returns them. The changes continue from exactly that
+   * state.
+   */
   readonly onThings?: (things: readonly Required<ListItem>[]) => Promise<void>
   readonly signal?: AbortSignal
 }
 
 export interface ThingWatchService {
-  /** Throws as a watch of keys does. Changes are as thing-watches.ts describes them. */
+  /** Throws the same errors as a watch of keys. geo/watches.ts describes the changes. */
   open(options: ThingWatchOptions): Promise<OpenWatch>
 }
 
 export interface OpenWatch {
-  /** By shard the last entry that it is through with: what `next` gave is before it. */
+  /** The last entry read, by shard. It includes everything that `next` has returned. */
   readonly cursor: ReadonlyMap<number, number>
   /**
-   * Changes of one shard, whole entries, about `bytesMax` of them; idle when there were none for `waitMs`. One call at a
-   * time. Throws COMPACTED, and then `cursor` is where to go on; SHUTTING_DOWN.
+   * Returns about `bytesMax` of changes from one shard, in whole entries, or `idle` after `waitMs` without any. Calls must
+   * not overlap. Throws SHUTTING_DOWN, and COMPACTED, after which `cursor` is the position to resume from.
    */
   next(bytesMax: number, waitMs: number): Promise<WatchResult>
   close(): void
@@ -55,7 +58,7 @@ export type WatchResult =
       readonly kind: 'changes'
       readonly shard: number
       readonly changes: readonly Change[]
-      /** The cursor of the shard after them. */
+      /** The shard's position after these changes. */
       readonly place: number
     }
   | { readonly kind: 'idle' }

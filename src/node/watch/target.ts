@@ -5,7 +5,7 @@ import type { Target } from '../../keyspace/watch/changes.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { WatchOptions } from './ports.ts'
 
-/** What the options of a watch mean: what it is of, which shards that may be in, and where in them to begin. */
+/** Resolves the options of a watch to its target, the shards that may hold it, and the start position in each. */
 
 const braceOpen = 0x7b
 const braceClose = 0x7d
@@ -25,7 +25,7 @@ export function targetOf(key: Bytes | null, prefix: Bytes | null): Target {
   return key === null ? { kind: 'prefix', prefix: toLatin1(given) } : { kind: 'key', key: toLatin1(given) }
 }
 
-/** A prefix that holds a whole hash tag is in one shard, as are all keys that begin so. */
+/** All keys with a prefix that contains a complete hash tag are in one shard. */
 export function shardsOf(key: Bytes | null, prefix: Bytes | null, shardCount: number): readonly number[] {
   const whole = key ?? (hasHashTag(prefix!) ? prefix : null)
   if (whole !== null) return [shardOfSlot(slotOf(whole), shardCount)]
@@ -48,7 +48,7 @@ export function placesFrom(
   }
   if (typeof from === 'number') {
     if (shards.length > 1)
-      refuse('revision of a prefix', 'a cursor: each of its shards has revisions of its own')
+      refuse('revision of a prefix', 'a cursor, because each shard has its own revisions')
     return new Map([[shards[0]!, from]])
   }
   for (const shard of from.keys())
@@ -57,7 +57,7 @@ export function placesFrom(
   for (const shard of shards)
     places.set(
       shard,
-      from.get(shard) ?? refuse(`cursor: it has no shard ${shard}`, 'all shards of the watch'),
+      from.get(shard) ?? refuse(`cursor without shard ${shard}`, 'a position for every shard of the watch'),
     )
   return places
 }

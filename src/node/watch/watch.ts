@@ -5,23 +5,23 @@ import type { Clock } from '../../lib/clock.ts'
 import type { FeedRead, Subscription } from './feed.ts'
 import type { OpenWatch, WatchResult } from './ports.ts'
 
-/** What a watch asks of the node that it is open at. */
+/** What a watch needs from its node. */
 export interface WatchOwner {
   readonly clock: Clock
   placeOf(subscription: Subscription): number
-  /** Where the shard stands as far as is known here; -1: it is not. */
+  /** The shard's last entry as far as this node knows, or -1 if it is unknown. */
   endOf(shard: number): number
-  /** What comes after the place of a subscription that is behind; null: it waits now. */
+  /** Reads the changes after the position of a subscription that is behind. Returns null if it must wait. */
   read(subscription: Subscription, bytesMax: number): Promise<FeedRead | null>
   /** Called by each watch when it closes. */
   closed(watch: Watch): void
 }
 
-/** One watch: its subscriptions, one a shard, and which of them are behind. */
+/** One watch, which has a subscription for each of its shards and tracks those that are behind. */
 export class Watch implements OpenWatch {
   readonly subscriptions: readonly Subscription[]
   private readonly watches: WatchOwner
-  /** In the order in which they fell behind: each gets its turn. */
+  /** Ordered by when they fell behind, so that every shard gets its turn. */
   private readonly behind: Set<Subscription>
   private failure: Error | null = null
   private isClosed = false
@@ -57,7 +57,7 @@ export class Watch implements OpenWatch {
       this.behind.delete(subscription)
       const found = await this.watches.read(subscription, bytesMax)
       if (found === null) continue
-      // Of a node that stops it is not known what others have.
+      // A stopping node has not queried the other replicas, so it reports the shutdown instead.
       if (found.kind === 'compacted') throw this.failure ?? this.compacted(subscription, found.start)
       if (!subscription.isWaiting) this.behind.add(subscription)
       const { changes, place } = found
@@ -65,7 +65,7 @@ export class Watch implements OpenWatch {
     }
   }
 
-  /** Resolves when something that fits has come, or after `waitMs`; nothing is taken. */
+  /** Resolves when a matching change arrives or after `waitMs`, without returning the change. */
   async changed(waitMs: number): Promise<void> {
     for (const subscription of [...this.behind]) {
       this.behind.delete(subscription)
@@ -96,7 +96,7 @@ export class Watch implements OpenWatch {
     })
   }
 
-  /** The client reads all keys again then, so the other shards, too, go on from where they stand. */
+  /** The client rereads all keys after this error, so the other shards skip to their current positions too. */
   private compacted({ shard, place }: Subscription, start: number): RoundhouseError {
     for (const each of this.subscriptions) {
       const end = this.watches.endOf(each.shard)

@@ -1,7 +1,7 @@
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import type { Replica } from '../../shard/replica.ts'
 
-/** What can be watched: where a replica notes it, and by which method nodes ask each other for it. */
+/** A kind of change: the ring in which a replica records it, and the peer method that reads it. */
 export interface WatchedChanges {
   readonly method: 'WATCH.READ' | 'WATCH.THINGS'
   readonly ringOf: (replica: Replica) => ChangeRing

@@ -24,14 +24,14 @@ import { Watch, type WatchOwner } from './watch.ts'
 import { changesOfKeys, type WatchedChanges } from './watched-changes.ts'
 
 /**
- * Watches: changes of a key or of all keys with a prefix, in the order of each shard, from a cursor on.
+ * Watches deliver the changes of a key or a prefix, in order within each shard, starting at a cursor.
  *
- * A shard's changes come from the ring of this node's replica. Where it has none, one for all who watch here follows
- * another node's (a *mirror*): one long question is open at a time. What a ring does not reach back to any more is asked
- * of the other replicas, whose rings are of other lengths; what none of them has is COMPACTED.
+ * A shard's changes come from the ring buffer of this node's replica. Without a local replica, all watches on this node share
+ * a *mirror* of another node's ring, fed by one long poll at a time. Changes that are older than the ring are requested from
+ * the other replicas, whose rings differ in length. If no replica has them, the watch ends with COMPACTED.
  *
- * A watch costs its subscriptions and what of it is on its way to the client. One that is slow reads from the ring when it
- * is ready for more, and is compacted when the ring has moved past it.
+ * A watch holds only its subscriptions and the changes in transit to its client. A slow client reads from the ring at its own
+ * pace, and gets COMPACTED when the ring has moved past it.
  */
 export interface WatchesOptions
   extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'>,
@@ -41,28 +41,28 @@ export interface WatchesOptions
 }
 
 export const watchLimits = {
-  /** Of this node, those of other nodes that wait here among them. */
+  /** Per node, including the long polls of other nodes. */
   watchesMax: 10_000,
-  /** A watch has one for each shard that its keys may be in. */
+  /** A watch has one subscription for each shard that may hold its keys. */
   subscriptionsMax: 200_000,
-  /** What the rings of all replicas of a node may take, as far as each can be given its least. */
+  /** The total size of all rings on a node, except that each ring gets its minimum. */
   nodeBytesMax: 64 * 1024 * 1024,
-  /** Of one answer of another node. */
+  /** The size of one response from another node. */
   answerBytesMax: 512 * 1024,
-  /** Questions about the past under way. */
+  /** Concurrent requests to other nodes for older changes. */
   recallsMax: 16,
   recallMs: 3_000,
-  /** How often all are asked while one of them can't tell. */
+  /** How many times all replicas are queried while one of them cannot give a definite response. */
   recallRounds: 4,
-  /** Length of a long poll, and the time that the network may add. */
+  /** The duration of a long poll, and the allowance for network delay. */
   askMs: 20_000,
   askSlackMs: 5_000,
   retryMs: { min: 20, max: 1_000 },
-  /** A replica may come or go without anything being applied: as often as that, while somebody watches. */
+  /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
   lookMs: 1_000,
-  /** Shards asked concurrently for their position. */
+  /** The number of shards whose position is queried concurrently. */
   placesAtOnce: 32,
-  /** How long a lenient watch asks. */
+  /** How long a lenient watch waits for a shard's position. */
   lenientMs: 1_000,
 } as const
 
@@ -77,33 +77,33 @@ interface Shard {
   readonly feed: WatchFeed
   mirror: Mirror | null
   isFollowing: boolean
-  /** Behind, and there is no source to read from. */
+  /** Subscriptions that are behind and have no source to read from yet. */
   readonly parked: Set<Subscription>
 }
 
 export class Watches implements WatchService, WatchOwner {
   private readonly options: WatchesOptions
   private readonly watched: WatchedChanges
-  private readonly questions: LongPolls
+  private readonly longPolls: LongPolls
   private readonly shards = new Map<number, Shard>()
   private readonly watches = new Set<Watch>()
   private subscriptions = 0
   private opening = 0
   private recalls = 0
   private readonly recallQueue: (() => void)[] = []
-  private cancelLook: (() => void) | null = null
+  private cancelCheck: (() => void) | null = null
   private isStopped = false
 
-  /** How often the node is to call `fit`, ms. */
+  /** The interval at which the node calls `fit`. */
   static readonly fitMs = 5_000
 
   constructor(options: WatchesOptions, watched: WatchedChanges = changesOfKeys) {
     this.options = options
     this.watched = watched
-    this.questions = new LongPolls(options)
+    this.longPolls = new LongPolls(options)
   }
 
-  /** Open now, here and for other nodes. */
+  /** The number of open watches, including those that serve other nodes. */
   get size(): number {
     return this.watches.size
   }
@@ -132,10 +132,10 @@ export class Watches implements WatchService, WatchOwner {
   private reserve(count: number): void {
     const { watchesMax, subscriptionsMax } = watchLimits
     if (this.watches.size + this.opening >= watchesMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'watches at this node', max: watchesMax })
+      throw new RoundhouseError('OVERLOADED', { what: 'watches on this node', max: watchesMax })
     if (this.subscriptions + count > subscriptionsMax)
       throw new RoundhouseError('OVERLOADED', {
-        what: 'watches at this node, counted by shard',
+        what: 'watches on this node, counted per shard',
         max: subscriptionsMax,
       })
     this.subscriptions += count
@@ -146,7 +146,7 @@ export class Watches implements WatchService, WatchOwner {
     this.watches.add(watch)
     this.subscriptions += places.size
     for (const subscription of watch.subscriptions) this.shard(subscription.shard).feed.add(subscription)
-    this.lookLater()
+    this.scheduleCheck()
     return watch
   }
 
@@ -163,14 +163,16 @@ export class Watches implements WatchService, WatchOwner {
     }
   }
 
-  /** Forgets a shard that nobody watches. While a request for it is in flight it stays: a new watch can use the answer. */
+  /**
+   * Removes a shard without subscriptions. It stays while a long poll is in flight, because a new watch can use the response.
+   */
   private drop(shard: Shard): void {
     if (shard.feed.size === 0 && !shard.isFollowing) this.shards.delete(shard.feed.shard)
   }
 
   /**
-   * Where the shards stand: past all that was acknowledged before this call. Lenient: in place of a refusal where the replica
-   * here stands, or -1.
+   * The position of each shard after every write acknowledged before this call. In lenient mode, a shard that does not
+   * respond gets the position of the local replica, or -1.
    */
   private async placesNow(
     shards: readonly number[],
@@ -182,7 +184,7 @@ export class Watches implements WatchService, WatchOwner {
     const left = [...shards]
     const ask = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop()) {
-        // Any read that the leader confirms tells it: this one costs a row.
+        // Any linearizable read returns the position, and this one reads a single row.
         const asked = this.options.router.execute({
           ...plainCall('DBSIZE', [], timeoutMs),
           shard,
@@ -198,7 +200,10 @@ export class Watches implements WatchService, WatchOwner {
     return places
   }
 
-  /** A place that the shard has not come to is of another cluster, or of what was lost: waiting for it would miss all before. */
+  /**
+   * Rejects a position that the shard has not reached. It comes from another cluster or from lost data, and waiting for it
+   * would skip every change before it.
+   */
   private async checked(places: Map<number, number>, signal?: AbortSignal): Promise<Map<number, number>> {
     const unknown = [...places].filter(([shard, place]) => {
       const replica = this.options.host.readable(shard)
@@ -213,21 +218,21 @@ export class Watches implements WatchService, WatchOwner {
       if (place > end)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `cursor: ${place} of shard ${shard}`,
-          accepted: `at most ${end}, where it stands; a later one is of another cluster`,
+          accepted: `at most ${end}, the shard's current position; this cursor is from another cluster`,
         })
     }
     return places
   }
 
-  // --- What comes ---------------------------------------------------------------------------------------------------
+  // --- Delivery -----------------------------------------------------------------------------------------------------
 
-  /** A replica of this node has applied something. */
+  /** Called when a local replica has applied entries. */
   progressed(replica: Replica): void {
     const shard = this.shards.get(replica.group)
     if (shard !== undefined) this.advance(shard)
   }
 
-  /** Shares the room between the rings of all replicas. */
+  /** Divides the memory limit among the rings of all replicas. */
   fit(): void {
     const replicas = [...this.options.host.all()]
     for (const replica of replicas)
@@ -241,7 +246,7 @@ export class Watches implements WatchService, WatchOwner {
 
   stop(): void {
     this.isStopped = true
-    this.cancelLook?.()
+    this.cancelCheck?.()
     for (const watch of [...this.watches]) watch.fail(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const resolve of this.recallQueue.splice(0)) resolve()
   }
@@ -269,7 +274,7 @@ export class Watches implements WatchService, WatchOwner {
     }
   }
 
-  /** What is behind what was seen already can't be read on from: it has to catch up first. */
+  /** A source that lags behind what the feed has already seen is unusable until it catches up. */
   private sourceOf({ feed, mirror }: Shard): Source | null {
     return this.localOf(feed) ?? (mirror !== null && mirror.end >= feed.seen ? mirror : null)
   }
@@ -280,13 +285,13 @@ export class Watches implements WatchService, WatchOwner {
     return { ring: this.watched.ringOf(replica), end: replica.revision }
   }
 
-  private lookLater(): void {
-    if (this.cancelLook !== null || this.isStopped) return
-    this.cancelLook = this.options.clock.after(watchLimits.lookMs, () => {
-      this.cancelLook = null
-      this.questions.review()
+  private scheduleCheck(): void {
+    if (this.cancelCheck !== null || this.isStopped) return
+    this.cancelCheck = this.options.clock.after(watchLimits.lookMs, () => {
+      this.cancelCheck = null
+      this.longPolls.review()
       for (const shard of this.shards.values()) this.advance(shard)
-      if (this.shards.size > 0) this.lookLater()
+      if (this.shards.size > 0) this.scheduleCheck()
     })
   }
 
@@ -294,13 +299,13 @@ export class Watches implements WatchService, WatchOwner {
     return this.shards.get(subscription.shard)?.feed.placeOf(subscription) ?? subscription.place
   }
 
-  /** Where the shard stands as far as is known here. */
+  /** The shard's last entry as far as this node knows, or -1. */
   endOf(number: number): number {
     const shard = this.shards.get(number)
     return (shard === undefined ? null : this.sourceOf(shard))?.end ?? -1
   }
 
-  /** What comes after the place of a subscription that is behind; null: it waits now. */
+  /** Reads the changes after the position of a subscription that is behind. Returns null if it must wait. */
   async read(subscription: Subscription, bytesMax: number): Promise<FeedRead | null> {
     const shard = this.shards.get(subscription.shard)
     if (shard === undefined) return null
@@ -310,7 +315,7 @@ export class Watches implements WatchService, WatchOwner {
       void this.follow(shard)
       return null
     }
-    // It was opened when nobody knew where the shard stood.
+    // The watch was opened while the shard's position was unknown.
     if (subscription.place < 0) subscription.place = source.end
     const { place, target } = subscription
     if (place < source.ring.start) return this.recall(subscription, source.ring.start, bytesMax)
@@ -322,13 +327,13 @@ export class Watches implements WatchService, WatchOwner {
 
   // --- Other nodes --------------------------------------------------------------------------------------------------
 
-  /** From the ring of another replica; compacted where none has it any more. */
+  /** Reads older changes from another replica's ring. The result is `compacted` if no replica has them. */
   private async recall(subscription: Subscription, start: number, bytesMax: number): Promise<FeedRead> {
     const { recallsMax, recallRounds, retryMs } = watchLimits
     if (this.recalls >= recallsMax) await new Promise<void>(resolve => void this.recallQueue.push(resolve))
     this.recalls++
     try {
-      // A node that does not answer may have it, and one that lags may not have come so far.
+      // A node that does not respond may have the changes, and a lagging one may not have reached them yet.
       for (let round = 1, isCertain = false; round <= recallRounds && !isCertain; round++) {
         if (round > 1) await sleep(this.options.clock, retryMs.min * 4 ** round)
         isCertain = true
@@ -350,7 +355,7 @@ export class Watches implements WatchService, WatchOwner {
     }
   }
 
-  /** Follows another node's ring for as long as somebody here watches and no replica is here. */
+  /** Mirrors another node's ring while the shard has subscriptions and no local replica. */
   private async follow(shard: Shard): Promise<void> {
     if (shard.isFollowing) return
     shard.isFollowing = true
@@ -360,7 +365,7 @@ export class Watches implements WatchService, WatchOwner {
     for (let attempt = 0, gaps = 0; isWanted() && !hasLocal(); ) {
       const after = shard.mirror?.end ?? feed.seen
       const { answerBytesMax, askMs, askSlackMs, retryMs } = watchLimits
-      const question: ChangesRequest = {
+      const request: ChangesRequest = {
         shard: feed.shard,
         after,
         target: everything,
@@ -369,14 +374,14 @@ export class Watches implements WatchService, WatchOwner {
       }
       const timeoutMs = askMs + askSlackMs
       const answer = readOrNull(
-        await this.questions.ask(feed.shard, attempt, this.watched.method, question, timeoutMs),
+        await this.longPolls.ask(feed.shard, attempt, this.watched.method, request, timeoutMs),
       )
       if (!isWanted()) break
       if (answer === null) {
         const pauseMs = Math.min(retryMs.max, retryMs.min * 2 ** attempt++)
         await sleep(this.options.clock, pauseMs)
       } else if (answer.start > after && after >= 0 && ++gaps < this.options.candidates(feed.shard).length) {
-        // Its ring begins later; another's may not.
+        // This node's ring starts too late, but another node's may not.
         attempt++
       } else {
         this.take(shard, after, answer)
@@ -400,14 +405,10 @@ export class Watches implements WatchService, WatchOwner {
     this.advance(shard)
   }
 
-  private async ask(
-    node: string,
-    question: ChangesRequest,
-    timeoutMs: number,
-  ): Promise<ChangesAnswer | null> {
+  private async ask(node: string, request: ChangesRequest, timeoutMs: number): Promise<ChangesAnswer | null> {
     const address = this.options.addressOf(node)
     if (address === null) return null
-    const answer = callPeer(this.options.peers, address, this.watched.method, question, timeoutMs)
+    const answer = callPeer(this.options.peers, address, this.watched.method, request, timeoutMs)
     return readOrNull(await answer.catch(() => null))
   }
 
@@ -421,7 +422,7 @@ export class Watches implements WatchService, WatchOwner {
     const find = (): Replica => {
       const replica = this.isStopped ? null : this.options.host.readable(shard)
       if (replica === null)
-        throw new RoundhouseError('NOT_READY', { why: `it has no replica of shard ${shard}` })
+        throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
       return replica
     }
     const now = (): ChangesAnswer => {
@@ -451,7 +452,7 @@ export class Watches implements WatchService, WatchOwner {
   }
 }
 
-/** null: nobody answered, or not in a way that this release reads. */
+/** Returns null if there is no response or this release cannot read it. */
 function readOrNull(answer: ChangesJson | null): ChangesAnswer | null {
   try {
     return answer === null ? null : readAnswer(answer)

@@ -112,7 +112,7 @@ describe('watch in the shell', () => {
     }
     const elsewhere = begin('a', '--from', '99:1')
     assert.equal(await elsewhere.finished, 1)
-    assert.match(elsewhere.err(), /^error: .*(shards 0 to 7|it has no shard)/)
+    assert.match(elsewhere.err(), /^error: .*(shards 0 to 7|cursor without shard)/)
     const forTools = begin('a', '--from', '99:1', '-o', 'json')
     assert.equal(await forTools.finished, 1)
     assert.deepEqual(

@@ -175,7 +175,7 @@ describe('streams on a cluster', () => {
   it('refuse a batch whose keys are of several partitions', async () => {
     const records = numbers(20).map(key => ({ ...text('v'), key: Buffer.from(key) }))
     const error = await refused(doors[0]!.produce({ stream: 'keyed', records }))
-    assert.match(error.details, /its keys are of partitions \d and \d of keyed/)
+    assert.match(error.details, /with keys in partitions \d and \d of keyed/)
   })
 
   it('say the range, wherever it is asked', async () => {

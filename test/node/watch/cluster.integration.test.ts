@@ -240,9 +240,9 @@ describe('watches on a cluster', () => {
       assert.match(details, text)
     }
     await refused({}, /a key or a prefix/)
-    await refused({ ...prefix('x'), cursor: { 0: 1n } }, /it has no shard 1/)
+    await refused({ ...prefix('x'), cursor: { 0: 1n } }, /cursor without shard 1/)
     await refused({ ...key('x'), cursor: { 9: 1n } }, /shards 0 to 7/)
-    await refused({ ...prefix('{x}'), revision: 10n ** 9n }, /of another cluster/)
+    await refused({ ...prefix('{x}'), revision: 10n ** 9n }, /from another cluster/)
     await refused(key(''), /empty key/)
     await refused({ ...key('x'), progressMs: 3 }, /100 to 600000/)
   })

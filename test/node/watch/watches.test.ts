@@ -268,7 +268,7 @@ describe('watches of a node', () => {
     bench.place(0, 0)
     const watch = await bench.open(0, '')
     const next = watch.next(many, many)
-    await assert.rejects(bench.open(0, '', new Map([[0, 9]])), /of another cluster/)
+    await assert.rejects(bench.open(0, '', new Map([[0, 9]])), /from another cluster/)
     await assert.rejects(bench.open(0, { key: new Uint8Array(2_000) }), { code: 'TOO_LARGE' })
     const open: OpenWatch[] = []
     while (bench.nodes[0]!.size < watchLimits.watchesMax) open.push(await bench.open(0, 'x'))
