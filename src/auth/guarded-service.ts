@@ -166,6 +166,20 @@ export function guardedService(service: Service, guard: Guard): Service {
     keyNotifications: service.keyNotifications,
     // A waiter reads and pops through its own guarded calls.
     pops: service.pops,
+    scanCursors: {
+      encode: (scan, position) => service.scanCursors.encode(scan, position),
+      async decode(scan, ...args) {
+        if (scan.command === 'SCAN') guard.rights()
+        else authorize('read', objectOf('key', scan.key))
+        return service.scanCursors.decode(scan, ...args)
+      },
+    },
+    replication: {
+      async wait(...args) {
+        guard.rights()
+        return service.replication.wait(...args)
+      },
+    },
     copies: guardedCopies(service.copies, authorize, guard),
   }
   return guarded

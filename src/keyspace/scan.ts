@@ -3,7 +3,15 @@ import { Prng, type Random } from '../lib/prng.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
 import { isLongName } from './rows/element-names.ts'
-import { decodeField, decodeHeader, decodeScore, endOf, type Header, prefixes } from './rows/rows.ts'
+import {
+  decodeField,
+  decodeHeader,
+  decodeScore,
+  endOf,
+  type Header,
+  parseDueKey,
+  prefixes,
+} from './rows/rows.ts'
 import { randomPlace } from './types/choice.ts'
 
 /**
@@ -110,6 +118,17 @@ class PageBudget {
       (this.visited > 0 && this.limits.isTired())
     )
   }
+}
+
+/** Counts the keys that have an expiry, including expired ones not yet swept. Returns null beyond `rowsMax` index rows. */
+export function countExpiring(keys: Keys, rowsMax: number): number | null {
+  let visited = 0
+  let found = 0
+  for (const [row] of keys.rows.range(prefixes.due, endOf(prefixes.due), true)) {
+    if (++visited > rowsMax) return null
+    if (parseDueKey(row).kind === 'key') found++
+  }
+  return found
 }
 
 /** Rows that a random choice visits before it takes what it has. */

@@ -18,6 +18,7 @@ import { Heartbeats } from './cluster/heartbeats.ts'
 import { Membership } from './cluster/membership.ts'
 import { Figures } from './cluster/metrics.ts'
 import { NodeTable } from './cluster/node-table.ts'
+import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
 import { dueLookMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
@@ -47,6 +48,7 @@ import { requireAddress } from './require.ts'
 import type { NodeContext } from './routing/context.ts'
 import { partsCommand } from './routing/parts.ts'
 import { Router } from './routing/router.ts'
+import { ScanCursors } from './routing/scan-cursors.ts'
 import { batchCommand } from './routing/write-batch.ts'
 import { Streams } from './streams/streams.ts'
 import { changesOfThings } from './watch/watched-changes.ts'
@@ -81,6 +83,8 @@ export class Node implements Service, PeerService {
   private readonly promptExpiry: PromptExpiry
   readonly copies: ShardCopies
   readonly figures: Figures
+  readonly replication: Replication
+  readonly scanCursors: ScanCursors
   /** Settled when the node left the cluster or can't go on. */
   readonly ended: Promise<NodeEnd>
   private readonly options: NodeOptions
@@ -255,12 +259,16 @@ export class Node implements Service, PeerService {
       clockAheadMs: () => this.clusterClock.offMs(nodeId),
       stats: () => this.stats(),
     })
+    this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
+    this.scanCursors = new ScanCursors({ ...context, others, execute: call => this.router.execute(call) })
     this.peerRequests = new PeerRequests({
       host,
       controller: this.controller,
       membership: this.membership,
       verifier: this.verifier,
       figures: this.figures,
+      replication: this.replication,
+      scanCursors: this.scanCursors,
       copies: this.copies,
       streams: this.streams,
       watches: this.watches,

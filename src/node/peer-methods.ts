@@ -59,6 +59,14 @@ export interface WaitRequest {
   readonly timeoutMs: number
 }
 
+export interface ShardProgress {
+  readonly shard: number
+  /** Every acknowledged write has at most this Raft index. */
+  readonly index: number
+  /** The last durable index of each live follower. */
+  readonly matches: readonly number[]
+}
+
 type Check = (value: unknown) => boolean
 type Empty = Record<never, never>
 
@@ -126,6 +134,12 @@ const peerMethods = {
   digest: method<DigestRequest, DigestAnswer>(replicaAtIndex),
   /** Quarantines a replica whose digest differs from the majority's. */
   odd: method<DigestRequest>(replicaAtIndex),
+  replication: method<{ shards: readonly number[] }, readonly ShardProgress[]>({
+    shards: value => Array.isArray(value) && value.every(isCount),
+  }),
+
+  // Scans
+  'SCAN.POSITION': method<{ id: string }, { readonly position: string | null }>({ id: isString }),
 
   // Backups
   cut: method<{ step: CutStep }, readonly LedCut[]>({ step: value => cutSteps.includes(value as CutStep) }),

@@ -7,6 +7,7 @@ import type { ShardCopies } from './backup/shard-copies.ts'
 import type { Controller } from './cluster/controller.ts'
 import type { Membership } from './cluster/membership.ts'
 import type { Figures } from './cluster/metrics.ts'
+import type { Replication } from './cluster/replication.ts'
 import type { Verifier } from './cluster/verifier.ts'
 import {
   type ClusterAnswer,
@@ -21,6 +22,7 @@ import type { Identity } from './ports.ts'
 import type { Channels } from './pubsub/channels.ts'
 import type { PromptExpiry } from './pubsub/prompt-expiry.ts'
 import { requireJoined } from './require.ts'
+import type { ScanCursors } from './routing/scan-cursors.ts'
 import type { Streams } from './streams/streams.ts'
 import type { Watches } from './watch/watches.ts'
 
@@ -40,6 +42,8 @@ interface PeerRequestsOptions {
   readonly membership: Membership
   readonly verifier: Verifier
   readonly figures: Figures
+  readonly replication: Replication
+  readonly scanCursors: ScanCursors
   readonly copies: ShardCopies
   readonly streams: Streams
   readonly watches: Watches
@@ -75,6 +79,9 @@ export class PeerRequests {
       verify: ({ group }) => verifier.verify(group, 1),
       digest: request => verifier.digestAt(request),
       odd: request => verifier.halt(request),
+      replication: ({ shards }) => options.replication.report(shards),
+
+      'SCAN.POSITION': ({ id }) => ({ position: options.scanCursors.cached(id) }),
 
       cut: ({ step }) => copies.cutHere(step),
       'copy-shard': ({ shard, index }) => copies.makeHere(shard, index ?? null),

@@ -29,6 +29,8 @@ export interface Call {
   readonly isChecked?: true
   /** Between nodes: the shard that this part of a scattered call is for; null from clients. */
   readonly shard: number | null
+  /** For a read without keys: it covers only these shards, as if the others were empty. */
+  readonly shards?: ReadonlySet<number> | undefined
   /** Of calls that are to keep their order, the same object in each; absent where order does not matter. */
   readonly order?: CallOrder
   /** How long the caller waits, ms from now; the node's message_timeout bounds it. */
@@ -108,6 +110,27 @@ export interface Service {
   readonly channels: ChannelService
   readonly keyNotifications: KeyNotificationService
   readonly pops: PopService
+  readonly scanCursors: ScanCursorService
+  readonly replication: ReplicationService
+}
+
+export type Scan =
+  | { readonly command: 'SCAN' }
+  | { readonly command: 'HSCAN' | 'SSCAN' | 'ZSCAN'; readonly key: Bytes }
+
+/** Translates between scan positions and the integers below 2^53 that Redis clients use (routing/scan-cursors.ts). */
+export interface ScanCursorService {
+  encode(scan: Scan, position: Bytes): number
+  /** Returns the cursor's position, or an earlier one. */
+  decode(scan: Scan, cursor: number, signal: AbortSignal): Promise<Bytes>
+}
+
+export interface ReplicationService {
+  /**
+   * Waits until, in every shard, `wanted` followers have all writes that were acknowledged before the call, or until the
+   * timeout or the signal. Returns the lowest number of such followers in any shard.
+   */
+  wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number>
 }
 
 /** What nodes measure of themselves, and how the ring is laid out: for people to look at. */

@@ -11,7 +11,8 @@ import { count, nil } from '../shared/replies.ts'
  */
 export const object = read({
   name: 'OBJECT',
-  summary: "A key's encoding as Redis 7.0 would have it; REFCOUNT is 1 and IDLETIME 0, which are not kept",
+  summary:
+    "A key's encoding as Redis 7.0 would have it; REFCOUNT is 1, and IDLETIME and FREQ fail because accesses are not tracked",
   usage: 'ENCODING | REFCOUNT | IDLETIME | FREQ key',
   returns: 'custom',
   keys: 'behind-first',
@@ -31,6 +32,8 @@ export const object = read({
     if (name === 'ENCODING') return { kind: 'value', value: fromLatin1(encodingOf(keyspace, key!)) }
     if (name === 'FREQ')
       refuseOptions('An LFU maxmemory policy is not selected, access frequency not tracked.')
+    // Inside a transaction the reply is part of a log entry's result, which must not change below feature level 4.
+    if (name === 'IDLETIME' && keyspace.level >= 4) refuseOptions('idle time is not tracked')
     return count(name === 'REFCOUNT' ? 1 : 0)
   },
 })

@@ -1,6 +1,7 @@
 /** Commands that have no key, and the list of all server and transaction commands. */
 
-import { randomKey } from '../../keyspace/scan.ts'
+import { limits } from '../../keyspace/limits.ts'
+import { countExpiring, randomKey } from '../../keyspace/scan.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Plan, type Reply, read, write } from '../command.ts'
@@ -51,6 +52,29 @@ const dbsize = read({
   gather: sumCounts,
   run: keyspace => count(keyspace.keyCount),
 })
+
+/** Counting reads the expiry index, so the caller limits the work. */
+export const expiring = read({
+  name: 'KEY.EXPIRING',
+  summary: 'Number of keys with an expiry; nothing if that takes more than so many rows of one shard',
+  usage: 'rows',
+  keys: 'every-shard',
+  mayBeAtomic: false,
+  since: 4,
+  check: ([rows]) => void rowsOf(rows!),
+  gather: parts => (parts.some(({ reply }) => reply.kind === 'nil') ? nil : sumCounts(parts)),
+  run(keyspace, [rows]) {
+    const found = countExpiring(keyspace.keys, rowsOf(rows!))
+    return found === null ? nil : count(found)
+  },
+})
+
+function rowsOf(text: Bytes): number {
+  const rows = parseSafeInteger(text)
+  if (rows === undefined || rows < 1 || rows > limits.rowsVisitedMax)
+    refuseSyntax(`rows must be an integer from 1 to ${limits.rowsVisitedMax}`)
+  return rows
+}
 
 const seedMax = 2 ** 32
 
@@ -139,6 +163,7 @@ export const serverCommands = [
   ping,
   echo,
   dbsize,
+  expiring,
   scan,
   randomkey,
   atomic,

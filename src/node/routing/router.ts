@@ -6,6 +6,7 @@ import { type ParsedCall, parseCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
+import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
@@ -188,8 +189,24 @@ export class Router {
     return { reply: step, revision, lagMs }
   }
 
-  /** Side by side. Reads of shards that one other node leads are one request to it (parts.ts). */
+  /** Runs the parts concurrently, except those outside of `call.shards`. */
   private runParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
+    const { shards } = call
+    if (shards === undefined) return this.sendParts(parts, call)
+    const results = this.sendParts(
+      parts.filter(({ shard }) => shards.has(shard)),
+      call,
+    )
+    let next = 0
+    return parts.map(async ({ shard, command, args }) => {
+      if (shards.has(shard)) return results[next++]!
+      assert(command.access === 'read', 'only a read can be limited to some shards')
+      return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
+    })
+  }
+
+  /** Reads of shards that the same other node leads go to it in one request (parts.ts). */
+  private sendParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
     const { clock, candidates } = this.options
     const isTogether = (part: Part) => part.command.access === 'read' && !this.shards.leadsHere(part.shard)
     const byNode = new Map<string, Part[]>()

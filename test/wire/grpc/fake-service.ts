@@ -96,6 +96,8 @@ export class FakeService implements Service {
   readonly watches = new FakeWatches()
   things: ThingWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
+  readonly scanCursors: Service['scanCursors'] = { encode: () => 0, decode: async () => fromUtf8('0') }
+  readonly replication: Service['replication'] = { wait: async () => 0 }
   readonly pops: PopService = { take: pop => pop.pop() }
   readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }
   readonly copies: CopyService = {
