@@ -87,6 +87,16 @@ groups:
           summary: '{{ $value | humanize }} commands a second fail for want of an answer'
           action: 'Look for shards without leader, slow disks and nodes that are cut off: roundhouse status.'
 
+      - alert: RoundhouseSessionTableNearlyFull
+        expr: roundhouse_session_table_usage_ratio > 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'A session table on {{ $labels.instance }} is {{ $value | humanizePercentage }} full'
+          action: >-
+            A client opens a new session every few writes and will get SESSION_FULL. Make it reuse its connection or
+            session. The log of the node names the shard.
+
       - alert: RoundhouseClockOff
         expr: abs(roundhouse_clock_offset_seconds) > 1
         for: 5m

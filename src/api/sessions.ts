@@ -7,14 +7,15 @@
  * further writes another session takes over. Those that have room again come before a new one: a shard keeps each for an hour,
  * and a steady load of over 1,000 writes under way would fill its table within minutes.
  */
-import { randomBytes } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
+import { hostname } from 'node:os'
 import { ClusterTime } from './cluster-time.ts'
 
 /** Sequences between the mark and the last one given out. Below the shards' limit of 1,024. */
 const spanMax = 1_000
 /** The shards refuse sessions that they don't know when they are 55 minutes old; a write is tried for at most five. */
 const ageMsMax = 45 * 60_000
-/** Sessions that hang at one time, by default. A shard keeps 10,000 of all clients together. */
+/** Sessions that hang at one time, by default.  */
 const sessionsMaxDefault = 64
 
 export interface SequenceNumber {
@@ -75,8 +76,24 @@ export class Sessions {
   }
 }
 
-/** 16 bytes: the time in ms, six bytes big-endian, then ten random ones. */
-export function sessionId(atMs: number, chance: Uint8Array = randomBytes(10)): Buffer {
+/**
+ * The five bytes that mark the sessions of one program on one machine. Shards limit sessions per origin, so a program that
+ * leaks them blocks only itself (keyspace/sessions.ts).
+ */
+export function originOf(program: string): Buffer {
+  return Buffer.from([0xc1, 0x1d, ...createHash('sha256').update(program).digest().subarray(0, 3)])
+}
+
+const ownOrigin = originOf(`${hostname()} ${process.getuid?.() ?? 0} ${process.argv[1] ?? ''}`)
+
+/**
+ * Returns a 16-byte session ID: the time in ms (six bytes, big-endian), then `chance`. By default that is the origin and
+ * five random bytes, which only have to differ among the sessions that one origin creates in the same millisecond.
+ */
+export function sessionId(
+  atMs: number,
+  chance: Uint8Array = Buffer.concat([ownOrigin, randomBytes(5)]),
+): Buffer {
   const id = Buffer.alloc(16)
   id.writeUIntBE(Math.floor(atMs), 0, 6)
   id.set(chance, 6)

@@ -38,7 +38,14 @@ export const limits = {
   sweepBytesMax: 8 * 1024 * 1024,
   /** Records of one read, together; the first may be longer. */
   recordReadBytesMax: 4 * 1024 * 1024,
+  /** Sessions per shard below feature level 4. From then on the next two limits apply. */
   sessionsMax: 10_000,
+  sessionsPerOriginMax: 100_000,
+  sessionsTotalMax: 1_000_000,
+  /** Receipts per shard (receipts.ts). Beyond this number the oldest are removed early. */
+  receiptsMax: 250_000,
+  /** How far a new receipt may be ahead of the log clock once the table is half full. */
+  receiptAheadMs: 5_000,
   sessionSequencesMax: 1_024,
   sessionReplyBytesMax: 4 * 1024,
   sessionIdleMs: 3_600_000,

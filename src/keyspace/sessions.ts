@@ -4,33 +4,38 @@ import { ByteReader } from '../lib/byte-reader.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import { limits } from './limits.ts'
+import { Receipts } from './receipts.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { dueKey, emptyRow, numberKey, prefixes, readCount, systemRows, writeCount } from './rows/rows.ts'
 
 /**
- * Who wrote what already: the part of a replica's state that makes a retried write apply once.
+ * The session table: the replicated state that makes a retried write apply only once.
  *
  * ```
- *  's' id(16)                  mark, last used ms, filed ms, kept sequences     one row a session
- *  's' id(16) sequence(8)      what was answered                                one row an applied sequence ≥ mark
- *  'e' filed(8) 's' id(16)     nothing; when the sweep looks at the session     one row a session
+ *  's' id(16)                  mark, last used ms, filed ms, kept sequences [, flags]   one row per session
+ *  's' id(16) sequence(8)      the reply                                   one row per applied sequence ≥ mark
+ *  'e' filed(8) 's' id(16)     empty; when the sweep checks the session    one row per session
+ *  'c' origin [tag(3)]         number of sessions of that origin (8)       since feature level 4
  * ```
- * All fields of the first are varints; the kept sequences are ascending, as their number, the first, and differences.
+ * All fields of the first row are varints. The kept sequences are ascending: their count, the first, then differences.
  *
- * The rule that no write is applied twice, whatever clients' clocks say. An id begins with a number, `created`, that the
- * client took for the time in ms. A shard that has no live row of a session takes it for a new one only while
+ * **No write is applied twice, whatever the clients' clocks say.** An ID starts with a number, `created`, that the client
+ * believed to be the time in ms. A shard without a live row for a session accepts it as new only while
  *
  *     created - 5 min ≤ log clock < created + 55 min
  *
- * A session's row lives until one hour after its last use by the log clock, and the log clock never goes back. Say a
- * sequence was applied here at log time t: then created ≤ t + 5 min, or the row existed and had been made under that
- * same bound at an earlier time. Its row goes at t + 60 min or later, which is created + 55 min or later: from then on
- * the session is refused. So whenever an applied sequence comes again, either its row (or the mark above it) is still
- * here, or its session is refused as unknown. That argument does not use that `created` is the time; a client that
- * takes it from a wrong clock is refused, never harmed. Ours take it from the cluster (lib/cluster-time.ts), renew
- * their session before 50 minutes and give a write up as unknown after five.
+ * A row lives until one hour after its last use by the log clock, which never goes back. Suppose a sequence was applied at
+ * log time t. Then created ≤ t + 5 min, or the row existed and was created under the same bound earlier. The row is removed
+ * at t + 60 min or later, which is created + 55 min or later, and from then on the session is rejected. So when an applied
+ * sequence arrives again, either its row (or the mark above it) still exists, or its session is rejected as unknown. The
+ * argument does not assume that `created` is accurate: a client with a wrong clock is rejected, never harmed. Our clients
+ * use the cluster's time, renew their session within 50 minutes and abandon a write as unknown after five.
  *
- * `created` too far ahead is a definite refusal: at every earlier log time it was further ahead still.
+ * **One client cannot exhaust the table for the others** (since feature level 4).
+ * - A single-use write (`isSingleUse`) of a session without a row gets a receipt (receipts.ts) instead of a row. If the
+ *   session continues, its new row adopts the receipts, and from then on only the row counts.
+ * - Rows are limited per origin: the tag that a program puts into its IDs (api/sessions.ts). IDs without a tag share one
+ *   origin.
  */
 export interface SessionUse {
   /** 16 bytes; the first six are the creation time in ms since 1970, big-endian. */
@@ -46,7 +51,21 @@ export type SessionCheck =
   | { readonly kind: 'repeated'; readonly answer: Bytes }
   | { readonly kind: 'refused'; readonly error: RoundhouseError }
 
+/** How full a shard's tables are, from 0 to 1. For sessions it is the limit that is closest. */
+export interface SessionUsage {
+  readonly sessions: number
+  readonly receipts: number
+}
+
+/** The feature level that introduced receipts and origins. */
+const isolationLevel = 4
+/** The session is included in the count of its origin. */
+const flagCounted = 1
+/** Receipts of the session may have been removed before its row adopted them. */
+const flagReceiptsLost = 2
+
 interface SessionRow {
+  flags: number
   mark: number
   lastUsedMs: number
   filedMs: number
@@ -55,13 +74,17 @@ interface SessionRow {
 }
 
 export class SessionTable {
+  readonly receipts: Receipts
   private readonly rows: RowStore
+  /** The count row of the largest origin seen. It is not replicated and serves only `usage`. */
+  private largestOrigin: string = systemRows.origin
   /** The row that was read or written last: most writes are of the session of the one before. Who changes it stores or drops it. */
   private last: { readonly bytes: Bytes; readonly row: SessionRow } | null = null
   private readonly arena = new Arena()
 
   constructor(rows: RowStore) {
     this.rows = rows
+    this.receipts = new Receipts(rows)
   }
 
   /** Sessions with a row here, expired ones that were not swept yet among them. */
@@ -69,61 +92,90 @@ export class SessionTable {
     return readCount(this.rows, systemRows.sessions)
   }
 
-  /** What is to be done with a write; changes nothing. */
-  check(use: SessionUse, logNowMs: number): SessionCheck {
+  usage(level: number): SessionUsage {
+    const { count } = this
+    const ofOrigin = count === 0 ? 0 : readCount(this.rows, this.largestOrigin)
+    const sessions =
+      level < isolationLevel
+        ? count / limits.sessionsMax
+        : Math.max(count / limits.sessionsTotalMax, ofOrigin / limits.sessionsPerOriginMax)
+    return { sessions, receipts: this.receipts.count / limits.receiptsMax }
+  }
+
+  /** Decides what happens to a write in an entry of feature level `level`. Changes no row. */
+  check(use: SessionUse, logNowMs: number, level: number): SessionCheck {
     const id = toLatin1(use.id)
     const row = this.load(id)
-    const isKnown = row !== undefined && row.lastUsedMs + limits.sessionIdleMs > logNowMs
-    const mark = Math.max(isKnown ? row.mark : 0, use.ackedBelow)
-    if (!isKnown) {
-      const createdMs = createdAt(use.id)
-      if (createdMs > logNowMs + limits.sessionAheadMs)
-        return refused(
-          new RoundhouseError('INVALID_ARGUMENT', {
-            what: 'session',
-            accepted: `16 bytes that begin with the time in ms, 6 bytes big-endian; this one is ${createdMs - logNowMs} ms ahead of the cluster's`,
-          }),
-        )
-      // One of this age may have been known before.
-      if (logNowMs >= createdMs + limits.sessionIdleMs - limits.sessionAheadMs)
-        return refused(
-          new RoundhouseError('OUTCOME_UNKNOWN', {
-            why: `by its id the session was made ${logNowMs - createdMs} ms ago, and it is not known here, or not any more (is the client's clock behind?)`,
-          }),
-        )
-    }
-    if (use.sequence < mark)
-      return refused(new RoundhouseError('SESSION_STALE', { sequence: use.sequence, ackedBelow: mark }))
-    if (!isKnown) {
-      if (this.count >= limits.sessionsMax)
-        return refused(
-          new RoundhouseError('SESSION_FULL', { what: 'sessions in this shard', max: limits.sessionsMax }),
-        )
-      return { kind: 'new' }
-    }
+    if (row === undefined || row.lastUsedMs + limits.sessionIdleMs <= logNowMs)
+      return this.checkUnknown(use, id, logNowMs, level)
+    const mark = Math.max(row.mark, use.ackedBelow)
+    if (use.sequence < mark) return stale(use, mark)
     if (row.kept[lowerBound(row.kept, use.sequence)] === use.sequence) {
       const answer = this.rows.get(prefixes.session + id + numberKey(use.sequence))
       if (answer !== undefined) return { kind: 'repeated', answer }
     }
+    if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()
     if (row.kept.length - lowerBound(row.kept, mark) >= limits.sessionSequencesMax)
-      return refused(
-        new RoundhouseError('SESSION_FULL', {
-          what: 'sequences of this session that are not acknowledged',
-          max: limits.sessionSequencesMax,
-        }),
-      )
-    return { kind: 'new' }
+      return full('sequences of this session that are not acknowledged', limits.sessionSequencesMax)
+    return isNew
   }
 
-  /** After `check` answered new: keeps the answer, moves the mark, drops what is below it. */
-  keep(use: SessionUse, logNowMs: number, answer: Bytes): void {
+  private checkUnknown(use: SessionUse, id: string, logNowMs: number, level: number): SessionCheck {
+    const aheadMs = createdAt(use.id) - logNowMs
+    // This rejection is definite: at every earlier log time, the ID was even further ahead.
+    if (aheadMs > limits.sessionAheadMs)
+      return refused(
+        new RoundhouseError('INVALID_ARGUMENT', {
+          what: 'session',
+          accepted: `16 bytes that begin with the time in ms, 6 bytes big-endian; this one is ${aheadMs} ms ahead of the cluster's`,
+        }),
+      )
+    // Receipts are consulted at every level, because a leader with stale metadata still records level 3 in its entries.
+    const mayBeReceipted = mayHaveReceipt(use)
+    const answer = mayBeReceipted ? this.receipts.get(id, use.sequence) : undefined
+    if (answer !== undefined && use.sequence >= use.ackedBelow) return { kind: 'repeated', answer }
+    // A session of this age may have had a row that has expired.
+    if (-aheadMs >= limits.sessionIdleMs - limits.sessionAheadMs)
+      return refused(
+        new RoundhouseError('OUTCOME_UNKNOWN', {
+          why: `by its id the session was made ${-aheadMs} ms ago, and it is not known here, or not any more (is the client's clock behind?)`,
+        }),
+      )
+    if (use.sequence < use.ackedBelow) return stale(use, use.ackedBelow)
+    if (mayBeReceipted && this.receipts.mayHaveRemoved(id, use.sequence)) return receiptLost()
+    if (level < isolationLevel)
+      return this.count >= limits.sessionsMax ? full('sessions in this shard', limits.sessionsMax) : isNew
+    return isSingleUse(use) ? this.admitReceipt(aheadMs) : this.admitSession(id)
+  }
+
+  /** Receipts from the future are removed last. If they filled the table, the horizon would pass every correct clock. */
+  private admitReceipt(aheadMs: number): SessionCheck {
+    const max = Math.ceil(limits.receiptsMax / 2)
+    return aheadMs > limits.receiptAheadMs && this.receipts.count >= max
+      ? full("idempotency keys that are ahead of the cluster's clock", max)
+      : isNew
+  }
+
+  private admitSession(id: string): SessionCheck {
+    const origin = originRow(id)
+    const count = readCount(this.rows, origin)
+    if (count >= readCount(this.rows, this.largestOrigin)) this.largestOrigin = origin
+    if (count >= limits.sessionsPerOriginMax)
+      return full('sessions of this client in this shard', limits.sessionsPerOriginMax)
+    return this.count >= limits.sessionsTotalMax
+      ? full('sessions in this shard', limits.sessionsTotalMax)
+      : isNew
+  }
+
+  /** Records a write for which `check` returned `new`: stores the reply, advances the mark and drops the replies below it. */
+  keep(use: SessionUse, logNowMs: number, level: number, answer: Bytes): void {
     const id = toLatin1(use.id)
-    let row = this.load(id)
-    if (row === undefined) {
-      row = { mark: 0, lastUsedMs: 0, filedMs: logNowMs + limits.sessionIdleMs, kept: [] }
-      this.rows.put(dueKey(row.filedMs, 'session', id), emptyRow)
-      writeCount(this.rows, systemRows.sessions, this.count + 1)
+    const known = this.load(id)
+    if (known === undefined && level >= isolationLevel && isSingleUse(use)) {
+      this.receipts.add(id, use.sequence, answer)
+      return
     }
+    const row = known ?? this.create(use, id, logNowMs, level)
     row.lastUsedMs = logNowMs
     row.mark = Math.max(row.mark, use.ackedBelow)
     const below = lowerBound(row.kept, row.mark)
@@ -134,6 +186,34 @@ export class SessionTable {
     else row.kept.splice(place, 0, use.sequence)
     this.rows.put(prefixes.session + id + numberKey(use.sequence), answer)
     this.store(id, row)
+  }
+
+  private create(use: SessionUse, id: string, logNowMs: number, level: number): SessionRow {
+    const isCounted = level >= isolationLevel
+    const flags = (isCounted ? flagCounted : 0) | (this.receipts.mayHaveRemoved(id, 1) ? flagReceiptsLost : 0)
+    const row: SessionRow = {
+      flags,
+      mark: 0,
+      lastUsedMs: 0,
+      filedMs: logNowMs + limits.sessionIdleMs,
+      kept: [],
+    }
+    for (const [sequence, answer] of this.receipts.count === 0 ? [] : this.receipts.of(id)) {
+      if (sequence < use.ackedBelow) continue
+      row.kept.push(sequence)
+      this.rows.put(prefixes.session + id + numberKey(sequence), answer)
+    }
+    this.rows.put(dueKey(row.filedMs, 'session', id), emptyRow)
+    writeCount(this.rows, systemRows.sessions, this.count + 1)
+    if (isCounted) this.addToOrigin(id, 1)
+    return row
+  }
+
+  private addToOrigin(id: string, change: number): void {
+    const origin = originRow(id)
+    const count = readCount(this.rows, origin) + change
+    if (count === 0) this.rows.delete(origin)
+    else writeCount(this.rows, origin, count)
   }
 
   /**
@@ -164,6 +244,7 @@ export class SessionTable {
     this.rows.delete(prefixes.session + id)
     this.rows.delete(dueKey(filedMs, 'session', id))
     writeCount(this.rows, systemRows.sessions, this.count - 1)
+    if ((row.flags & flagCounted) !== 0) this.addToOrigin(id, -1)
     return going.length + 1
   }
 
@@ -177,12 +258,14 @@ export class SessionTable {
       lastUsedMs: reader.varint(),
       filedMs: reader.varint(),
       kept: [],
+      flags: 0,
     }
     let sequence = 0
     for (let left = reader.varint(); left > 0; left--) {
       sequence += reader.varint()
       row.kept.push(sequence)
     }
+    if (!reader.isAtEnd) row.flags = reader.varint()
     reader.end()
     this.last = { bytes, row }
     return row
@@ -195,6 +278,8 @@ export class SessionTable {
     writer.varint(row.filedMs)
     writer.varint(row.kept.length)
     writer.differences(row.kept)
+    // Without flags the row has the bytes that level 3 wrote.
+    if (row.flags !== 0) writer.varint(row.flags)
     this.last = { bytes: writer.finish(this.arena), row }
     this.rows.put(prefixes.session + id, this.last.bytes)
   }
@@ -213,6 +298,41 @@ export function createdAt(id: Bytes): number {
   let ms = 0
   for (let i = 0; i < 6; i++) ms = ms * 256 + id[i]!
   return ms
+}
+
+/**
+ * The first write of a session may be its only one. So is a request with an idempotency key, a version 7 UUID, although a
+ * produce request has one sequence per partition, from 2 to 1,025 (wire/http/produce.ts).
+ */
+function isSingleUse(use: SessionUse): boolean {
+  return use.sequence === 1 || (use.ackedBelow === 1 && mayHaveReceipt(use))
+}
+
+/** Depends only on what is the same in every attempt of a write, which `ackedBelow` is not. */
+function mayHaveReceipt({ id, sequence }: SessionUse): boolean {
+  return sequence === 1 || (id[6]! >> 4 === 7 && sequence <= 1_025)
+}
+
+/** Bytes 6 and 7 of an ID whose next three bytes name its origin. */
+const originMarker = '\xc1\x1d'
+
+function originRow(id: string): string {
+  return id.startsWith(originMarker, 6) ? systemRows.origin + id.slice(8, 11) : systemRows.origin
+}
+
+const isNew: SessionCheck = { kind: 'new' }
+
+function stale({ sequence }: SessionUse, ackedBelow: number): SessionCheck {
+  return refused(new RoundhouseError('SESSION_STALE', { sequence, ackedBelow }))
+}
+
+function full(what: string, max: number): SessionCheck {
+  return refused(new RoundhouseError('SESSION_FULL', { what, max }))
+}
+
+function receiptLost(): SessionCheck {
+  const why = `the idempotency key or session is older than the last ${limits.receiptsMax} that this shard remembers`
+  return refused(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
 }
 
 function refused(error: RoundhouseError): SessionCheck {

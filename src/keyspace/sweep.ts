@@ -44,8 +44,10 @@ export class Sweeper {
     const { rows } = this.keys
     if (this.fences.unfinished().length > 0) return 0
     for (const _ of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) return 0
-    for (const [row] of rows.range(prefixes.due, endOf(prefixes.due), true)) return readNumberKey(row, 1)
-    return null
+    const receiptMs = this.sessions.receipts.nextDueMs()
+    for (const [row] of rows.range(prefixes.due, endOf(prefixes.due), true))
+      return Math.min(readNumberKey(row, 1), receiptMs ?? Number.POSITIVE_INFINITY)
+    return receiptMs
   }
 
   /**
@@ -86,6 +88,7 @@ export class Sweeper {
         swept++
       }
     }
+    if (swept < rowsMax) swept += this.sessions.receipts.sweep(keys.logNowMs, rowsMax - swept)
     if (swept < rowsMax) swept += this.places.beginFences(rowsMax - swept)
     return swept < rowsMax ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes) : swept
   }

@@ -50,6 +50,7 @@ import { partsCommand } from './routing/parts.ts'
 import { Router } from './routing/router.ts'
 import { ScanCursors } from './routing/scan-cursors.ts'
 import { batchCommand } from './routing/write-batch.ts'
+import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
 import { changesOfThings } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
@@ -96,6 +97,7 @@ export class Node implements Service, PeerService {
   private readonly administration: Administration
   private readonly peerRequests: PeerRequests
   private readonly verifier: Verifier
+  private readonly sessionPressure: SessionPressure
   private readonly clusterClock: ClusterClock
   private readonly intervals: Intervals
   private isStopping = false
@@ -207,6 +209,11 @@ export class Node implements Service, PeerService {
       onFatal: error => this.fail(error),
     })
     this.verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
+    this.sessionPressure = new SessionPressure({
+      leaders: () => [...host.all()].filter(replica => replica.isLeader),
+      level: () => this.controller.register?.level ?? 1,
+      log,
+    })
     this.copies = new ShardCopies(context)
     this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock)
     this.heartbeats = new Heartbeats({
@@ -297,6 +304,7 @@ export class Node implements Service, PeerService {
     intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
     intervals.every(dueLookMs, () => this.verifier.lookForDue())
     intervals.every(ClusterClock.lookMs, () => this.clusterClock.look())
+    intervals.every(SessionPressure.checkMs, () => this.sessionPressure.check())
     intervals.every(Streams.retainMs, () => this.streams.retain())
     intervals.every(Streams.sweepMs, () => this.streams.sweep())
     intervals.every(Fences.sweepMs, () => void this.fences.sweep())
@@ -445,6 +453,8 @@ export class Node implements Service, PeerService {
       calls_forwarded: this.router.counters.forwarded,
       calls_retried: this.router.counters.retried,
       calls_refused: this.router.counters.refused,
+      session_table_ratio: this.sessionPressure.usage.sessions,
+      receipt_table_ratio: this.sessionPressure.usage.receipts,
       stream_batches: this.streams.counters.batches,
       stream_records: this.streams.counters.records,
       stream_reads: this.streams.counters.reads,

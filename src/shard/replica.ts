@@ -10,6 +10,7 @@ import {
 } from '../commands/machine/machine.ts'
 import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
+import type { SessionUsage } from '../keyspace/sessions.ts'
 import { ChangeRing } from '../keyspace/watch/changes.ts'
 import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
@@ -598,6 +599,10 @@ export class Replica {
     this.lastSweep = { rows: 0, elapsedMs: 0 }
     this.sweepEntryIndex = this.proposeOwn(sweepEnvelope(stampMs, rows))
     return this.isSweeping
+  }
+
+  sessionUsage(level: number): SessionUsage {
+    return this.machine.sessionUsage(level)
   }
 
   get wantsCheckpoint(): boolean {

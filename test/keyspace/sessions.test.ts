@@ -12,7 +12,7 @@ const hour = 3_600_000
 const minute = 60_000
 const start = 1_700_000_000_000
 
-/** A table with a log clock; `use` is a write of the session made at `createdMs`. */
+/** A table at feature level 3 (receipts.test.ts covers level 4) with a log clock; `use` is a write of the session made at `createdMs`. */
 class Fixture {
   readonly rows = new MemoryRows()
   readonly table = new SessionTable(this.rows)
@@ -21,10 +21,10 @@ class Fixture {
   /** What check said; a new sequence is kept with its own number as the answer. */
   use(sequence: number, { ackedBelow = 0, createdMs = start, tail = 1 } = {}): string {
     const write = { id: sessionId(createdMs, tail), sequence, ackedBelow }
-    const check = this.table.check(write, this.nowMs)
+    const check = this.table.check(write, this.nowMs, 3)
     if (check.kind === 'refused') return check.error.code
     if (check.kind === 'repeated') return `repeated ${toLatin1(check.answer)}`
-    this.table.keep(write, this.nowMs, fromLatin1(`${sequence}`))
+    this.table.keep(write, this.nowMs, 3, fromLatin1(`${sequence}`))
     return 'new'
   }
 

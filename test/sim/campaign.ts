@@ -87,18 +87,19 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   const swarm = drawSwarm(new Prng(seed), { chaosMs: options.chaosMs ?? null, only: options.only ?? null })
   const kept = options.faults
   const faults = kept === undefined ? swarm.faults : swarm.faults.filter(fault => kept.includes(fault.id))
-  const { sessionSequencesMax, sessionsMax, sessionIdleMs, sessionAheadMs } = limits
+  const defaultLimits = { ...limits }
   const { sessionSequencesMax: sequences, sessionsMax: sessions } = swarm
   const { changesMax } = changeLimits
   const clocks = { ...clockLimits }
-  Object.assign(limits, { sessionSequencesMax: sequences, sessionsMax: sessions })
+  Object.assign(limits, { sessionSequencesMax: sequences, sessionsPerOriginMax: sessions })
+  Object.assign(limits, { receiptsMax: Math.ceil(sessions / 12) })
   if (swarm.isSessionShort && areClocksRight(faults)) Object.assign(limits, shortSessions)
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
   try {
     return await run(seed, swarm, faults, logs)
   } finally {
-    Object.assign(limits, { sessionSequencesMax, sessionsMax, sessionIdleMs, sessionAheadMs })
+    Object.assign(limits, defaultLimits)
     Object.assign(changeLimits, { changesMax })
     Object.assign(clockLimits, clocks)
   }

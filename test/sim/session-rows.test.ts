@@ -16,7 +16,7 @@ function judge(...writes: readonly (readonly [number, number])[]): string[] {
   }
   const table = new SessionTable(rows)
   for (const [sequence, ackedBelow] of writes)
-    table.keep({ id: new Uint8Array(16), sequence, ackedBelow }, 1_000, new Uint8Array(3))
+    table.keep({ id: new Uint8Array(16), sequence, ackedBelow }, 1_000, 3, new Uint8Array(3))
   return wrong
 }
 

@@ -15,12 +15,13 @@ const answerBytesMax = 64
 
 /** What is wrong with a row that takes the place of `before`; null: nothing. */
 export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes | undefined): string | null {
-  if (key === systemRows.sessions) {
-    const sessions = readNumber(value, 0)
-    return sessions > limits.sessionsMax
-      ? `${sessions} sessions in a shard, the limit is ${limits.sessionsMax}`
-      : null
+  const max = countLimitOf(key)
+  if (max !== null) {
+    const count = readNumber(value, 0)
+    return count > max ? `${count} ${key.slice(1, 9)} in a shard, the limit is ${max}` : null
   }
+  if (key[0] === prefixes.receipt)
+    return before() === undefined ? null : 'a single-use write is applied again'
   if (key[0] !== prefixes.session) return null
   if (key.length > sessionKeyChars) {
     if (before() !== undefined) return 'a write of a session is applied again'
@@ -34,6 +35,12 @@ export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes |
   const earlier = before()
   if (earlier === undefined || read(earlier).mark <= mark) return null
   return `the mark of a session goes back from ${read(earlier).mark} to ${mark}`
+}
+
+function countLimitOf(key: string): number | null {
+  if (key === systemRows.sessions) return limits.sessionsTotalMax
+  if (key === systemRows.receipts) return limits.receiptsMax
+  return key.startsWith(systemRows.origin) ? limits.sessionsPerOriginMax : null
 }
 
 function read(row: Bytes): { readonly mark: number; readonly kept: number } {

@@ -5,6 +5,7 @@ import { limits, wideLevel } from '../../keyspace/limits.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { prefixes, readCount, readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts'
+import type { SessionUsage } from '../../keyspace/sessions.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -30,7 +31,9 @@ export type ReadResult =
   | { readonly kind: 'clock-wanted' }
 
 /** Rows that say when a sweep has work. */
-const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.fence].map(prefix => prefix.charCodeAt(0))
+const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence].map(prefix =>
+  prefix.charCodeAt(0),
+)
 
 /** Commands that a cluster gives itself; every machine knows them. */
 const internalCommands: CommandTable = new Map([sweep, clock, verify].map(command => [command.name, command]))
@@ -159,7 +162,7 @@ export class StateMachine {
     for (let i = 0; i < commands.length; i++) commands[i] = this.commandOf(operations[i]!.command)
     if (commands.includes(verify)) this.markedIndex = index
     if (session === null) return this.run(revision, commands, operations, isIndependent)
-    const check = this.keyspace.sessions.check(session, nowMs)
+    const check = this.keyspace.sessions.check(session, nowMs, level)
     switch (check.kind) {
       case 'refused':
         return { kind: 'refused', error: check.error, operation: 0, revision, isDuplicate: false }
@@ -170,7 +173,7 @@ export class StateMachine {
         // What was taken out of the keyspace is nowhere else: it takes no more room here than it did there.
         const isTaken = level >= wideLevel && commands.some(({ takes }) => takes === true)
         const answer = encodeAnswer(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
-        this.keyspace.sessions.keep(session, nowMs, answer)
+        this.keyspace.sessions.keep(session, nowMs, level, answer)
         return applied
       }
     }
@@ -271,6 +274,10 @@ export class StateMachine {
       if (!isError(error)) throw error
       return { kind: 'refused', error, revision: this.revision }
     }
+  }
+
+  sessionUsage(level: number): SessionUsage {
+    return this.keyspace.sessions.usage(level)
   }
 
   /** The log clock, ms since 1970, from which on a sweep has work (0: now); null = never as things stand. */

@@ -41,6 +41,7 @@ import type { RowStore } from './row-store.ts'
  *  'n' generation(12) node(8)      a node of a sorted set's tree, see counted-tree.ts
  *  'o' …                           consumer groups, see group-rows.ts
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
+ *  'r' …                           receipts of single-use writes, see receipts.ts
  *  's' …                           sessions, see sessions.ts
  *  'w' key                         a watched key that is missing, see absences.ts
  *  'x' generation(12) due(8) field –   a field's own expiry, in order within its hash
@@ -70,6 +71,7 @@ export const prefixes = {
   node: 'n',
   partition: 'p',
   things: 'q',
+  receipt: 'r',
   session: 's',
   fieldDue: 'x',
 } as const
@@ -78,6 +80,9 @@ export const systemRows = {
   clock: prefixes.clock + 'clock',
   keys: prefixes.clock + 'keys',
   sessions: prefixes.clock + 'sessions',
+  origin: prefixes.clock + 'origin',
+  receipts: prefixes.clock + 'receipts',
+  receiptHorizon: prefixes.clock + 'receiptHorizon',
   groups: prefixes.clock + 'groups',
   groupGeneration: prefixes.clock + 'groupGeneration',
   streams: prefixes.clock + 'streams',

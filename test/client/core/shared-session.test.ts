@@ -17,9 +17,9 @@ const start = 1_800_000_000_000
 /** What a shard says to a write. */
 function write(table: SessionTable, number: SequenceNumber, logNowMs: number): string {
   const use = { id: number.id, sequence: number.sequence, ackedBelow: number.ackedBelow() }
-  const check = table.check(use, logNowMs)
+  const check = table.check(use, logNowMs, 4)
   if (check.kind === 'refused') return check.error.code
-  if (check.kind === 'new') table.keep(use, logNowMs, Buffer.from('done'))
+  if (check.kind === 'new') table.keep(use, logNowMs, 4, Buffer.from('done'))
   return check.kind
 }
 

@@ -124,6 +124,17 @@ export const families: readonly Family[] = [
   counter('commands_retried_total', 'Commands that were tried again.', 'calls_retried'),
   counter('commands_overloaded_total', 'Commands refused because too many were under way.', 'calls_refused'),
 
+  gauge(
+    'session_table_usage_ratio',
+    'Usage of the fullest session table among the shards that this node leads. At 1, new sessions are rejected.',
+    'session_table_ratio',
+  ),
+  gauge(
+    'idempotency_table_usage_ratio',
+    'Usage of the fullest idempotency key table among the shards that this node leads. At 1, keys expire early.',
+    'receipt_table_ratio',
+  ),
+
   counter('proposals_total', 'Writes that this node proposed as the leader of their shard.', 'proposals'),
   counter(
     'proposal_failures_total',
