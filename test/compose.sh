@@ -4,7 +4,7 @@
 # volumes, a node that leaves, one that lost its volume; then docker-compose.tls.yml. Prints what it does and sees, ends with 0 only if all of it went
 # as it should, and removes its containers, volumes and network whatever happens.
 #
-#   PORT1 … PORT4       ports on this machine; without them 8081 … 8084, or others where one is taken
+#   PORT1 … PORT6       ports on this machine; without them 8081 … 8086, or others where one is taken
 #   NODE_IMAGE          base image; without it node:22-bookworm-slim where it is here or can be pulled
 #   BASE_IMAGE_SCRIPT   makes an engine and a base image and prints its name, where there is no registry
 #   NPM_REGISTRY        registry for `npm ci` in the image, where it is not npm's own
@@ -24,8 +24,8 @@ say() { printf '\n== %s\n' "$*"; }
 ok() { passed=$((passed + 1)) && printf 'ok   %s\n' "$*"; }
 fail() {
   printf 'FAIL %s\n' "$*" >&2
-  compose --profile grow ps >&2 2>/dev/null || true
-  compose --profile grow logs --no-color --tail=20 2>/dev/null | cut -c -300 >&2 || true
+  compose --profile all ps >&2 2>/dev/null || true
+  compose --profile all logs --no-color --tail=20 2>/dev/null | cut -c -300 >&2 || true
   exit 1
 }
 compose() { if command -v docker-compose >/dev/null; then docker-compose "$@"; else docker compose "$@"; fi; }
@@ -35,7 +35,7 @@ quiet() { "$@" >"$work/output" 2>&1 || { cat "$work/output" >&2 && fail "$*"; };
 tls_compose() {
   compose --project-directory "$work" -f "$PWD/docker-compose.yml" -f "$PWD/docker-compose.tls.yml" "$@"
 }
-remove_all() { tls_compose --profile grow down -v --remove-orphans >/dev/null 2>&1 || true; }
+remove_all() { tls_compose --profile all down -v --remove-orphans >/dev/null 2>&1 || true; }
 cleanup() {
   local status=$?
   trap - EXIT INT TERM
@@ -85,13 +85,13 @@ look() {
     node -e 'const s = JSON.parse(require("fs").readFileSync(0, "utf8")); console.log(eval(process.argv[1]))' "$2"
 }
 judge() { [ "$(look "$@")" = true ]; }
-container() { compose --profile grow ps -a -q "$@"; }
+container() { compose --profile all ps -a -q "$@"; }
 inspect() { docker inspect -f "$1" $(container "${@:2}") | xargs; }
 healthy() { [ "$(inspect '{{.State.Health.Status}}' "$1")" = healthy ]; }
 exited() { [ "$(inspect '{{.State.Status}}' "$1")" = exited ]; }
 restarts() { [ "$(inspect '{{.RestartCount}}' "$1")" -ge "$2" ]; }
 # logged NODE 'text': since its container was made.
-logged() { compose --profile grow logs --no-color "$1" 2>&1 | grep -F -- "$2" >/dev/null; }
+logged() { compose --profile all logs --no-color "$1" 2>&1 | grep -F -- "$2" >/dev/null; }
 not() { ! "$@"; }
 alive() { judge "$1" "s.nodes.filter(n => n.state === 'alive').length === $2"; }
 whole() { judge "$1" "s.shards.length > 0 && s.shards.every(x => x.leader !== null && x.voters.length === 3)"; }
@@ -133,9 +133,9 @@ export NODE_IMAGE
 say "base image $NODE_IMAGE, engine $(docker version -f '{{.Server.Version}}'), compose $(compose version --short 2>/dev/null | head -n 1)"
 
 remove_all
-if [ -z "${PORT1:-}${PORT2:-}${PORT3:-}${PORT4:-}" ] && ! free 8081 8082 8083 8084 19998 19999; then
-  export PORT1=18081 PORT2=18082 PORT3=18083 PORT4=18084 READ_PORT=29998 WRITE_PORT=29999
-  echo "8081 … 8084, 19998 or 19999 are taken: $PORT1 … $PORT4, $READ_PORT and $WRITE_PORT instead"
+if [ -z "${PORT1:-}${PORT2:-}${PORT3:-}${PORT4:-}" ] && ! free 8081 8082 8083 8084 8085 8086 19998 19999; then
+  export PORT1=18081 PORT2=18082 PORT3=18083 PORT4=18084 PORT5=18085 PORT6=18086 READ_PORT=29998 WRITE_PORT=29999
+  echo "8081 … 8086, 19998 or 19999 are taken: $PORT1 … $PORT6, $READ_PORT and $WRITE_PORT instead"
 fi
 p1=${PORT1:-8081} p2=${PORT2:-8082} p3=${PORT3:-8083} p4=${PORT4:-8084}
 
@@ -159,6 +159,7 @@ ln -s "$PWD/node_modules" "$work/node_modules"
 
 say 'docker-compose up: three nodes'
 quiet compose up -d --no-build
+so 'health --wait returns' watched health --wait --nodes 3 --node "127.0.0.1:$p1"
 for node in node1 node2 node3; do within 90 "$node is healthy" healthy "$node"; done
 within 60 'three members' alive "$p1" 3
 within 90 'every shard has a leader and three voters' whole "$p1"
@@ -207,8 +208,8 @@ places='s.shards.flatMap(x => [...x.voters, ...x.learners].map(n => x.shard_id +
 placed=$(look "$p1" "$places")
 quiet compose --profile grow up -d --no-build
 so 'the other containers stay' [ "$before" = "$(container node1 node2 node3)" ]
-within 60 'four members' alive "$p1" 4
-so 'rebalance --watch ends' watched rebalance --watch --node "127.0.0.1:$p2"
+so 'rebalance --watch --nodes 4 returns' watched rebalance --watch --nodes 4 --node "127.0.0.1:$p2"
+so 'four members' alive "$p1" 4
 within 60 'balanced, in replicas and leaders' balanced "$p3"
 within 60 'every shard has a leader and three voters' whole "$p4"
 roundhouse status --node "127.0.0.1:$p4"
@@ -307,10 +308,16 @@ is 'the same cluster' "$cluster" "$(look "$p1" s.cluster_id)"
 roundhouse status --node "127.0.0.1:$p1"
 for port in "$p1" "$p2" "$p3"; do so "the 500 keys through $port" holds "$port"; done
 
+say 'docker-compose up node5 node6: more nodes without editing the file'
+quiet compose up -d --no-build node5 node6
+so 'rebalance --watch --nodes 5 returns' watched rebalance --watch --nodes 5 --node "127.0.0.1:$p1"
+is 'the verdict, from inside node6' healthy "$(compose --profile all exec -T node6 roundhouse status | sed -n '1s/:.*//p')"
+so 'the 500 keys with five nodes' holds "$p1"
+
 # --- Nothing is left ------------------------------------------------------------------------------------------------
 
 say 'docker-compose down -v'
-quiet compose --profile grow down -v
+quiet compose --profile all down -v
 nothing_left() {
   local mine="label=com.docker.compose.project=$COMPOSE_PROJECT_NAME"
   is 'containers, volumes and networks left' '' \

@@ -150,6 +150,8 @@ export interface NodeFigures {
   readonly heat: string
   /** How far its wall clock is ahead of the cluster's time. */
   readonly clockAheadMs: number
+  /** The size of each local replica. Absent in responses from an older release. */
+  readonly sizes?: readonly (readonly [shard: number, keys: number, bytes: number])[]
   readonly stats: Readonly<Record<string, number>>
 }
 

@@ -94,6 +94,8 @@ export interface ReplicaState extends RowStore {
   /** Of all rows as of the last durable checkpoint; the same on every replica at the same index. null before the first. */
   readonly checkpointDigest: RowsDigest | null
   readonly memtableBytes: number
+  /** The approximate size of the rows and stream records, including those not yet checkpointed. */
+  readonly storedBytes: number
   readonly rowCount: number
   /** Opens the logs of records that the checkpoint names, if that has not happened yet. Throws CORRUPT where some are missing. */
   openRecords(): void

@@ -226,6 +226,13 @@ class LmdbBase implements StateBase {
     })
   }
 
+  bytesOf(replica: number): number {
+    const handle = this.handles.get(replica)
+    if (handle === undefined) return 0
+    const stats = handle.rows.getStats() as Readonly<Record<string, number>>
+    return stats.pageSize! * (stats.treeBranchPageCount! + stats.treeLeafPageCount! + stats.overflowPages!)
+  }
+
   get(replica: number, key: string, isGlance = false): Bytes | undefined {
     const handle = this.handles.get(replica)
     if (handle === undefined || key.length === 0 || key.length > keyBytesMax) return undefined

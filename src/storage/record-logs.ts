@@ -264,6 +264,13 @@ export class RecordLogs implements RecordStore {
     return this.waiting
   }
 
+  /** The total size of all segment files. */
+  get fileBytes(): number {
+    let bytes = 0
+    for (const { segments } of this.logs.values()) bytes += segments?.bytes ?? 0
+    return bytes
+  }
+
   drop(log: string): void {
     const found = this.logs.get(log)
     if (found === undefined) return

@@ -49,6 +49,8 @@ export interface StateBase {
   /** `isGlance`: as `RowStore.get` has it. */
   get(replica: number, key: string, isGlance?: boolean): Bytes | undefined
   range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
+  /** The space that the replica's checkpointed rows take. */
+  bytesOf?(replica: number): number
   /** One durable transaction: the rows and tombstones of `rows` (nobody changes it any more), and `meta`. */
   commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void>
   /** Everything of the replica goes, durably. */
@@ -102,6 +104,10 @@ class LayeredState implements ReplicaState {
   /** Of rows and records that only memory has: those being checkpointed included. */
   get memtableBytes(): number {
     return this.memtable.bytes + (this.frozen?.bytes ?? 0) + (this.logs?.waitingBytes ?? 0)
+  }
+
+  get storedBytes(): number {
+    return (this.base.bytesOf?.(this.replica) ?? 0) + this.memtableBytes + (this.logs?.fileBytes ?? 0)
   }
 
   /** As of the last checkpoint: whether a put is a new row is not asked of the base. */

@@ -1,13 +1,13 @@
-/** Calls to the node that serves the page. */
+/** Requests to the node that serves the web UI. */
 import type { JsonBytes } from '../api/json/bytes.ts'
 
 export interface Problem {
-  /** 0: no answer. */
+  /** The HTTP status, or 0 if there was no response. */
   readonly status: number
   readonly message: string
 }
 
-/** Of what `fetch` rejected with, or of a `Failure`. */
+/** Converts any thrown value. */
 export function problemOf(error: unknown): Problem {
   if (error instanceof Failure) return error
   return { status: 0, message: error instanceof Error ? error.message : String(error) }
@@ -24,14 +24,14 @@ export class Failure extends Error implements Problem {
   }
 }
 
-/** Throws Failure with what the node says. */
+/** Throws a Failure with the node's error message. */
 export async function call(path: string, options: RequestInit = {}): Promise<Response> {
   let response: Response
   try {
     response = await fetch(path, options)
   } catch (error) {
     if (options.signal?.aborted) throw error
-    throw new Failure(0, 'UNREACHABLE', 'The node does not answer.')
+    throw new Failure(0, 'UNREACHABLE', 'The node is not responding.')
   }
   if (response.ok) return response
   const { error } = (await response.json().catch(() => ({}))) as {
@@ -40,7 +40,7 @@ export async function call(path: string, options: RequestInit = {}): Promise<Res
   throw new Failure(
     response.status,
     error?.code ?? '',
-    error?.message ?? `The node answers ${response.status}.`,
+    error?.message ?? `The node returned status ${response.status}.`,
   )
 }
 
@@ -48,7 +48,7 @@ export async function get<Value>(path: string, signal?: AbortSignal): Promise<Va
   return (await call(path, signal === undefined ? {} : { signal })).json()
 }
 
-/** What `run -o json` prints. */
+/** The same format as `roundhouse run -o json`. */
 export interface Reply {
   readonly type: 'nil' | 'value' | 'success' | 'count' | 'list' | 'map'
   readonly reply: unknown
@@ -56,7 +56,7 @@ export interface Reply {
   readonly cursor?: JsonBytes
 }
 
-/** Runs a command: a list of words, or a line of them. */
+/** Runs a command, given as a list of arguments or as one line. */
 export async function run(command: readonly JsonBytes[] | string, signal?: AbortSignal): Promise<Reply> {
   const response = await call('/command', {
     method: 'POST',

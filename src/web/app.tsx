@@ -1,12 +1,12 @@
-/** The frame: where one is, which node answers, and the view that the address names. */
+/** The application frame: navigation, connection state, and the view that the URL selects. */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import { type Live, useLive } from './live.ts'
-import { Trouble } from './parts.tsx'
+import { ErrorMessage } from './parts.tsx'
 import { type Choice, chooseTheme, chosenTheme } from './theme.ts'
 import { ClusterView } from './views/cluster.tsx'
+import { GeoView } from './views/geo.tsx'
 import { KeysView } from './views/keys.tsx'
 import { NodeView } from './views/node.tsx'
-import { PlacesView } from './views/places.tsx'
 import { ShardView } from './views/shard.tsx'
 import { StreamView } from './views/stream.tsx'
 import { StreamsView } from './views/streams.tsx'
@@ -15,10 +15,10 @@ const tabs = [
   ['cluster', 'Cluster'],
   ['streams', 'Streams'],
   ['keys', 'Keys'],
-  ['places', 'Places'],
+  ['geo', 'Geo'],
 ] as const
 
-/** `#/streams/orders`: the view, then what it is about. */
+/** Splits a URL fragment such as `#/streams/orders` into the view and its arguments. */
 export function usePath(): readonly string[] {
   const [hash, setHash] = useState(location.hash)
   useEffect(() => {
@@ -29,7 +29,7 @@ export function usePath(): readonly string[] {
   return hash.replace(/^#\/?/, '').split('/').map(decoded)
 }
 
-/** A typed address may have a % that stands for itself. */
+/** A typed URL may contain a literal %. */
 function decoded(part: string): string {
   try {
     return decodeURIComponent(part)
@@ -43,10 +43,10 @@ export function App() {
   const [view = '', name = '', more = ''] = usePath()
   const main = useRef<HTMLElement>(null)
   const isFirst = useRef(true)
-  const tab = { '': 'cluster', nodes: 'cluster', shards: 'cluster' }[view] ?? view
+  const tab = { '': 'cluster', nodes: 'cluster', shards: 'cluster', places: 'geo' }[view] ?? view
   useEffect(() => {
     document.title = [name, tabs.find(([id]) => id === tab)?.[1], 'Roundhouse'].filter(Boolean).join(' · ')
-    // Screen readers and keyboards go on where the new view begins; a list stays where it is beside what it shows.
+    // Move the focus to the new view, except in the key list, which keeps its focus and scroll position.
     if (!isFirst.current && view !== 'keys') main.current?.focus()
     isFirst.current = false
     if (view !== 'keys') scrollTo(0, 0)
@@ -73,59 +73,60 @@ export function App() {
         <ThemeChoice />
       </header>
       <main ref={main} tabIndex={-1}>
-        <Lost live={live} />
-        {shown(view, name, more, live)}
+        <ConnectionLost live={live} />
+        {viewOf(view, name, more, live)}
       </main>
     </>
   )
 }
 
-function shown(view: string, name: string, more: string, live: Live) {
-  const { picture, problem } = live
+function viewOf(view: string, name: string, more: string, live: Live) {
+  const { overview, problem } = live
   if (view === 'streams')
     return name === '' ? <StreamsView live={live} /> : <StreamView key={name} name={name} live={live} />
-  if (view === 'keys') return <KeysView chosen={name === 'base64' && more !== '' ? { base64: more } : name} />
-  if (view === 'places') return <PlacesView namespace={name} />
-  if (picture === null) {
+  if (view === 'keys')
+    return <KeysView selected={name === 'base64' && more !== '' ? { base64: more } : name} />
+  if (view === 'geo' || view === 'places') return <GeoView namespace={name} />
+  if (overview === null) {
     if (problem?.status !== 403)
-      return problem === null ? <p class="waiting">Asking the node …</p> : <Trouble problem={problem} />
+      return problem === null ? <p class="waiting">Connecting…</p> : <ErrorMessage problem={problem} />
     return (
       <div class="statement warning">
-        <h1>You may not see the cluster</h1>
-        <p>{problem.message}. Streams and keys that you may read are in their tabs.</p>
+        <h1>You do not have access to the cluster view</h1>
+        <p>{problem.message}. The other tabs show the streams and keys that you can read.</p>
         <p>
           <a href="/login">Log in</a>
         </p>
       </div>
     )
   }
-  if (view === 'nodes') return <NodeView name={name} picture={picture} />
-  if (view === 'shards') return <ShardView shard={Number(name)} picture={picture} />
-  return <ClusterView picture={picture} />
+  if (view === 'nodes') return <NodeView name={name} overview={overview} />
+  if (view === 'shards') return <ShardView shard={Number(name)} overview={overview} />
+  return <ClusterView overview={overview} />
 }
 
-/** Which node answers; by a lamp whether it still does. */
-function Connection({ live: { picture, problem } }: { readonly live: Live }) {
-  if (picture === null) return <span class="connection" />
+/** Names the connected node and shows whether it still responds. */
+function Connection({ live: { overview, problem } }: { readonly live: Live }) {
+  if (overview === null) return <span class="connection" />
   const isLost = problem !== null
   return (
-    <span class={isLost ? 'connection lost' : 'connection'} title={`Cluster ${picture.cluster.clusterId}`}>
+    <span class={isLost ? 'connection lost' : 'connection'} title={`Cluster ${overview.cluster.clusterId}`}>
       <i aria-hidden="true" />
-      {isLost ? `${picture.cluster.nodeId} does not answer` : `Live from ${picture.cluster.nodeId}`}
+      {isLost ? `${overview.cluster.nodeId} is not responding` : `Live from ${overview.cluster.nodeId}`}
     </span>
   )
 }
 
-/** What is shown is from before: how old it is, and who else can be asked. */
-function Lost({ live: { picture, problem, receivedMs } }: { readonly live: Live }) {
+/** Shown after the connection is lost: the age of the data, and links to other nodes. */
+function ConnectionLost({ live: { overview, problem, receivedMs } }: { readonly live: Live }) {
   const [, tick] = useState(0)
   useEffect(() => {
     if (problem === null) return
     const timer = setInterval(() => tick(performance.now()), 1_000)
     return () => clearInterval(timer)
   }, [problem === null])
-  if (problem === null || picture === null) return null
-  const { nodeId, nodes } = picture.cluster
+  if (problem === null || overview === null) return null
+  const { nodeId, nodes } = overview.cluster
   const others = nodes.filter(
     node => node.nodeId !== nodeId && node.state === 'alive' && node.clientAddress !== '',
   )
@@ -133,9 +134,9 @@ function Lost({ live: { picture, problem, receivedMs } }: { readonly live: Live 
   return (
     <div class="lost-note" role="alert">
       <p>
-        <strong>{nodeId} does not answer.</strong>{' '}
-        <span aria-live="off">This is how the cluster was {seconds} s ago.</span>
-        {others.length > 0 && ' Ask another node: '}
+        <strong>{nodeId} is not responding.</strong>{' '}
+        <span aria-live="off">This data is {seconds} s old.</span>
+        {others.length > 0 && ' Try another node: '}
         {others.slice(0, 4).map(node => (
           <a key={node.nodeId} href={`${location.protocol}//${node.clientAddress}/${location.hash}`}>
             {node.nodeId}
@@ -151,7 +152,7 @@ function ThemeChoice() {
   return (
     <select
       class="theme"
-      aria-label="Colours"
+      aria-label="Color theme"
       value={choice}
       onChange={event => {
         const next = event.currentTarget.value as Choice

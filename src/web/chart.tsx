@@ -1,12 +1,12 @@
-/** Lines over the last five minutes. A pointer reads their values at a moment; screen readers get the summary. */
+/** A line chart of the last five minutes. Hovering shows the values at that time; screen readers get a summary. */
 import { useState } from 'preact/hooks'
 
 export interface Line {
   readonly name: string
   readonly tone: 'first' | 'second' | 'bad'
-  /** null: a gap. */
+  /** A null value is a gap. */
   readonly values: readonly (number | null)[]
-  /** Painted down to the axis. */
+  /** Whether the area under the line is filled. */
   readonly isArea?: boolean
 }
 
@@ -20,7 +20,7 @@ export function Chart({
   text,
 }: {
   readonly title: string
-  /** All of the same length, a value a second, the last one is now. */
+  /** All lines have the same length, with one value per second up to now. */
   readonly lines: readonly Line[]
   readonly text: (value: number) => string
 }) {
@@ -29,7 +29,7 @@ export function Chart({
   const highest = Math.max(0, ...lines.flatMap(({ values }) => values.map(value => value ?? 0)))
   const top = niceAbove(highest)
   const length = lines[0]?.values.length ?? 0
-  // Failures that are none would look like a red floor.
+  // Omit the failure line while it is zero, because a red baseline looks like an alarm.
   const drawn = lines.filter(
     ({ tone, values }) => tone !== 'bad' || values.some(value => value !== null && value > 0),
   )
@@ -87,7 +87,7 @@ export function Chart({
   )
 }
 
-/** Latencies have gaps where nobody asked: then the last one that there is, of the last seconds. */
+/** Latencies have gaps in seconds without requests, so the current value may be a few seconds old. */
 function latest(values: readonly (number | null)[], at: number, isNow: boolean): number | null {
   for (let i = at; i >= Math.max(0, at - (isNow ? 5 : 0)); i--) if (values[i] != null) return values[i]!
   return null

@@ -1,4 +1,4 @@
-/** A colour for each node, by its place among the names: the same in all views, and apart also for most who see few colours. */
+/** Node colors, assigned in name order. They are the same in all views and distinguishable with most kinds of color blindness. */
 
 export type Rgb = readonly [red: number, green: number, blue: number]
 
@@ -27,9 +27,9 @@ const dark = [
   '#a9b7c8',
 ]
 
-export function nodeColor(place: number, isDark: boolean): string {
+export function nodeColor(index: number, isDark: boolean): string {
   const colors = isDark ? dark : light
-  return colors[place % colors.length]!
+  return colors[index % colors.length]!
 }
 
 export function rgbOf(color: string): Rgb {
@@ -37,7 +37,7 @@ export function rgbOf(color: string): Rgb {
   return [value >> 16, (value >> 8) & 255, value & 255]
 }
 
-/** `share` of 0 is `from`. */
+/** Interpolates from `from` (share 0) to `to` (share 1). */
 export function mix(from: Rgb, to: Rgb, share: number): Rgb {
   const part = (i: 0 | 1 | 2) => Math.round(from[i] + (to[i] - from[i]) * share)
   return [part(0), part(1), part(2)]

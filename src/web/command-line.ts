@@ -6,10 +6,10 @@ import { shellWords } from '../lib/shell-words.ts'
  */
 export function commandLine(words: readonly string[], host: string): string {
   const line = shellWords(words)
-  if (isOfCheckout(host)) return `npx roundhouse ${line}`
+  if (isCheckoutHost(host)) return `npx roundhouse ${line}`
   return `roundhouse ${line}${words.includes('--help') ? '' : ` --node ${host}`}`
 }
 
-export function isOfCheckout(host: string): boolean {
+export function isCheckoutHost(host: string): boolean {
   return /^(127\.0\.0\.1|localhost):808[0-3]$/.test(host)
 }

@@ -1,4 +1,5 @@
-/** Figures for people. */
+/** Formats numbers for display. */
+import type { ShardState } from '../api/health/availability.ts'
 
 /** `1,234`, `56.7k`, `1.2M`: at most four digits. */
 export function countText(value: number): string {
@@ -37,6 +38,14 @@ export function durationText(ms: number): string {
   if (seconds < 100 * 60) return `${Math.round(seconds / 60)} min`
   if (seconds < 48 * 3_600) return `${Math.round(seconds / 3_600)} h`
   return `${Math.round(seconds / 86_400)} days`
+}
+
+/** Describes a shard without a known leader. */
+export const leaderlessText: Readonly<Record<ShardState, string>> = {
+  serving: 'leader unknown',
+  electing: 'electing a leader',
+  no_leader: 'no leader',
+  no_quorum: 'no quorum',
 }
 
 function shortened(value: number): string {

@@ -1,25 +1,25 @@
-/** The cluster as it is: follows `/page/events` while the page is seen, and connects anew whatever happens. */
+/** The live state of the cluster. Follows `/page/events` while the tab is visible, and reconnects after any error. */
 import { useEffect, useState } from 'preact/hooks'
-import type { Picture, SecondRow } from '../api/json/cluster-view.ts'
+import type { Overview, SecondRow } from '../api/json/cluster-view.ts'
 import { call, type Problem, problemOf } from './api.ts'
 
 export interface Live {
-  /** null: nothing has come yet. */
-  readonly picture: Picture | null
-  /** By performance.now(). */
+  /** Null until the first message arrives. */
+  readonly overview: Overview | null
+  /** The time of the last message, from performance.now(). */
   readonly receivedMs: number
-  /** Why there are no updates; null: there are. */
+  /** Why updates have stopped, or null while they arrive. */
   readonly problem: Problem | null
 }
 
 const secondsMax = 300
 const retryMs = 1_000
-/** After a refusal: the rights of a user seldom change. */
+/** The retry delay after a denial. Permissions rarely change. */
 const deniedRetryMs = 15_000
-/** A message comes each second. */
+/** The node sends a message every second. */
 const silenceMsMax = 4_000
 
-let live: Live = { picture: null, receivedMs: 0, problem: null }
+let live: Live = { overview: null, receivedMs: 0, problem: null }
 const listeners = new Set<() => void>()
 
 function set(next: Partial<Live>): void {
@@ -42,7 +42,7 @@ export function useLive(): Live {
 /** Never returns. */
 export async function followCluster(): Promise<never> {
   for (;;) {
-    // A hidden tab keeps no connection: a browser has six to a node, for all tabs.
+    // A hidden tab disconnects, because all tabs share a browser's six connections to a node.
     if (document.hidden)
       await new Promise(resolve => addEventListener('visibilitychange', resolve, { once: true }))
     let pauseMs = 0
@@ -58,20 +58,20 @@ export async function followCluster(): Promise<never> {
 }
 
 async function read(): Promise<void> {
-  const ending = new AbortController()
-  const onHidden = () => document.hidden && ending.abort()
+  const controller = new AbortController()
+  const onHidden = () => document.hidden && controller.abort()
   let watchdog = 0
   const awaitMessage = () => {
     clearTimeout(watchdog)
     watchdog = window.setTimeout(
-      () => ending.abort(new Error('it has said nothing for some seconds')),
+      () => controller.abort(new Error('The node has stopped sending updates.')),
       silenceMsMax,
     )
   }
   document.addEventListener('visibilitychange', onHidden)
   awaitMessage()
   try {
-    const response = await call('/page/events', { signal: ending.signal })
+    const response = await call('/page/events', { signal: controller.signal })
     const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader()
     let text = ''
     for (;;) {
@@ -89,17 +89,17 @@ async function read(): Promise<void> {
   }
 }
 
-function receive(news: Partial<Picture>): void {
-  const before = live.picture
-  if (before === null && news.cluster === undefined) return
-  const seconds = merged(before?.seconds ?? [], news.seconds ?? [])
-  const picture = { ...before, ...news, seconds } as Picture
-  set({ picture, receivedMs: performance.now(), problem: null })
+function receive(update: Partial<Overview>): void {
+  const before = live.overview
+  if (before === null && update.cluster === undefined) return
+  const seconds = merged(before?.seconds ?? [], update.seconds ?? [])
+  const overview = { ...before, ...update, seconds } as Overview
+  set({ overview, receivedMs: performance.now(), problem: null })
 }
 
-/** What is told again counts: some nodes had not told theirs the first time. */
-function merged(known: readonly SecondRow[], news: readonly SecondRow[]): SecondRow[] {
-  const [first] = news
+/** A row that is sent again replaces the earlier one, which may have lacked some nodes. */
+function merged(known: readonly SecondRow[], update: readonly SecondRow[]): SecondRow[] {
+  const [first] = update
   if (first === undefined) return [...known]
-  return [...known.filter(([second]) => second < first[0]), ...news].slice(-secondsMax)
+  return [...known.filter(([second]) => second < first[0]), ...update].slice(-secondsMax)
 }

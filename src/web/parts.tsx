@@ -1,4 +1,4 @@
-/** Small parts that several views use. */
+/** Components and hooks that several views share. */
 import type { ComponentChildren } from 'preact'
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { PageNode } from '../api/json/cluster-view.ts'
@@ -6,7 +6,7 @@ import { type Problem, problemOf } from './api.ts'
 import { commandLine } from './command-line.ts'
 import { useTheme } from './theme.ts'
 
-/** A line for the terminal, with a button that copies it. `words` are those behind the program's name. */
+/** A command line with a copy button. `words` are the arguments of `roundhouse`. */
 export function Command({
   words,
   before = '',
@@ -16,7 +16,7 @@ export function Command({
 }) {
   const text = before + commandLine(words, location.host)
   const [isCopied, setCopied] = useState(false)
-  // Without TLS a browser gives pages no clipboard, but for localhost.
+  // Browsers offer the clipboard only over TLS or on localhost.
   const { clipboard } = navigator as { clipboard?: Clipboard }
   const copy = async () => {
     await clipboard!.writeText(text)
@@ -44,10 +44,10 @@ export function NodeName({
 }) {
   const theme = useTheme()
   if (name === null) return <span class="bad">none</span>
-  const place = nodes.findIndex(({ nodeId }) => nodeId === name)
+  const index = nodes.findIndex(({ nodeId }) => nodeId === name)
   return (
     <a class="node" href={`#/nodes/${encodeURIComponent(name)}`}>
-      <i style={{ background: place < 0 ? 'var(--muted)' : theme.nodeColor(place) }} />
+      <i style={{ background: index < 0 ? 'var(--muted)' : theme.nodeColor(index) }} />
       {name}
     </a>
   )
@@ -70,7 +70,7 @@ export function Facts({
   )
 }
 
-/** Of a table; a text may have a style, and a label where nothing is to be read. */
+/** A column heading, optionally with a style and with a label for screen readers. */
 export type Head = string | readonly [text: string, style: 'number' | 'share-cell', label?: string]
 
 export function Heads({ heads }: { readonly heads: readonly Head[] }) {
@@ -90,7 +90,7 @@ export function Heads({ heads }: { readonly heads: readonly Head[] }) {
   )
 }
 
-/** What a person sets off, and what went wrong with it the last time. */
+/** Wraps a user action and keeps the error of its last run. */
 export function useAction(work: () => Promise<unknown>): readonly [act: () => void, problem: Problem | null] {
   const [problem, setProblem] = useState<Problem | null>(null)
   const act = () =>
@@ -117,15 +117,15 @@ export function Form(props: {
   )
 }
 
-export function Trouble({ problem }: { readonly problem: Problem }) {
+export function ErrorMessage({ problem }: { readonly problem: Problem }) {
   return (
-    <p class="trouble" role="alert">
+    <p class="error-message" role="alert">
       {problem.message}
     </p>
   )
 }
 
-/** A part of a whole, such as a disk's. */
+/** A fraction, such as disk usage. */
 export function Meter({ share, label }: { readonly share: number; readonly label: string }) {
   const percent = Math.round(Math.min(1, Math.max(0, share)) * 100)
   return <meter min={0} max={100} high={85} value={percent} aria-label={label} />
@@ -137,7 +137,7 @@ export interface Loaded<Value> {
   readonly reload: () => void
 }
 
-/** Loads anew when `key` changes, and every `everyMs` while the page is seen. What was there stays until there is more. */
+/** Loads when `key` changes, and every `everyMs` while the tab is visible. The last value is kept during a reload. */
 export function useLoaded<Value>(
   key: string,
   load: (signal: AbortSignal) => Promise<Value>,
@@ -150,18 +150,18 @@ export function useLoaded<Value>(
   const current = useRef(load)
   current.current = load
   useEffect(() => {
-    const ending = new AbortController()
+    const controller = new AbortController()
     let timer = 0
-    let isRefused = false
+    let isDenied = false
     const again = async () => {
       if (!document.hidden) {
         try {
-          const value = await current.current(ending.signal)
-          if (!ending.signal.aborted) setState({ key, value, problem: null })
+          const value = await current.current(controller.signal)
+          if (!controller.signal.aborted) setState({ key, value, problem: null })
         } catch (error) {
-          if (ending.signal.aborted) return
-          // What is refused is refused the next time, too, and each time it is logged.
-          isRefused = problemOf(error).status === 403
+          if (controller.signal.aborted) return
+          // Stop polling after a denial: it would be denied and logged every time.
+          isDenied = problemOf(error).status === 403
           setState(before => ({
             key,
             value: before.key === key ? before.value : null,
@@ -169,12 +169,12 @@ export function useLoaded<Value>(
           }))
         }
       }
-      if (everyMs !== null && !ending.signal.aborted && !isRefused)
+      if (everyMs !== null && !controller.signal.aborted && !isDenied)
         timer = window.setTimeout(() => void again(), everyMs)
     }
     void again()
     return () => {
-      ending.abort()
+      controller.abort()
       clearTimeout(timer)
     }
   }, [key, everyMs, round])

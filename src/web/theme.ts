@@ -1,4 +1,4 @@
-/** Light or dark: as the system has it, unless the reader chose. */
+/** The light or dark theme. It follows the system setting unless the user has selected one. */
 import { useEffect, useState } from 'preact/hooks'
 import { nodeColor } from './colors.ts'
 import type { Theme } from './ring/slots.ts'
@@ -7,14 +7,14 @@ export type Choice = 'auto' | 'light' | 'dark'
 
 const storageKey = 'roundhouse-theme'
 const query = matchMedia('(prefers-color-scheme: dark)')
-const stillness = matchMedia('(prefers-reduced-motion: reduce)')
+const reducedMotion = matchMedia('(prefers-reduced-motion: reduce)')
 
 export function chosenTheme(): Choice {
   try {
     const stored = localStorage.getItem(storageKey)
     if (stored === 'light' || stored === 'dark') return stored
   } catch {
-    // Some browsers keep nothing: then it is as the system has it.
+    // Storage may be disabled; the system setting then applies.
   }
   return 'auto'
 }
@@ -35,11 +35,11 @@ export function applyTheme(): void {
 
 query.addEventListener('change', applyTheme)
 
-export function isStill(): boolean {
-  return stillness.matches
+export function prefersReducedMotion(): boolean {
+  return reducedMotion.matches
 }
 
-/** What a canvas needs of the style sheet. */
+/** The style sheet's colors, for drawing on a canvas. */
 export function useTheme(): Theme {
   const [theme, setTheme] = useState(readTheme)
   useEffect(() => {
@@ -57,6 +57,6 @@ function readTheme(): Theme {
   return {
     ...{ background: read('background'), ink: read('ink'), muted: read('muted') },
     ...{ line: read('line'), bad: read('bad'), isDark },
-    nodeColor: place => nodeColor(place, isDark),
+    nodeColor: index => nodeColor(index, isDark),
   }
 }

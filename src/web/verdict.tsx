@@ -6,33 +6,28 @@ import { Command } from './parts.tsx'
 const titles = { healthy: 'Healthy', degraded: 'Degraded', unavailable: 'Unavailable' } as const
 const tones = { healthy: 'good', degraded: 'warning', unavailable: 'bad' } as const
 
-/** `hints` are shown if there are no findings. */
-export function VerdictBanner({
-  verdict,
-  hints,
-}: {
-  readonly verdict: Verdict
-  readonly hints: readonly Action[]
-}) {
-  const { state, summary, findings } = verdict
+export function VerdictBanner({ verdict: { state, summary, findings } }: { readonly verdict: Verdict }) {
   const reasons = findings.map(({ message }) => message).join('; ')
-  const actions = findings.length === 0 ? hints : findings.flatMap(finding => finding.actions)
   return (
     <section class={`statement ${tones[state]}`}>
       <h1 aria-live="polite">
         {titles[state]}
-        {reasons !== '' && `${state === 'healthy' ? ', but' : ':'} ${reasons}`}
+        {reasons !== '' && <span class="reasons">{`${state === 'healthy' ? ', but' : ':'} ${reasons}`}</span>}
       </h1>
       <p>{summary}</p>
-      {actions.length > 0 && (
-        <ul class="steps">
-          {actions.map(({ text, command }) => (
-            <li key={text + command}>
-              {text} {command !== undefined && <Command words={command} />}
-            </li>
-          ))}
-        </ul>
-      )}
+      {findings.length > 0 && <Actions actions={findings.flatMap(({ actions }) => actions)} />}
     </section>
+  )
+}
+
+export function Actions({ actions }: { readonly actions: readonly Action[] }) {
+  return (
+    <ul class="steps">
+      {actions.map(({ text, command }) => (
+        <li key={text + command}>
+          {text} {command !== undefined && <Command words={command} />}
+        </li>
+      ))}
+    </ul>
   )
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
-import { rmSync } from 'node:fs'
+import { X509Certificate } from 'node:crypto'
+import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { healthVerb } from '../../src/cli/cluster/health.ts'
@@ -60,6 +61,15 @@ describe('three nodes with TLS', () => {
   after(async () => {
     await Promise.all(nodes.map(each => each.kill()))
     removeDirectory(directory)
+  })
+
+  it('report when their certificates expire', async () => {
+    const expiryOf = (id: string) =>
+      new Date(new X509Certificate(readFileSync(home.of(id).cert)).validTo).toISOString()
+    const { out } = await roundhouse(variables('admin'), 'status', '-o', 'json')
+    const status = JSON.parse(out) as { nodes: { node_id: string; certificate_expires: string }[] }
+    assert.equal(status.nodes.length, 3)
+    for (const node of status.nodes) assert.equal(node.certificate_expires, expiryOf(node.node_id))
   })
 
   it('are a cluster that serves clients with a certificate, from every node', async () => {

@@ -23,14 +23,17 @@ describe('a member on the wire', () => {
   it('is what it was', () => {
     for (const record of [
       plain,
-      { ...plain, disk: 'full', isStopping: true } as const,
+      { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12 } as const,
       { ...plain, leads: [] },
     ])
       assert.deepEqual(readMember(writeMember(record)), record)
   })
 
   it('loses broken hints alone', () => {
-    const written = { ...writeMember(plain), hints: '{"load":[1],"leads":7,"disk":"gone","stops":1}' }
+    const written = {
+      ...writeMember(plain),
+      hints: '{"load":[1],"leads":7,"disk":"gone","stops":1,"expires":9e15}',
+    }
     assert.deepEqual(readMember(written), {
       ...plain,
       load: { replicas: 0, leaders: 0, storedBytes: 0, freeBytes: 0, operationsPerSecond: 0 },

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { listText } from '../../src/lib/plural.ts'
 import { commandLine } from '../../src/web/command-line.ts'
 import { bytesText, countText, durationText, latencyText } from '../../src/web/format.ts'
-import { patternOf } from '../../src/web/text.ts'
+import { patternOf, readable } from '../../src/web/text.ts'
 
 describe('formatted numbers', () => {
   it('have few digits and a unit', () => {
@@ -27,6 +27,18 @@ describe('a command line', () => {
       commandLine(['consume', "$(rm -rf ~)'"], 'localhost:8081'),
       "npx roundhouse consume '$(rm -rf ~)'\\'''",
     )
+  })
+})
+
+describe('a JSON value', () => {
+  it('is indented like JSON.stringify does it', () => {
+    const value = { a: [1, {}, [], { 'b, "c": [': '\\ \n}' }], d: null }
+    assert.equal(readable(JSON.stringify(value, null, 5)), JSON.stringify(value, null, 2))
+  })
+
+  it('keeps large numbers exact, and other text unchanged', () => {
+    assert.equal(readable('[12345678901234567890,1.0]'), '[\n  12345678901234567890,\n  1.0\n]')
+    assert.equal(readable('{not json, really}'), '{not json, really}')
   })
 })
 

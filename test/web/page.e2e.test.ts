@@ -22,7 +22,7 @@ describe('the page in a browser', { skip }, () => {
   after(() => browser?.close())
 
   const open = async (address: string, hash = '', options: BrowserContextOptions = {}): Promise<Page> => {
-    const context = await browser.newContext({ viewport: { width: 1280, height: 900 }, ...options })
+    const context = await browser.newContext({ viewport: { width: 1280, height: 800 }, ...options })
     context.setDefaultTimeout(60_000)
     const page = await context.newPage()
     page.on('pageerror', error => mishaps.push(String(error)))
@@ -53,6 +53,12 @@ describe('the page in a browser', { skip }, () => {
       const page = await open(address)
       await page.getByRole('heading', { name: 'Healthy' }).waitFor()
       await page.getByText('3 of 3 nodes up, 32 of 32 shards available').waitFor()
+      const ring = (await page.getByRole('slider').boundingBox())!
+      assert.ok(ring.y + ring.height <= 800 && ring.x + ring.width <= 1280, JSON.stringify(ring))
+      await page
+        .locator('.summary .facts')
+        .filter({ hasText: /^Keys1Data[1-9]/ })
+        .waitFor()
       await page.getByRole('link', { name: 'Keys' }).click()
       await page.getByRole('link', { name: hostileKey }).click()
       const value = page.getByRole('textbox', { name: 'Value' })
@@ -65,6 +71,13 @@ describe('the page in a browser', { skip }, () => {
       await page.getByRole('button', { name: 'Save' }).and(page.locator(':disabled')).waitFor()
       const stored = await fetch(`http://${address}/kv/${encodeURIComponent(hostileKey)}`)
       assert.equal(await stored.text(), '<i>2</i>')
+
+      const numbers = Array.from({ length: 100 }, (_, i) => i)
+      await fetch(`http://${address}/kv/json`, { method: 'PUT', body: JSON.stringify(numbers) })
+      await page.goto(`http://${address}/#/keys/json`)
+      const json = page.locator('pre.stored')
+      assert.equal(await json.textContent(), JSON.stringify(numbers, null, 2))
+      assert.ok((await json.boundingBox())!.height > 1_500, 'a long value is not cut off')
       await end(page)
     }),
   )
@@ -87,7 +100,7 @@ describe('the page in a browser', { skip }, () => {
       /** By what each shows when all of it is there. */
       const views = {
         ...{ '#/': 'Healthy', '#/nodes/node2': 'node2 is up.', '#/streams': 'orders' },
-        ...{ '#/streams/orders': hostileKey, '#/keys': hostileKey, '#/places': 'Nothing has a position yet' },
+        ...{ '#/streams/orders': hostileKey, '#/keys': hostileKey, '#/geo': 'There are no geo objects yet' },
       }
       for (const [hash, text] of Object.entries(views)) {
         await page.goto(`http://${address}/${hash}`)
@@ -104,6 +117,7 @@ describe('the page in a browser', { skip }, () => {
     shared(async cluster => {
       const page = await open(cluster.node(1).address)
       await page.getByText('3 of 3 nodes up').waitFor()
+      const ring = await page.getByRole('slider').boundingBox()
       const joining = (await cluster.add()).start()
       const row = page.getByRole('row').filter({ hasText: joining.id })
       await row.getByText(/of 2\d/).waitFor()
@@ -112,10 +126,11 @@ describe('the page in a browser', { skip }, () => {
       await cluster.node(2).kill()
       await page.getByRole('heading', { name: 'Degraded: node2 is down' }).waitFor()
       await page.getByText('32 of 32 shards available').waitFor()
+      assert.deepEqual(await page.getByRole('slider').boundingBox(), ring)
 
       // The one that is asked: the page stays, and says who else can be asked.
       await cluster.node(1).kill()
-      await page.getByText('node1 does not answer.').waitFor()
+      await page.getByText('node1 is not responding.').waitFor()
       const other = page.getByRole('alert').getByRole('link', { name: 'node3' })
       assert.match((await other.getAttribute('href'))!, new RegExp(`^http://${cluster.node(3).address}/`))
       // Its connection broke: that is what the browser calls an error.

@@ -1,28 +1,33 @@
 /**
- * What the page gets of the cluster, by `/page/events`: a message a second, of which a reader gets all parts at first and
- * then those that have changed. `src/web` reads it, `src/wire/http/page` writes it.
+ * The messages of `/page/events`, one per second. A reader first receives all parts, then only those that have changed.
+ * `src/wire/http/page` writes them and `src/web` reads them.
  */
 import type { ShardState } from '../health/availability.ts'
 import type { Verdict } from '../health/verdict.ts'
 
-export interface Picture {
+export interface Overview {
   readonly cluster: ClusterPart
-  /** By shard. Nodes are named by their place in `cluster.nodes`; a leader of -1: there is none. */
+  /** Indexed by shard. Nodes are given as indexes into `cluster.nodes`; a leader of -1 means none. */
   readonly shards: readonly ShardRow[]
-  /** The last ones, oldest first; at first all of five minutes. */
+  /** The latest seconds, oldest first. The first message covers five minutes. */
   readonly seconds: readonly SecondRow[]
-  /** Operations a second of each slot: lib/heat.ts. */
+  /** Operations per second for each slot, packed by api/heat.ts. */
   readonly heat: string
-  /** null: not known yet. */
+  /** Null until the cluster metadata is known. */
   readonly ring: RingPart | null
+  /** Indexed by shard: the size of one replica, or null if no voter has reported it. */
+  readonly sizes: readonly (Size | null)[]
 }
+
+/** `bytes` is approximate and includes stream records and storage overhead. */
+export type Size = readonly [keys: number, bytes: number]
 
 export interface ClusterPart {
   readonly verdict: Verdict
   readonly clusterId: string
-  /** Of the node that tells it. */
+  /** The node that sent the message. */
   readonly nodeId: string
-  /** The cluster's time, ms since 1970; 0: not known yet. */
+  /** The cluster time in ms since 1970, or 0 if it is not known yet. */
   readonly timeMs: number
   readonly level: number
   readonly nodes: readonly PageNode[]
@@ -35,9 +40,9 @@ export interface ClusterPart {
     readonly etaSeconds: number | null
     readonly blockedBy: string | null
   }
-  /** Of consumer groups, the furthest behind first. */
+  /** Consumer group lags, largest first. */
   readonly lags: readonly { readonly stream: string; readonly group: string; readonly records: number }[]
-  /** Of those that nodes make by themselves: when the latest complete one ended, and why the latest failed. null: there is none. */
+  /** Scheduled backups: when the latest complete one finished, and the error of the latest one. Null if none has run. */
   readonly backup: { readonly completeMs: number | null; readonly error: string } | null
 }
 
@@ -53,11 +58,13 @@ export interface PageNode {
   readonly leaders: number
   readonly silentMs: number
   readonly isDown: boolean
-  /** What it says of itself; null: it has not answered for a while. */
+  /** The node's own report, or null if it has not responded recently. */
   readonly own: {
     readonly operations: number
-    /** Share of one core, 0 to 1 and more. */
+    /** CPU use, where 1 is one full core. */
     readonly cpu: number
+    /** The sum over all its replicas. Null for a node of an older release. */
+    readonly size: Size | null
     readonly memoryBytes: number
     readonly uptimeSeconds: number
     readonly diskFreeBytes: number
@@ -74,7 +81,7 @@ export type ShardRow = readonly [
   state: ShardState,
 ]
 
-/** Latencies in ms; null: nothing was asked in that second. */
+/** Latencies are in ms, and null for a second without requests. */
 export type SecondRow = readonly [
   second: number,
   reads: number,

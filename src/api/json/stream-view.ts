@@ -1,11 +1,13 @@
-/** Streams as the page shows them: `/page/streams` answers a list of `StreamSummary`, `/page/streams/NAME` a `StreamView`. */
+/** Streams as the web UI shows them. `/page/streams` returns a list of `StreamSummary`, and `/page/streams/NAME` a `StreamView`. */
 export interface StreamSummary {
   readonly name: string
   readonly partitions: number
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
   readonly createdMs: number
-  /** null: not known, or there are too many streams to ask all. */
+  /** A compacted stream has gaps in its offsets, so a lag in offsets overstates the number of records. */
+  readonly isCompacted: boolean
+  /** Null if a partition did not respond, or if there are too many partitions to query. */
   readonly records: number | null
   readonly bytes: number | null
 }
@@ -17,12 +19,14 @@ export interface StreamView extends StreamSummary {
     readonly leader: string | null
     readonly start: number
     readonly end: number
+    /** Less than `end - start` after compaction. */
+    readonly records: number
     readonly bytes: number
-    /** Of the last record; 0: there was none. */
+    /** The timestamp of the last record, or 0 if there was none. */
     readonly lastMs: number
     readonly error: string | null
   }[]
-  /** null: the caller may not know. */
+  /** Null if the caller may not read the groups or they are unavailable. */
   readonly groups: readonly GroupView[] | null
 }
 
@@ -30,7 +34,7 @@ export interface GroupView {
   readonly name: string
   readonly state: 'empty' | 'moving' | 'stable'
   readonly members: number
-  /** By partition. */
+  /** Indexed by partition. */
   readonly parts: readonly {
     readonly committed: number | null
     readonly lag: number

@@ -6,7 +6,7 @@ import { connectionOptions, Nodes, outputOption, withNodes } from '../core/conne
 import { bytesText, printAnswer, secondsText } from '../core/print.ts'
 import type { Input, Shell, Verb } from '../core/shell.ts'
 import { table } from '../core/table.ts'
-import { nodeCells, nodeHeads } from './status-view.ts'
+import { nodeCells, nodeHeads, sortedByName } from './status-view.ts'
 
 /** A node that does not respond within this time is listed without its metrics. */
 const statsMsMax = 2_000
@@ -26,7 +26,7 @@ export const nodesVerb: Verb = {
     withNodes(input, shell, async nodes => {
       const status = await fetchStatus(nodes)
       const all = await Promise.all(
-        status.nodes.map(async node => ({ node, stats: await statsOf(node, input, shell) })),
+        sortedByName(status.nodes).map(async node => ({ node, stats: await statsOf(node, input, shell) })),
       )
       const colors = colorsFor(shell.stdout, shell.env)
       const head = [...nodeHeads, 'LEVEL', 'UP', 'CPU', 'MEMORY']

@@ -90,7 +90,6 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
   const moved = replicasAdded(first, last)
   const verdict = verdictOf(last)
   const colors = colorsFor(shell.stdout, shell.env)
-  const sorted = last.nodes.toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
   const outcome =
     moved === 0
       ? 'nothing left to move'
@@ -98,8 +97,8 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
   printAnswer(
     input,
     shell,
-    { ...rebalanceJson(last.rebalance!), replicas_moved: moved, verdict, nodes: sorted.map(nodeJson) },
-    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, sorted)}\n\n${verdictText(colors, verdict)}`,
+    { ...rebalanceJson(last.rebalance!), replicas_moved: moved, verdict, nodes: last.nodes.map(nodeJson) },
+    `balanced on ${amount(last.nodes.length, 'node')}: ${outcome}\n\n${nodesTable(colors, last.nodes)}\n\n${verdictText(colors, verdict)}`,
   )
 }
 

@@ -74,8 +74,13 @@ export function nodesTable(colors: Colors, nodes: readonly NodeStatus[]): string
   return table(
     colors,
     nodeHeads,
-    nodes.map(node => nodeCells(colors, node)),
+    sortedByName(nodes).map(node => nodeCells(colors, node)),
   )
+}
+
+/** Sorts node10 after node9. */
+export function sortedByName(nodes: readonly NodeStatus[]): NodeStatus[] {
+  return nodes.toSorted((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
 }
 
 export const nodeHeads = ['NODE', 'CLIENTS', 'PEERS', 'STATE', 'ZONE', 'REPLICAS', 'LEADERS']

@@ -1,30 +1,34 @@
 /**
- * What this node measures of itself, second by second for the last five minutes, whether or not a page is open: one reading a
- * second of counters that are kept anyway. Other nodes ask for it, so that whichever a person asks can show them all.
+ * This node's per-second metrics for the last five minutes. They are sampled from existing counters, whether or not the web UI
+ * is open. Nodes query each other for them, so that any node can show the whole cluster.
  *
- * Seconds are those of the cluster's time: rows of several nodes can be added up.
+ * Seconds are numbered by cluster time, so the rows of several nodes can be added.
  */
 
 import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
 import type { CommandTable } from '../../commands/machine/machine.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
-import type { Register } from '../../metadata/metadata.ts'
+import { metaGroup, type Register } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'
+import type { Host } from '../../shard/host.ts'
 import { callPeer } from '../peer-methods.ts'
 import type { FigureService, NodeFigures, Peers, RingLayout } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import type { Router } from '../routing/router.ts'
 
+type Sizes = NonNullable<NodeFigures['sizes']>
+
 interface FiguresOptions {
   readonly nodeId: string
+  readonly host: Pick<Host, 'all'>
   readonly peers: Peers
   readonly hash64: Hash64
   readonly commands: CommandTable
-  readonly router: Pick<Router, 'durations' | 'failures' | 'slotCalls'>
+  readonly router: Pick<Router, 'durations' | 'failuresByCommand' | 'slotCalls'>
   readonly register: () => Register | null
   readonly addressOf: (node: string) => string | null
-  /** The cluster's time, ms since 1970; 0: not known yet. */
+  /** The cluster time in ms since 1970, or 0 if it is not known yet. */
   readonly timeMs: () => number
   readonly clockAheadMs: () => number
   readonly stats: () => Readonly<Record<string, number>>
@@ -32,13 +36,16 @@ interface FiguresOptions {
 
 const secondsMax = 300
 const askTimeoutMs = 2_000
-/** How much of a slot's rate is that of the last second. */
+/** The weight of the last second in a slot's moving average. */
 const freshShare = 0.3
-/** Operations a second below which a slot counts as idle. */
+/** Operations per second below which a slot counts as idle. */
 const idleRate = 0.02
-/** About the cluster, not its use: the page that shows these figures causes them. */
-const looks = new Set(['GROUP.LIST', 'GROUP.OFFSETS', 'GROUP.DESCRIBE', 'STREAM.INFO'])
-/** More virtual nodes than these can't be told apart in the picture. */
+/** Commands that the web UI and the node's own maintenance issue. They are not client traffic. */
+const background = new Set([
+  ...['GROUP.LIST', 'GROUP.OFFSETS', 'GROUP.DESCRIBE', 'STREAM.INFO'],
+  ...['STREAM.COMPACT', 'STREAM.COMPACTABLE', 'STREAM.DROP', 'STREAM.GONE', 'STREAM.RETAIN', 'STREAM.TRIM'],
+])
+/** With more nodes than this, their virtual nodes are too dense to draw. */
 const ringNodesMax = 32
 
 export class Figures implements FigureService {
@@ -46,17 +53,18 @@ export class Figures implements FigureService {
   private readonly options: FiguresOptions
   private readonly rows: (readonly number[])[] = []
   private second = 0
-  /** What `rows` adds up to, since the start of the node. */
+  /** The counters at the last sample. */
   private totals: readonly number[] = []
   private readonly rates = new Float32Array(slotCount)
   private isIdle = true
+  private cachedSizes: { readonly second: number; readonly sizes: Sizes } | null = null
   private layout: (RingLayout & { readonly members: string }) | null = null
 
   constructor(options: FiguresOptions) {
     this.options = options
   }
 
-  /** To be called once a second. */
+  /** Takes a sample. Called once per second. */
   look(): void {
     const second = Math.floor(this.options.timeMs() / 1_000)
     if (second <= 0 || second === this.second) return
@@ -66,12 +74,12 @@ export class Figures implements FigureService {
     this.second = second
     this.totals = totals
     this.heat(Math.max(1, Math.min(seconds, secondsMax)))
-    // The first look, or a clock that was set: there is nothing to compare with.
+    // There is no baseline at the first sample or after a clock step.
     if (before.length === 0 || seconds < 0 || seconds > secondsMax) {
       this.rows.length = 0
       return
     }
-    // A look that came late counts for the seconds that it missed, in whole numbers.
+    // A late sample is spread over the missed seconds, in whole numbers.
     const until = (part: number, i: number) => Math.floor(((totals[i]! - before[i]!) * part) / seconds)
     for (let part = 1; part <= seconds; part++)
       this.rows.push(totals.map((_, i) => until(part, i) - until(part - 1, i)))
@@ -117,8 +125,23 @@ export class Figures implements FigureService {
       rows: missing === 0 ? [] : this.rows.slice(-missing),
       heat: this.isIdle ? '' : packHeat(this.rates),
       clockAheadMs: Math.round(this.options.clockAheadMs()),
+      sizes: this.sizes(),
       stats: this.options.stats(),
     }
+  }
+
+  /** Read from the local replicas without a quorum, and cached for the rest of the second. */
+  private sizes(): Sizes {
+    if (this.cachedSizes?.second === this.second) return this.cachedSizes.sizes
+    const dbsize = this.options.commands.get('DBSIZE')!
+    const sizes = [...this.options.host.all()].flatMap(replica => {
+      const reply = replica.group === metaGroup ? null : replica.peek(dbsize, [])
+      return reply?.kind === 'count'
+        ? [[replica.group, Number(reply.count), replica.state.storedBytes] as const]
+        : []
+    })
+    this.cachedSizes = { second: this.second, sizes }
+    return sizes
   }
 
   private count(): number[] {
@@ -127,7 +150,7 @@ export class Figures implements FigureService {
     let reads = 0
     let writes = 0
     for (const [name, counts] of router.durations.counts) {
-      if (looks.has(name)) continue
+      if (background.has(name)) continue
       let sum = 0
       counts.buckets.forEach((count, i) => {
         buckets[i]! += count
@@ -136,7 +159,8 @@ export class Figures implements FigureService {
       if (commands.get(name)?.access === 'write') writes += sum
       else reads += sum
     }
-    const failures = [...router.failures.values()].reduce((sum, each) => sum + each, 0)
+    let failures = 0
+    for (const [name, count] of router.failuresByCommand) if (!background.has(name)) failures += count
     return [reads, writes, failures, ...buckets]
   }
 

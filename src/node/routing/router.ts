@@ -11,6 +11,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
+import { isTransient } from './failed-calls.ts'
 import { answerParts, encodePart, type Part, partsCommand, readParts } from './parts.ts'
 import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
 
@@ -37,6 +38,7 @@ export class Router {
   readonly durations = new Durations()
   /** Those of them that failed, by kind of error. */
   readonly failures = new Map<ErrorKind | 'internal', number>()
+  readonly failuresByCommand = new Map<string, number>()
   /** Keys of clients' calls by their slots, since somebody set them to 0. */
   readonly slotCalls = new Uint32Array(slotCount)
   private underWay = 0
@@ -63,7 +65,7 @@ export class Router {
       return await this.run(parsed, call)
     } catch (error) {
       // The node that the client asked counts it.
-      if (call.hops === 0) this.countFailure(error)
+      if (call.hops === 0) this.countFailure(parsed.command, call, error)
       throw error
     } finally {
       this.underWay--
@@ -77,7 +79,11 @@ export class Router {
     return this.underWay
   }
 
-  private countFailure(error: unknown): void {
+  private countFailure(command: Command, call: Call, error: unknown): void {
+    // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
+    const isRepeatable = command.access === 'read' || call.session !== null
+    if (!call.forward && error instanceof Error && isTransient(error, isRepeatable)) return
+    this.failuresByCommand.set(command.name, (this.failuresByCommand.get(command.name) ?? 0) + 1)
     const kind = hasCode(error) ? error.kind : 'internal'
     this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)
   }

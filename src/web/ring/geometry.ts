@@ -1,9 +1,9 @@
 /**
- * Where things are in the picture of the ring, in parts of its radius; the top is 0, and it goes on clockwise.
+ * The layout of the ring, in fractions of its radius. Angles start at the top and run clockwise.
  *
- *   tokens   the virtual nodes of the hash ring, an arc each
- *   slots    16,384 cells: 16 slots from the outside in, then the next column
- *   hubs     the nodes, each with the replicas that it holds
+ *   tokens   the virtual nodes of the hash ring, one arc each
+ *   slots    16,384 cells, in columns of 16 from the outside in
+ *   hubs     the nodes, each with its replicas
  */
 import { slotCount } from '../../api/slot.ts'
 
@@ -20,13 +20,13 @@ export interface Hub extends Point {
   readonly radius: number
 }
 
-/** `turn`: 0 to 1. */
+/** `turn` is an angle from 0 to 1. */
 export function onCircle(turn: number, radius: number): Point {
   const angle = turn * 2 * Math.PI
   return { x: Math.sin(angle) * radius, y: -Math.cos(angle) * radius }
 }
 
-/** The slot at a point; null: there is none. */
+/** The slot at a point, or null outside the slot band. */
 export function slotAt({ x, y }: Point): number | null {
   const [from, to] = bands.slots
   const radius = Math.hypot(x, y)
@@ -37,7 +37,7 @@ export function slotAt({ x, y }: Point): number | null {
   return column * slotsPerColumn + Math.min(slotsPerColumn - 1, row)
 }
 
-/** Circles that touch each other and the band of slots. */
+/** One circle per node, arranged inside the slot band. */
 export function hubs(count: number): Hub[] {
   if (count === 1) return [{ x: 0, y: 0, radius: bands.hubs * 0.75 }]
   const half = Math.sin(Math.PI / count)
@@ -48,14 +48,14 @@ export function hubs(count: number): Hub[] {
   }))
 }
 
-/** The `i`th of `count` seeds of a sunflower around a hub's middle. */
+/** The position of replica `i` of `count` in a hub, on a sunflower spiral. */
 export function seed(hub: Hub, i: number, count: number): Point {
   const radius = hub.radius * 0.62 * Math.sqrt((i + 0.5) / Math.max(count, 12))
   const angle = i * Math.PI * (3 - Math.sqrt(5))
   return { x: hub.x + Math.cos(angle) * radius, y: hub.y - hub.radius * 0.16 + Math.sin(angle) * radius }
 }
 
-/** Of a seed, so that neighbours don't touch. */
+/** The largest dot radius at which neighbors do not touch. */
 export function seedRadius(hub: Hub, count: number): number {
   return (hub.radius * 0.62 * 0.8) / Math.sqrt(Math.max(count, 12))
 }

@@ -1,11 +1,11 @@
-/** Draws the ring on a canvas whose middle is 0, 0 and whose radius is 1. */
-import type { Picture } from '../../api/json/cluster-view.ts'
+/** Draws the ring on a canvas with the center at (0, 0) and a radius of 1. */
+import type { Overview } from '../../api/json/cluster-view.ts'
 import { bands, type Hub, onCircle, seedRadius } from './geometry.ts'
 import type { Replicas } from './replicas.ts'
 import type { SlotBand, Theme } from './slots.ts'
 
 export interface Scene {
-  readonly picture: Picture
+  readonly overview: Overview
   readonly hubs: readonly Hub[]
   readonly replicas: Replicas
   readonly slots: SlotBand
@@ -16,27 +16,27 @@ export interface Scene {
 
 const fullTurn = 2 * Math.PI
 const quarter = fullTurn / 4
-/** More of them would leave nothing between their edges. */
+/** With more shards than this, the dividers would cover the slots. */
 const dividedShardsMax = 256
 
-/** `pixel`: its size, to draw lines by. */
+/** `pixel` is the size of a CSS pixel in canvas units. */
 export function paint(context: CanvasRenderingContext2D, scene: Scene, pixel: number): void {
   context.clearRect(-1, -1, 2, 2)
   context.drawImage(scene.slots.canvas, -1, -1, 2, 2)
   paintEdges(context, scene, pixel)
   paintTokens(context, scene)
-  if (scene.shard !== null) paintChosen(context, scene, scene.shard, pixel)
+  if (scene.shard !== null) paintSelected(context, scene, scene.shard, pixel)
   scene.hubs.forEach((hub, node) => {
     paintHub(context, scene, hub, node, pixel)
   })
   paintReplicas(context, scene, pixel)
 }
 
-function paintEdges(context: CanvasRenderingContext2D, { picture, theme }: Scene, pixel: number): void {
+function paintEdges(context: CanvasRenderingContext2D, { overview, theme }: Scene, pixel: number): void {
   const [from, to] = bands.slots
-  const count = picture.shards.length
+  const count = overview.shards.length
   context.strokeStyle = theme.background
-  // Pixels have no soft edge of their own.
+  // These strokes hide the jagged edges of the slot bitmap.
   context.lineWidth = 2 * pixel
   for (const radius of [from, to]) {
     context.beginPath()
@@ -54,16 +54,16 @@ function paintEdges(context: CanvasRenderingContext2D, { picture, theme }: Scene
   context.stroke()
 }
 
-/** Between two tokens all points belong to the node of the second one. */
-function paintTokens(context: CanvasRenderingContext2D, { picture, theme }: Scene): void {
-  const tokens = picture.ring?.tokens ?? []
-  const places = new Map(picture.cluster.nodes.map(({ nodeId }, i) => [nodeId, i]))
+/** The arc between two tokens belongs to the node of the second token. */
+function paintTokens(context: CanvasRenderingContext2D, { overview, theme }: Scene): void {
+  const tokens = overview.ring?.tokens ?? []
+  const indexes = new Map(overview.cluster.nodes.map(({ nodeId }, i) => [nodeId, i]))
   const [from, to] = bands.tokens
   context.lineWidth = to - from - 0.004
   let before = (tokens.at(-1)?.[0] ?? 1) - 1
   for (const [at, node] of tokens) {
-    const place = places.get(node)
-    context.strokeStyle = place === undefined ? theme.line : theme.nodeColor(place)
+    const index = indexes.get(node)
+    context.strokeStyle = index === undefined ? theme.line : theme.nodeColor(index)
     context.beginPath()
     context.arc(0, 0, (from + to) / 2, before * fullTurn - quarter, at * fullTurn - quarter)
     context.stroke()
@@ -71,10 +71,10 @@ function paintTokens(context: CanvasRenderingContext2D, { picture, theme }: Scen
   }
 }
 
-/** Its slots, its point among the virtual nodes, and lines to its replicas. */
-function paintChosen(context: CanvasRenderingContext2D, scene: Scene, shard: number, pixel: number): void {
-  const { picture, theme, replicas } = scene
-  const count = picture.shards.length
+/** Highlights a shard: its slots, its point on the hash ring, and lines to its replicas. */
+function paintSelected(context: CanvasRenderingContext2D, scene: Scene, shard: number, pixel: number): void {
+  const { overview, theme, replicas } = scene
+  const count = overview.shards.length
   const [from, to] = bands.slots
   const [begin, end] = [(shard / count) * fullTurn - quarter, ((shard + 1) / count) * fullTurn - quarter]
   context.strokeStyle = theme.ink
@@ -94,7 +94,7 @@ function paintChosen(context: CanvasRenderingContext2D, scene: Scene, shard: num
     context.stroke()
   }
   context.setLineDash([])
-  const point = picture.ring?.points[shard]
+  const point = overview.ring?.points[shard]
   if (point === undefined) return
   const tip = onCircle(point, bands.tokens[0] - 0.004)
   const [left, right] = [onCircle(point - 0.004, bands.tokens[1]), onCircle(point + 0.004, bands.tokens[1])]
@@ -110,11 +110,11 @@ function paintHub(
   context: CanvasRenderingContext2D,
   scene: Scene,
   hub: Hub,
-  place: number,
+  index: number,
   pixel: number,
 ): void {
-  const { picture, theme } = scene
-  const node = picture.cluster.nodes[place]!
+  const { overview, theme } = scene
+  const node = overview.cluster.nodes[index]!
   const isGone = node.isDown
   context.strokeStyle = isGone ? theme.bad : theme.line
   context.lineWidth = (isGone ? 2 : 1) * pixel
@@ -124,9 +124,7 @@ function paintHub(
   context.stroke()
   context.setLineDash([])
   const size = Math.max(10.5 * pixel, Math.min(14 * pixel, hub.radius * 0.17))
-  const second = isGone
-    ? `silent ${Math.round(node.silentMs / 1_000)} s`
-    : `leads ${node.leaders} of ${node.replicas}`
+  const second = isGone ? 'down' : `leads ${node.leaders} of ${node.replicas}`
   const isRoomy = hub.radius * 2 > 90 * pixel
   const y = hub.y + hub.radius * (isRoomy ? 0.6 : 0.66)
   context.textAlign = 'center'
@@ -137,7 +135,7 @@ function paintHub(
   write(context, second, hub.x, y + size * 1.25, size * 0.86, 400, hub.radius * 1.3)
 }
 
-/** Fonts below a pixel are not drawn: the text is drawn large, and the canvas smaller. */
+/** Browsers do not draw fonts smaller than one unit, so this draws large text on a scaled-down canvas. */
 function write(
   context: CanvasRenderingContext2D,
   text: string,
@@ -157,16 +155,16 @@ function write(
 }
 
 function paintReplicas(context: CanvasRenderingContext2D, scene: Scene, pixel: number): void {
-  const { picture, hubs, theme, replicas, shard: chosen } = scene
-  const { nodes } = picture.cluster
-  const places = new Map(nodes.map(({ nodeId }, i) => [nodeId, i]))
+  const { overview, hubs, theme, replicas, shard: selected } = scene
+  const { nodes } = overview.cluster
+  const indexes = new Map(nodes.map(({ nodeId }, i) => [nodeId, i]))
   const down = new Set(nodes.filter(node => node.isDown).map(({ nodeId }) => nodeId))
   const most = Math.max(...nodes.map(({ replicas: count }) => count))
   for (const { shard, node, x, y, size, role } of replicas.dots.values()) {
-    const place = places.get(node)
-    const hub = hubs[place ?? 0]!
+    const index = indexes.get(node)
+    const hub = hubs[index ?? 0]!
     const radius = seedRadius(hub, most) * size * (role === 'leader' ? 1 : 0.62)
-    const color = place === undefined ? theme.muted : theme.nodeColor(place)
+    const color = index === undefined ? theme.muted : theme.nodeColor(index)
     context.beginPath()
     context.arc(x, y, Math.max(radius, 0.6 * pixel), 0, fullTurn)
     if (down.has(node) || role === 'learner') {
@@ -179,7 +177,7 @@ function paintReplicas(context: CanvasRenderingContext2D, scene: Scene, pixel: n
       context.fill()
       context.globalAlpha = 1
     }
-    if (shard !== chosen) continue
+    if (shard !== selected) continue
     context.strokeStyle = theme.ink
     context.lineWidth = 2 * pixel
     context.stroke()

@@ -1,8 +1,8 @@
 /**
- * The replicas as dots that wander: each lives at the hub of its node, those that lead in the middle. One that is copied to
- * another node sets out from the leader that it is copied from.
+ * Replicas as animated dots. Each sits in the hub of its node, with leaders in the center. A new replica travels from the
+ * leader that it is copied from.
  */
-import type { Picture } from '../../api/json/cluster-view.ts'
+import type { Overview } from '../../api/json/cluster-view.ts'
 import { type Hub, type Point, seed } from './geometry.ts'
 
 export interface Dot {
@@ -11,22 +11,26 @@ export interface Dot {
   x: number
   y: number
   target: Point
-  /** 0: not there yet, or gone; 1: there. */
+  /** Grows to 1 when the dot appears, and shrinks to 0 when it is removed. */
   size: number
   role: 'leader' | 'voter' | 'learner' | 'gone'
-  /** Dots that set out together go one after the other. */
+  /** A random delay that staggers dots which start together. */
   waitMs: number
 }
 
-/** Of the way that is left, a second. */
+/** The rate, per second, at which the remaining distance decays. */
 const speed = 3.2
 const staggerMsMax = 700
 
 export class Replicas {
   readonly dots = new Map<string, Dot>()
 
-  /** `isStill`: all are at once where they belong. */
-  update({ cluster: { nodes }, shards }: Picture, places: readonly Hub[], isStill: boolean): void {
+  /** With `prefersReducedMotion`, dots move to their targets without animation. */
+  update(
+    { cluster: { nodes }, shards }: Overview,
+    layout: readonly Hub[],
+    prefersReducedMotion: boolean,
+  ): void {
     const held = nodes.map((): { shard: number; role: Dot['role'] }[] => [])
     shards.forEach(([leader, voters, learners], shard) => {
       for (const node of voters) held[node]?.push({ shard, role: node === leader ? 'leader' : 'voter' })
@@ -34,12 +38,12 @@ export class Replicas {
     })
     const isFirst = this.dots.size === 0
     const present = new Set<Dot>()
-    // Dots are as large at all hubs: a node that has few shows it.
+    // Dots have the same size in all hubs, so a node with few replicas looks emptier.
     const most = Math.max(...held.map(({ length }) => length))
     held.forEach((own, node) => {
       const { nodeId } = nodes[node]!
-      const hub = places[node]!
-      // Stable: a dot changes its place only when its role does, or others come and go.
+      const hub = layout[node]!
+      // The sort is stable, so a dot moves only when roles or the set of replicas change.
       own.sort((a, b) => Number(b.role === 'leader') - Number(a.role === 'leader'))
       own.forEach(({ shard, role }, i) => {
         const target = seed(hub, i, most)
@@ -65,12 +69,12 @@ export class Replicas {
     for (const [key, dot] of this.dots) {
       if (present.has(dot)) continue
       dot.role = 'gone'
-      if (isStill) this.dots.delete(key)
+      if (prefersReducedMotion) this.dots.delete(key)
     }
-    if (isStill) this.advance(Number.POSITIVE_INFINITY)
+    if (prefersReducedMotion) this.advance(Number.POSITIVE_INFINITY)
   }
 
-  /** Answers whether any still moves. */
+  /** Returns whether any dot is still moving. */
   advance(ms: number): boolean {
     const share = 1 - Math.exp((-speed * ms) / 1_000)
     let isMoving = false

@@ -1,35 +1,34 @@
 /**
- * The ring: nodes with their replicas inside, the slots around them by load and leader, the virtual nodes outside. It is
- * drawn while something moves and not otherwise. Shards are chosen with a pointer or the arrow keys; what the picture shows
- * of one stands below it as text.
+ * The ring: nodes and their replicas inside, slots colored by leader and load around them, and virtual nodes on the rim. It is
+ * redrawn only while something changes. The pointer or the arrow keys select a shard, which the caption then describes.
  */
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks'
 import { addHeat } from '../../api/heat.ts'
-import type { Picture } from '../../api/json/cluster-view.ts'
+import type { Overview } from '../../api/json/cluster-view.ts'
 import { shardOfSlot, slotCount, slotsOfShard } from '../../api/slot.ts'
 import { amount, listText } from '../../lib/plural.ts'
-import { countText } from '../format.ts'
-import { isStill, useTheme } from '../theme.ts'
+import { bytesText, countText, leaderlessText } from '../format.ts'
+import { prefersReducedMotion, useTheme } from '../theme.ts'
 import { hubs, slotAt } from './geometry.ts'
 import { paint, type Scene } from './paint.ts'
 import { Replicas } from './replicas.ts'
 import { SlotBand } from './slots.ts'
 
-/** Of the colours' way that is left, a frame of 60 a second. */
+/** The fraction of a color transition's remainder that is covered per frame, at 60 frames per second. */
 const colorShare = 0.09
-/** On large or dense displays more pixels show nothing more. */
+/** A higher resolution shows no more detail, even on large or dense displays. */
 const pixelsMax = 1_400
 
-export function Ring({ picture }: { readonly picture: Picture }) {
+export function Ring({ overview }: { readonly overview: Overview }) {
   const canvas = useRef<HTMLCanvasElement>(null)
   const [shard, setShard] = useState<number | null>(null)
   const [size, setSize] = useState(0)
   const theme = useTheme()
   const parts = useMemo(() => ({ replicas: new Replicas(), slots: new SlotBand() }), [])
-  const places = useMemo(() => hubs(picture.cluster.nodes.length), [picture.cluster.nodes.length])
+  const layout = useMemo(() => hubs(overview.cluster.nodes.length), [overview.cluster.nodes.length])
   const scene = useRef<Scene>(null as never)
-  scene.current = { picture, theme, shard, hubs: places, ...parts }
-  const { shards } = picture
+  scene.current = { overview, theme, shard, hubs: layout, ...parts }
+  const { shards } = overview
 
   useEffect(() => {
     const element = canvas.current!
@@ -44,8 +43,8 @@ export function Ring({ picture }: { readonly picture: Picture }) {
     if (size === 0) return
     const { replicas, slots } = parts
     slots.resize(size)
-    slots.update(picture, theme)
-    replicas.update(picture, places, isStill())
+    slots.update(overview, theme)
+    replicas.update(overview, layout, prefersReducedMotion())
     const context = canvas.current!.getContext('2d')!
     let frame = 0
     let beforeMs = performance.now()
@@ -54,18 +53,18 @@ export function Ring({ picture }: { readonly picture: Picture }) {
       const passedMs = Math.min(100, Math.max(0, nowMs - beforeMs))
       beforeMs = nowMs
       const isFlying = replicas.advance(passedMs)
-      const isChanging = slots.advance(isStill() ? 1 : 1 - (1 - colorShare) ** (passedMs / 16.7))
+      const isChanging = slots.advance(prefersReducedMotion() ? 1 : 1 - (1 - colorShare) ** (passedMs / 16.7))
       if (isChanging || !isPainted) slots.paint()
       isPainted = true
       context.setTransform(size / 2, 0, 0, size / 2, size / 2, size / 2)
       paint(context, scene.current, (2 * devicePixelRatio) / size)
-      // The last step of a colour is painted, too.
+      // The final step of a color transition must be painted too.
       if (isFlying || isChanging) frame = requestAnimationFrame(draw)
       else slots.paint()
     }
     frame = requestAnimationFrame(draw)
     return () => cancelAnimationFrame(frame)
-  }, [picture.shards, picture.heat, picture.ring, picture.cluster.nodes, theme, size, shard, places])
+  }, [overview.shards, overview.heat, overview.ring, overview.cluster.nodes, theme, size, shard, layout])
 
   const pointOf = (event: PointerEvent) => {
     const { left, top, width } = canvas.current!.getBoundingClientRect()
@@ -76,16 +75,16 @@ export function Ring({ picture }: { readonly picture: Picture }) {
     return slot === null ? null : shardOfSlot(slot, shards.length)
   }
   const onPointerUp = (event: PointerEvent) => {
-    const chosen = shardUnder(event)
-    // A finger chooses first: what it chose is told below, with a link.
-    if (chosen !== null) {
-      if (event.pointerType === 'mouse') location.hash = `#/shards/${chosen}`
-      else setShard(chosen)
+    const selected = shardUnder(event)
+    // A touch only selects the shard; the caption then offers a link.
+    if (selected !== null) {
+      if (event.pointerType === 'mouse') location.hash = `#/shards/${selected}`
+      else setShard(selected)
       return
     }
     const { x, y } = pointOf(event)
-    const node = places.findIndex(hub => Math.hypot(hub.x - x, hub.y - y) < hub.radius)
-    const found = picture.cluster.nodes[node]
+    const node = layout.findIndex(hub => Math.hypot(hub.x - x, hub.y - y) < hub.radius)
+    const found = overview.cluster.nodes[node]
     if (found !== undefined) location.hash = `#/nodes/${encodeURIComponent(found.nodeId)}`
   }
   const onKeyDown = (event: KeyboardEvent) => {
@@ -105,11 +104,11 @@ export function Ring({ picture }: { readonly picture: Picture }) {
         height={size}
         tabIndex={0}
         role="slider"
-        aria-label="Shards around the ring; arrow keys choose one, Enter opens it"
+        aria-label="Shards on the ring. Arrow keys select a shard; Enter opens it."
         aria-valuemin={0}
         aria-valuemax={shards.length - 1}
         aria-valuenow={shard ?? 0}
-        aria-valuetext={shard === null ? 'none chosen' : shardText(picture, shard)}
+        aria-valuetext={shard === null ? 'no shard selected' : shardText(overview, shard)}
         onPointerMove={event => event.pointerType === 'mouse' && setShard(shardUnder(event))}
         onPointerLeave={event => event.pointerType === 'mouse' && setShard(null)}
         onPointerUp={onPointerUp}
@@ -118,13 +117,13 @@ export function Ring({ picture }: { readonly picture: Picture }) {
       <p class="caption">
         {shard === null ? (
           <>
-            {slotCount.toLocaleString('en')} slots in {amount(shards.length, 'shard')}, coloured by leader,
-            brighter with load. Inside, each dot is a replica; outside, the virtual nodes.
+            {slotCount.toLocaleString('en')} slots in {amount(shards.length, 'shard')}, colored by leader and
+            shaded by load. Each dot is a replica; the rim shows the virtual nodes.
           </>
         ) : (
           <>
             <a href={`#/shards/${shard}`}>Shard {shard}</a>
-            {shardText(picture, shard).slice(`Shard ${shard}`.length)}
+            {shardText(overview, shard).slice(`Shard ${shard}`.length)}
           </>
         )}
       </p>
@@ -132,8 +131,8 @@ export function Ring({ picture }: { readonly picture: Picture }) {
   )
 }
 
-function shardText({ cluster: { nodes }, shards, heat }: Picture, shard: number): string {
-  const [leader, voters, learners] = shards[shard]!
+function shardText({ cluster: { nodes }, shards, heat, sizes }: Overview, shard: number): string {
+  const [leader, voters, learners, , state] = shards[shard]!
   const { from, to } = slotsOfShard(shard, shards.length)
   const rates = new Float32Array(slotCount)
   addHeat(heat, rates)
@@ -141,9 +140,12 @@ function shardText({ cluster: { nodes }, shards, heat }: Picture, shard: number)
   const others = voters.filter(node => node !== leader).map(node => nodes[node]!.nodeId)
   return [
     `Shard ${shard}: slots ${from} to ${to - 1}`,
-    leader < 0 ? 'no leader' : `led by ${nodes[leader]!.nodeId}`,
-    ...(others.length > 0 ? [`followed by ${listText(others)}`] : []),
-    ...(learners.length > 0 ? [`copied to ${listText(learners.map(node => nodes[node]!.nodeId))}`] : []),
+    leader < 0 ? leaderlessText[state] : `led by ${nodes[leader]!.nodeId}`,
+    ...(others.length > 0 ? [`followers ${listText(others)}`] : []),
+    ...(learners.length > 0
+      ? [`being copied to ${listText(learners.map(node => nodes[node]!.nodeId))}`]
+      : []),
+    ...(sizes[shard] ? [`${amount(sizes[shard][0], 'key')}, ${bytesText(sizes[shard][1])}`] : []),
     `${countText(load)} operations/s`,
   ].join(', ')
 }

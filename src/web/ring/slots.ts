@@ -1,7 +1,8 @@
-/** The band of slots as pixels: for each pixel its slot is known, so a new picture is one look-up for each. */
+/** The slot band as a bitmap. The slot of each pixel is precomputed, so a repaint takes one lookup per pixel. */
 
+import { isAvailable } from '../../api/health/availability.ts'
 import { addHeat, heatLevel } from '../../api/heat.ts'
-import type { Picture } from '../../api/json/cluster-view.ts'
+import type { Overview } from '../../api/json/cluster-view.ts'
 import { shardOfSlot, slotCount } from '../../api/slot.ts'
 import { mix, type Rgb, rgbOf } from '../colors.ts'
 import { slotAt } from './geometry.ts'
@@ -13,10 +14,10 @@ export interface Theme {
   readonly line: string
   readonly bad: string
   readonly isDark: boolean
-  readonly nodeColor: (place: number) => string
+  readonly nodeColor: (index: number) => string
 }
 
-/** Levels of heat that can be told apart. */
+/** The number of distinguishable load levels. */
 const levels = 56
 const noSlot = 0xffff
 
@@ -24,7 +25,7 @@ export class SlotBand {
   readonly canvas = document.createElement('canvas')
   private slots = new Uint16Array(0)
   private readonly colors = new Uint32Array(slotCount + 1)
-  /** As they are shown: they follow what is told within some frames. */
+  /** The displayed colors, which approach `wanted` over a few frames. */
   private readonly shown = new Float32Array(slotCount * 3)
   private readonly wanted = new Float32Array(slotCount * 3)
 
@@ -40,7 +41,7 @@ export class SlotBand {
       }
   }
 
-  update({ shards, heat }: Picture, theme: Theme): void {
+  update({ shards, heat }: Overview, theme: Theme): void {
     const rates = new Float32Array(slotCount)
     addHeat(heat, rates)
     const background = rgbOf(theme.background)
@@ -48,23 +49,24 @@ export class SlotBand {
     const bad = rgbOf(theme.bad)
     const own = new Map<number, Rgb>()
     for (let slot = 0; slot < slotCount; slot++) {
-      const leader = shards[shardOfSlot(slot, shards.length)]![0]
-      let color = own.get(leader)
+      const [leader, , , , state] = shards[shardOfSlot(slot, shards.length)]!
+      const isFailed = !isAvailable(state)
+      let color = isFailed ? bad : own.get(leader)
       if (color === undefined) {
-        color = leader < 0 ? bad : rgbOf(theme.nodeColor(leader))
+        color = rgbOf(leader < 0 ? theme.muted : theme.nodeColor(leader))
         own.set(leader, color)
       }
       const heat = heatLevel(rates[slot]!) / levels
-      // Without a leader: a pattern, for those who see no red.
-      const rest = leader < 0 ? (slot + (slot >> 4)) % 4 < 2 : false
-      const share = rest ? 0.1 : leader < 0 ? 0.9 : heat === 0 ? 0.34 : 0.55 + Math.min(0.45, heat * 1.1)
+      // Unavailable slots are striped, so that they do not depend on color alone.
+      const rest = isFailed ? (slot + (slot >> 4)) % 4 < 2 : false
+      const share = rest ? 0.1 : isFailed ? 0.9 : heat === 0 ? 0.34 : 0.55 + Math.min(0.45, heat * 1.1)
       const base = mix(background, color, share)
       const [red, green, blue] = heat > 0.45 ? mix(base, hot, (heat - 0.45) * 1.1) : base
       this.wanted.set([red, green, blue], slot * 3)
     }
   }
 
-  /** Answers whether it still changes. */
+  /** Returns whether any color is still changing. */
   advance(share: number): boolean {
     const { shown, wanted } = this
     let isMoving = false
@@ -84,7 +86,7 @@ export class SlotBand {
     const { shown, colors, slots, canvas } = this
     for (let slot = 0; slot < slotCount; slot++) {
       const [red, green, blue] = [shown[slot * 3]!, shown[slot * 3 + 1]!, shown[slot * 3 + 2]!]
-      // Little-endian, as all that browsers run on.
+      // Assumes a little-endian platform, as all current browsers do.
       colors[slot] = (0xff000000 | (blue << 16) | (green << 8) | red) >>> 0
     }
     const context = canvas.getContext('2d')!

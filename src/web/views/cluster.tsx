@@ -1,64 +1,120 @@
-/** The first view: a sentence, what to do, then figures, the ring and the nodes. */
+/** The cluster view: the verdict, totals, nodes, charts and the ring. */
 
+import { useState } from 'preact/hooks'
 import type { Action } from '../../api/health/findings.ts'
 import { addHeat } from '../../api/heat.ts'
-import type { Picture } from '../../api/json/cluster-view.ts'
+import type { Overview, Size } from '../../api/json/cluster-view.ts'
 import { slotCount, slotsOfShard } from '../../api/slot.ts'
 import { amount } from '../../lib/plural.ts'
 import { call } from '../api.ts'
 import { Chart } from '../chart.tsx'
-import { isOfCheckout } from '../command-line.ts'
-import { bytesText, countText, durationText, latencyText } from '../format.ts'
-import { Heads, Meter, NodeName, Trouble, useAction } from '../parts.tsx'
+import { isCheckoutHost } from '../command-line.ts'
+import { bytesText, countText, durationText, latencyText, leaderlessText } from '../format.ts'
+import { ErrorMessage, Facts, Heads, Meter, NodeName, useAction } from '../parts.tsx'
 import { Ring } from '../ring/ring.tsx'
-import { VerdictBanner } from '../verdict.tsx'
+import { Actions, VerdictBanner } from '../verdict.tsx'
 
 const busiestMax = 5
-/** For who has just started it. */
+/** Shown while the cluster is empty and unused. */
 const firstSteps: readonly Action[] = [
-  {
-    text: 'Nobody uses it yet. Store something:',
-    command: ['set', 'greeting', 'hello'],
-  },
-  ...(isOfCheckout(location.host)
-    ? [{ text: 'Or add a node, and watch it take its share:', command: ['dev', 'add-node'] }]
+  { text: 'Store your first key:', command: ['set', 'greeting', 'hello'] },
+  ...(isCheckoutHost(location.host)
+    ? [{ text: 'Add a node and watch the rebalancing:', command: ['dev', 'add-node'] }]
     : []),
 ]
 
-export function ClusterView({ picture }: { readonly picture: Picture }) {
-  const isUnused = picture.seconds.every(([, reads, writes]) => reads + writes === 0)
+export function ClusterView({ overview }: { readonly overview: Overview }) {
+  const { cluster, shards, seconds, sizes } = overview
+  if (shards.length === 0) return <VerdictBanner verdict={cluster.verdict} />
+  const isUnused =
+    sizes.every(size => size?.[0] === 0) && seconds.every(([, reads, writes]) => reads + writes === 0)
+  // The ring has a column of its own, so that nothing else can move it.
   return (
     <>
-      <VerdictBanner verdict={picture.cluster.verdict} hints={isUnused ? firstSteps : []} />
-      <Rates picture={picture} />
-      {picture.shards.length > 0 && (
-        <section class="turntable">
-          <Ring picture={picture} />
-          <div class="beside">
-            <Moves picture={picture} />
-            <Nodes picture={picture} />
-            <Busiest picture={picture} />
-          </div>
-        </section>
-      )}
+      <section class="overview">
+        <div class="summary">
+          <VerdictBanner verdict={cluster.verdict} />
+          <Totals overview={overview} />
+          <Moves overview={overview} />
+          <Nodes overview={overview} />
+          <Rates overview={overview} />
+          {isUnused && <Actions actions={firstSteps} />}
+        </div>
+        <Ring overview={overview} />
+      </section>
+      <Gauges overview={overview} />
+      <Busiest overview={overview} />
+      <Shards overview={overview} />
     </>
   )
 }
 
-function Rates({ picture: { seconds, cluster } }: { readonly picture: Picture }) {
+/** A total is unknown unless every part has been reported. */
+function Totals({ overview: { cluster, sizes } }: { readonly overview: Overview }) {
+  const total = (parts: readonly (Size | null)[], field: 0 | 1, text: (value: number) => string) =>
+    parts.includes(null) ? '–' : text(parts.reduce((sum, size) => sum + size![field], 0))
+  const live = cluster.nodes.filter(node => !node.isDown).map(({ own }) => own?.size ?? null)
+  return (
+    <Facts
+      facts={[
+        ['Keys', total(sizes, 0, count => count.toLocaleString('en'))],
+        ['Data', total(sizes, 1, bytesText)],
+        ['Data in all replicas', total(live, 1, bytesText)],
+      ]}
+    />
+  )
+}
+
+function Shards({ overview: { cluster, shards, sizes } }: { readonly overview: Overview }) {
+  const [isOpen, setOpen] = useState(false)
+  const names = (indexes: readonly number[]) => indexes.map(index => cluster.nodes[index]?.nodeId).join(', ')
+  return (
+    <details class="all-shards scroll" onToggle={event => setOpen(event.currentTarget.open)}>
+      <summary>All shards</summary>
+      <table class="wide">
+        <Heads heads={['Shard', 'Leader', 'Voters', ['Keys', 'number'], ['Data', 'number']]} />
+        <tbody>
+          {isOpen &&
+            shards.map(([leader, voters, , , state], shard) => (
+              <tr key={shard}>
+                <th scope="row">
+                  <a href={`#/shards/${shard}`}>{shard}</a>
+                </th>
+                <td>
+                  {leader < 0 ? (
+                    leaderlessText[state]
+                  ) : (
+                    <NodeName nodes={cluster.nodes} name={names([leader])} />
+                  )}
+                </td>
+                <td>{names(voters)}</td>
+                <SizeCells size={sizes[shard] ?? null} />
+              </tr>
+            ))}
+        </tbody>
+      </table>
+    </details>
+  )
+}
+
+function SizeCells({ size }: { readonly size: Size | null }) {
+  return (
+    <>
+      <td class="number">{size === null ? '–' : countText(size[0])}</td>
+      <td class="number">{size === null ? '–' : bytesText(size[1])}</td>
+    </>
+  )
+}
+
+function Rates({ overview: { seconds } }: { readonly overview: Overview }) {
   const last = seconds.at(-1)?.[0] ?? 0
   const first = seconds[0]?.[0] ?? last
   const byTime = new Map(seconds.map(row => [row[0], row]))
   const rows = Array.from({ length: last - first + 1 }, (_, i) => byTime.get(first + i) ?? null)
-  const own = cluster.nodes.flatMap(node => (node.own === null ? [] : [{ ...node.own, nodeId: node.nodeId }]))
-  const usedOf = (each: (typeof own)[number]) => 1 - each.diskFreeBytes / Math.max(1, each.diskTotalBytes)
-  const fullest = own.toSorted((a, b) => usedOf(b) - usedOf(a))[0]
-  const [lag] = cluster.lags
-  const clock = own.toSorted((a, b) => Math.abs(b.clockAheadMs) - Math.abs(a.clockAheadMs))[0]
   return (
     <section class="rates">
       <Chart
-        title="Operations a second"
+        title="Operations per second"
         text={countText}
         lines={[
           { name: 'reads', tone: 'first', values: rows.map(row => row?.[1] ?? null), isArea: true },
@@ -70,62 +126,72 @@ function Rates({ picture: { seconds, cluster } }: { readonly picture: Picture })
         title="Latency"
         text={latencyText}
         lines={[
-          { name: 'median', tone: 'first', values: rows.map(row => row?.[4] ?? null), isArea: true },
-          { name: '99th percentile', tone: 'second', values: rows.map(row => row?.[5] ?? null) },
+          { name: 'p50', tone: 'first', values: rows.map(row => row?.[4] ?? null), isArea: true },
+          { name: 'p99', tone: 'second', values: rows.map(row => row?.[5] ?? null) },
         ]}
       />
-      <dl class="gauges">
-        <div>
-          <dt>Fullest disk</dt>
-          <dd>
-            {fullest === undefined ? (
-              '–'
-            ) : (
-              <>
-                <b>{Math.round(usedOf(fullest) * 100)} %</b> {fullest.nodeId},{' '}
-                {bytesText(fullest.diskFreeBytes)} free
-                <Meter share={usedOf(fullest)} label={`Disk of ${fullest.nodeId}`} />
-              </>
-            )}
-          </dd>
-        </div>
-        <div>
-          <dt>Furthest behind</dt>
-          <dd>
-            {lag === undefined || lag.records === 0 ? (
-              'No consumer group lags'
-            ) : (
-              <a href={`#/streams/${encodeURIComponent(lag.stream)}`}>
-                <b>{countText(lag.records)}</b> records, {lag.group} on {lag.stream}
-              </a>
-            )}
-          </dd>
-        </div>
-        <div>
-          <dt>Clocks</dt>
-          <dd>
-            {clock === undefined ? '–' : `Within ${durationOrMs(Math.abs(clock.clockAheadMs))} of each other`}
-          </dd>
-        </div>
-        {cluster.backup !== null && (
-          <div>
-            <dt>Latest complete backup</dt>
-            <dd>
-              {cluster.backup.completeMs === null
-                ? 'None yet'
-                : `${durationText(Math.max(0, cluster.timeMs - cluster.backup.completeMs))} ago`}
-            </dd>
-          </div>
-        )}
-      </dl>
     </section>
+  )
+}
+
+function Gauges({ overview: { cluster } }: { readonly overview: Overview }) {
+  const own = cluster.nodes.flatMap(node => (node.own === null ? [] : [{ ...node.own, nodeId: node.nodeId }]))
+  const usedOf = (each: (typeof own)[number]) => 1 - each.diskFreeBytes / Math.max(1, each.diskTotalBytes)
+  const fullest = own.toSorted((a, b) => usedOf(b) - usedOf(a))[0]
+  const [lag] = cluster.lags
+  const clock = own.toSorted((a, b) => Math.abs(b.clockAheadMs) - Math.abs(a.clockAheadMs))[0]
+  return (
+    <dl class="gauges">
+      <div>
+        <dt>Fullest disk</dt>
+        <dd>
+          {fullest === undefined ? (
+            '–'
+          ) : (
+            <>
+              <b>{Math.round(usedOf(fullest) * 100)} %</b> {fullest.nodeId},{' '}
+              {bytesText(fullest.diskFreeBytes)} free
+              <Meter share={usedOf(fullest)} label={`Disk of ${fullest.nodeId}`} />
+            </>
+          )}
+        </dd>
+      </div>
+      <div>
+        <dt>Largest consumer lag</dt>
+        <dd>
+          {lag === undefined || lag.records === 0 ? (
+            'None'
+          ) : (
+            <a href={`#/streams/${encodeURIComponent(lag.stream)}`}>
+              <b>{countText(lag.records)}</b> offsets, {lag.group} on {lag.stream}
+            </a>
+          )}
+        </dd>
+      </div>
+      <div>
+        <dt>Clocks</dt>
+        <dd>
+          {clock === undefined ? '–' : `Within ${durationOrMs(Math.abs(clock.clockAheadMs))} of cluster time`}
+        </dd>
+      </div>
+      {cluster.backup !== null && (
+        <div>
+          <dt>Latest complete backup</dt>
+          <dd>
+            {cluster.backup.completeMs === null
+              ? 'None yet'
+              : `${durationText(Math.max(0, cluster.timeMs - cluster.backup.completeMs))} ago`}
+          </dd>
+        </div>
+      )}
+    </dl>
   )
 }
 
 const durationOrMs = (ms: number) => (ms < 1_000 ? `${Math.max(1, ms)} ms` : durationText(ms))
 
-/** What moves, how long it takes, and a button that stops it. */
-function Moves({ picture: { cluster } }: { readonly picture: Picture }) {
+/** The progress of rebalancing, with a button to pause or resume it. */
+function Moves({ overview: { cluster } }: { readonly overview: Overview }) {
   const { state, movesDone, movesTotal, bytesPerSecond, etaSeconds, blockedBy } = cluster.rebalance
   const isPaused = state === 'paused'
   const [turn, problem] = useAction(() =>
@@ -137,24 +203,29 @@ function Moves({ picture: { cluster } }: { readonly picture: Picture }) {
     paused:
       movesTotal > movesDone
         ? `Paused with ${amount(movesTotal - movesDone, 'replica')} to move.`
-        : 'Paused: nothing would move now.',
+        : 'Paused, with nothing to move.',
     blocked: `Blocked: ${blockedBy ?? ''}.`,
   }[state]
   return (
     <div class={`moves ${state}`}>
       <h2>Rebalancing</h2>
       <p>{what}</p>
-      {movesTotal > 0 && <progress max={movesTotal} value={movesDone} aria-label="Replicas moved" />}
+      <progress
+        max={Math.max(1, movesTotal)}
+        value={movesDone}
+        aria-label="Replicas moved"
+        hidden={movesTotal === 0}
+      />
       <button type="button" onClick={turn}>
         {isPaused ? 'Resume' : 'Pause'}
       </button>
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
     </div>
   )
 }
 
-/** Where one key or a few take most of the work, another node would not help. */
-function Busiest({ picture: { cluster, shards, heat } }: { readonly picture: Picture }) {
+/** Reveals hot keys, which adding a node would not relieve. */
+function Busiest({ overview: { cluster, shards, heat } }: { readonly overview: Overview }) {
   const rates = new Float32Array(slotCount)
   addHeat(heat, rates)
   const busiest = shards
@@ -168,7 +239,7 @@ function Busiest({ picture: { cluster, shards, heat } }: { readonly picture: Pic
   if (busiest.length === 0) return null
   return (
     <table class="busiest">
-      <Heads heads={['Busiest shards', ['Ops/s', 'number'], ['', 'share-cell', 'Compared'], 'Leader']} />
+      <Heads heads={['Busiest shards', ['Ops/s', 'number'], ['', 'share-cell', 'Relative load'], 'Leader']} />
       <tbody>
         {busiest.map(({ shard, leader, rate }) => (
           <tr key={shard}>
@@ -180,7 +251,7 @@ function Busiest({ picture: { cluster, shards, heat } }: { readonly picture: Pic
               <i class="share" style={{ width: `${(100 * rate) / busiest[0]!.rate}%` }} />
             </td>
             <td>
-              <NodeName nodes={cluster.nodes} name={cluster.nodes[leader]?.nodeId ?? null} />
+              {leader < 0 ? '–' : <NodeName nodes={cluster.nodes} name={cluster.nodes[leader]!.nodeId} />}
             </td>
           </tr>
         ))}
@@ -189,7 +260,7 @@ function Busiest({ picture: { cluster, shards, heat } }: { readonly picture: Pic
   )
 }
 
-export function Nodes({ picture: { cluster } }: { readonly picture: Picture }) {
+export function Nodes({ overview: { cluster } }: { readonly overview: Overview }) {
   return (
     <div class="scroll">
       <table class="nodes">
@@ -198,6 +269,8 @@ export function Nodes({ picture: { cluster } }: { readonly picture: Picture }) {
             'Node',
             'State',
             ['Leads', 'number'],
+            ['Keys', 'number'],
+            ['Data', 'number'],
             ['Ops/s', 'number'],
             ['CPU', 'number'],
             ['Memory', 'number'],
@@ -212,12 +285,13 @@ export function Nodes({ picture: { cluster } }: { readonly picture: Picture }) {
                   <NodeName nodes={cluster.nodes} name={nodeId} />
                 </th>
                 <td class={node.isDown ? 'bad' : ''}>
-                  {node.isDown ? `silent ${durationText(node.silentMs)}` : state === 'alive' ? 'up' : state}
+                  {node.isDown ? 'down' : state === 'alive' ? 'up' : state}
                 </td>
                 <td class="number">
                   {leaders}
                   <small> of {replicas}</small>
                 </td>
+                <SizeCells size={own?.size ?? null} />
                 <td class="number">{own === null ? '–' : countText(own.operations)}</td>
                 <td class="number">{own === null ? '–' : `${Math.round(own.cpu * 100)} %`}</td>
                 <td class="number">{own === null ? '–' : bytesText(own.memoryBytes)}</td>

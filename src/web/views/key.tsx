@@ -1,23 +1,25 @@
-/** One key: what it holds, how long it stays, where it is. Texts can be edited; all else by a command. */
-import { useState } from 'preact/hooks'
+/** One key: its value, expiry and location. Strings can be edited directly, and other types with a command. */
+import { useMemo, useState } from 'preact/hooks'
 import type { JsonBytes } from '../../api/json/bytes.ts'
 import { slotOf } from '../../api/slot.ts'
 import { amount } from '../../lib/plural.ts'
 import { type Reply, run } from '../api.ts'
-import { durationText } from '../format.ts'
+import { bytesText, durationText } from '../format.ts'
 import { useLive } from '../live.ts'
-import { Facts, Form, Heads, Trouble, useAction, useLoaded } from '../parts.tsx'
+import { ErrorMessage, Facts, Form, Heads, useAction, useLoaded } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
 
 const itemsMax = 200
-/** Longer texts are shown by their beginning, and not edited here. */
+/** The assumed editor width, for browsers that cannot size it to its content. */
+const columns = 100
+/** Longer strings are read-only, and are loaded completely only on request. */
 const editableBytes = 64 * 1024
 
 interface Content {
   readonly type: string
   readonly ttlMs: number
   readonly size: number
-  /** Of texts. */
+  /** Null unless the key is a string. */
   readonly value: JsonBytes | null
   readonly revision: string
   readonly rows: readonly (readonly JsonBytes[])[]
@@ -43,7 +45,7 @@ const scans: Readonly<
   },
 }
 
-async function load(key: JsonBytes, signal: AbortSignal): Promise<Content> {
+async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal): Promise<Content> {
   const [type, ttl] = await Promise.all([run(['TYPE', key], signal), run(['PTTL', key], signal)])
   const common = {
     type: textOf(type.reply as JsonBytes),
@@ -59,7 +61,7 @@ async function load(key: JsonBytes, signal: AbortSignal): Promise<Content> {
   const rest = { heads: [], rows: [] }
   if (common.type !== 'string') return { ...common, ...rest, size: 0 }
   const size = Number((await run(['STRLEN', key], signal)).reply)
-  if (size > editableBytes) {
+  if (size > editableBytes && !isWholeWanted) {
     const start = await run(['GETRANGE', key, '0', String(editableBytes - 1)], signal)
     return { ...common, ...rest, size, value: start.reply as JsonBytes }
   }
@@ -80,9 +82,9 @@ export function KeyView({
   onChange,
 }: {
   readonly name: JsonBytes
-  /** For a new key. */
+  /** The initial name for a new key. */
   readonly suggested: string
-  /** A key came or went. */
+  /** Called after a key is created or deleted. */
   readonly onChange: () => void
 }) {
   if (name === '') return <NewKey suggested={suggested} onChange={onChange} />
@@ -90,7 +92,12 @@ export function KeyView({
 }
 
 function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onChange: () => void }) {
-  const { value: content, problem, reload } = useLoaded(textOf(name), signal => load(name, signal))
+  const [isWholeWanted, setWholeWanted] = useState(false)
+  const {
+    value: content,
+    problem,
+    reload,
+  } = useLoaded(`${isWholeWanted} ${textOf(name)}`, signal => load(name, isWholeWanted, signal))
   const back = (
     <a class="back" href="#/keys">
       All keys
@@ -102,9 +109,9 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
         {back}
         <h2 class="user-text">{textOf(name)}</h2>
         {problem !== null ? (
-          <Trouble problem={problem} />
+          <ErrorMessage problem={problem} />
         ) : (
-          <p>{content === null ? 'Reading …' : 'There is no such key.'}</p>
+          <p>{content === null ? 'Loading…' : 'There is no such key.'}</p>
         )}
       </>
     )
@@ -121,10 +128,18 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
             type === 'string' ? amount(size, 'byte') : amount(size, heads[0]?.toLowerCase() ?? 'item'),
           ],
           ['Expires', ttlMs < 0 ? 'never' : `in ${durationText(ttlMs)}`],
-          ['Place', <Place name={name} />],
+          ['Location', <Location name={name} />],
         ]}
       />
       {value !== null && <Text key={content.revision} name={name} content={content} onSaved={reload} />}
+      {size > editableBytes && value !== null && !isWholeWanted && (
+        <p class="actions">
+          <button type="button" onClick={() => setWholeWanted(true)}>
+            Show the whole value
+          </button>
+          <span class="caption">Only the first {bytesText(editableBytes)} are shown.</span>
+        </p>
+      )}
       {heads.length > 0 && (
         <div class="scroll">
           <table class="wide">
@@ -134,7 +149,7 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
                 <tr key={i}>
                   {row.map((each, column) => (
                     <td key={column} class="user-text">
-                      {textOf(each)}
+                      {readable(textOf(each))}
                     </td>
                   ))}
                 </tr>
@@ -143,7 +158,7 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
           </table>
           {size > rows.length && (
             <p class="caption">
-              The first {rows.length} of {size}.
+              Showing the first {rows.length} of {size}.
             </p>
           )}
         </div>
@@ -154,15 +169,15 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
   )
 }
 
-function Place({ name }: { readonly name: JsonBytes }) {
-  const { picture } = useLive()
+function Location({ name }: { readonly name: JsonBytes }) {
+  const { overview } = useLive()
   const bytes =
     typeof name === 'string'
       ? new TextEncoder().encode(name)
       : Uint8Array.from(atob(name.base64), each => each.charCodeAt(0))
   const slot = slotOf(bytes)
-  if (picture === null || picture.shards.length === 0) return <>slot {slot}</>
-  const shard = Math.floor((slot * picture.shards.length) / 16_384)
+  if (overview === null || overview.shards.length === 0) return <>slot {slot}</>
+  const shard = Math.floor((slot * overview.shards.length) / 16_384)
   return (
     <>
       slot {slot}, <a href={`#/shards/${shard}`}>shard {shard}</a>
@@ -170,7 +185,7 @@ function Place({ name }: { readonly name: JsonBytes }) {
   )
 }
 
-/** Saved only over what was read, so that nobody else's change is lost; its time to live stays. */
+/** Saves only if the revision is unchanged, so that a concurrent write is not lost. The expiry is kept. */
 function Text({
   name,
   content,
@@ -183,33 +198,41 @@ function Text({
   const { value, size, revision } = content
   const isText = typeof value === 'string'
   const [draft, setDraft] = useState(textOf(value!))
+  const [isEditing, setEditing] = useState(false)
+  const formatted = useMemo(() => readable(textOf(value!)), [value])
   const [save, problem] = useAction(async () => {
     const { type, reply } = await run(['SET', name, draft, 'KEEPTTL', 'IFREV', revision])
     if (type === 'nil' || reply === false)
-      throw new Error('Somebody else has changed this key meanwhile. Reload it first.')
+      throw new Error('Another client has changed this key. Reload it before saving.')
     onSaved()
   })
-  const isWhole = size <= editableBytes
-  if (!isText || !isWhole)
+  const isEditable = isText && size <= editableBytes
+  // JSON is formatted for reading only. The editor always holds the stored text.
+  if (!isEditable || (formatted !== value && !isEditing))
     return (
-      <>
-        <pre class="user-text">{readable(textOf(value!))}</pre>
-        <p class="caption">
-          {isWhole ? 'These bytes are no text, so they are shown as base64.' : 'This is only the beginning.'}
-        </p>
-      </>
+      <div class="editor">
+        <pre class="user-text stored">{formatted}</pre>
+        {!isText && <p class="caption">These bytes are not valid UTF-8, so they are shown as base64.</p>}
+        {isEditable && (
+          <p class="actions">
+            <button type="button" onClick={() => setEditing(true)}>
+              Edit
+            </button>
+          </p>
+        )}
+      </div>
     )
   const isChanged = draft !== value
   return (
     <div class="editor">
       <textarea
         aria-label="Value"
-        rows={Math.min(24, Math.max(3, draft.split('\n').length + 1))}
+        rows={draft.split('\n').reduce((rows, line) => rows + Math.ceil((line.length + 1) / columns), 2)}
         spellcheck={false}
         value={draft}
         onInput={event => setDraft(event.currentTarget.value)}
       />
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
       <p class="actions">
         <button type="button" class="primary" disabled={!isChanged} onClick={save}>
           Save
@@ -230,7 +253,7 @@ const examples: Readonly<Record<string, string>> = {
   string: 'EXPIRE KEY 3600',
 }
 
-/** Any command, as in the terminal's prompt. */
+/** Runs any command, like the CLI prompt. */
 function CommandLine({
   name,
   type,
@@ -242,10 +265,10 @@ function CommandLine({
 }) {
   const quoted = typeof name === 'string' ? (/^[\w:.{}/-]+$/.test(name) ? name : JSON.stringify(name)) : 'KEY'
   const [line, setLine] = useState('')
-  const [answer, setAnswer] = useState('')
+  const [result, setResult] = useState('')
   const [send, problem] = useAction(async () => {
     const { reply } = await run(line)
-    setAnswer(typeof reply === 'string' ? reply : JSON.stringify(reply, null, 2))
+    setResult(typeof reply === 'string' ? reply : JSON.stringify(reply, null, 2))
     onDone()
   })
   return (
@@ -260,8 +283,8 @@ function CommandLine({
       <button type="submit" disabled={line.trim() === ''}>
         Run
       </button>
-      {problem !== null && <Trouble problem={problem} />}
-      {answer !== '' && problem === null && <pre class="user-text">{answer}</pre>}
+      {problem !== null && <ErrorMessage problem={problem} />}
+      {result !== '' && problem === null && <pre class="user-text">{result}</pre>}
     </Form>
   )
 }
@@ -277,12 +300,12 @@ function Delete({ name, onDone }: { readonly name: JsonBytes; readonly onDone: (
     <div class="delete">
       {isSure ? (
         <>
-          <span>It can’t be brought back.</span>
+          <span>This cannot be undone.</span>
           <button type="button" class="danger" onClick={remove}>
-            Delete for good
+            Delete permanently
           </button>
           <button type="button" onClick={() => setSure(false)}>
-            Keep it
+            Cancel
           </button>
         </>
       ) : (
@@ -290,7 +313,7 @@ function Delete({ name, onDone }: { readonly name: JsonBytes; readonly onDone: (
           Delete this key
         </button>
       )}
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
     </div>
   )
 }
@@ -301,14 +324,14 @@ function NewKey({ suggested, onChange }: { readonly suggested: string; readonly 
   const [save, problem] = useAction(async () => {
     const { type, reply } = await run(['SET', key, value, 'NX'])
     if (type === 'nil' || reply === false)
-      throw new Error('There is a key of this name already: choose it in the list.')
+      throw new Error('A key with this name already exists. Select it in the list.')
     onChange()
     location.hash = `#/keys/${encodeURIComponent(key)}`
   })
   return (
     <Form class="editor" onSubmit={save}>
       <h2>New key</h2>
-      <p>Choose a key to see what it holds, or store a new one.</p>
+      <p>Select a key to see its value, or store a new one.</p>
       <input
         aria-label="Name"
         class="code"
@@ -324,7 +347,7 @@ function NewKey({ suggested, onChange }: { readonly suggested: string; readonly 
         value={value}
         onInput={event => setValue(event.currentTarget.value)}
       />
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
       <p class="actions">
         <button type="submit" class="primary" disabled={key === ''}>
           Store

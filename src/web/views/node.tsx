@@ -1,14 +1,14 @@
-/** One node: how it is, and what it holds. */
-import type { Picture } from '../../api/json/cluster-view.ts'
+/** One node: its state, metrics and shards. */
+import type { Overview } from '../../api/json/cluster-view.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import { Command, Facts, Meter } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
 
-export function NodeView({ name, picture }: { readonly name: string; readonly picture: Picture }) {
+export function NodeView({ name, overview }: { readonly name: string; readonly overview: Overview }) {
   const theme = useTheme()
-  const { nodes, nodeId: asked, metaLeader } = picture.cluster
-  const place = nodes.findIndex(({ nodeId }) => nodeId === name)
-  const node = nodes[place]
+  const { nodes, nodeId: connected, metaLeader } = overview.cluster
+  const index = nodes.findIndex(({ nodeId }) => nodeId === name)
+  const node = nodes[index]
   if (node === undefined)
     return (
       <div class="statement warning">
@@ -20,42 +20,44 @@ export function NodeView({ name, picture }: { readonly name: string; readonly pi
     )
   const { own, clientAddress, address, zone, state, silentMs, leaders, replicas } = node
   const used = own === null ? 0 : 1 - own.diskFreeBytes / Math.max(1, own.diskTotalBytes)
-  const color = theme.nodeColor(place)
+  const color = theme.nodeColor(index)
   return (
     <>
       <div class={`statement ${node.isDown ? 'bad' : 'good'}`}>
         <h1>
           {name}{' '}
           {node.isDown
-            ? `has been silent for ${durationText(silentMs)}`
+            ? `is down (last contact ${durationText(silentMs)} ago)`
             : state === 'alive'
               ? 'is up'
               : `is ${state}`}
           .
         </h1>
         <p>
-          Leads {leaders} of the {replicas} shards that it holds
+          It leads {leaders} of its {replicas} shards
           {metaLeader === name ? ', and the meta shard' : ''}.
-          {name !== asked && !node.isDown && clientAddress !== '' && (
+          {name !== connected && !node.isDown && clientAddress !== '' && (
             <>
               {' '}
-              <a href={`${location.protocol}//${clientAddress}/`}>Its own page</a>
+              <a href={`${location.protocol}//${clientAddress}/`}>Open its web UI</a>
             </>
           )}
         </p>
       </div>
       <Facts
         facts={[
-          ['Clients', clientAddress || '–'],
-          ['Other nodes', address],
+          ['Client address', clientAddress || '–'],
+          ['Peer address', address],
           ['Zone', zone || '–'],
           ...(own === null
             ? []
             : ([
+                ['Keys', own.size?.[0].toLocaleString('en') ?? '–'],
+                ['Data', own.size === null ? '–' : bytesText(own.size[1])],
                 ['Operations', `${countText(own.operations)}/s`],
-                ['Processor', `${Math.round(own.cpu * 100)} % of a core`],
+                ['CPU', `${Math.round(own.cpu * 100)} % of a core`],
                 ['Memory', bytesText(own.memoryBytes)],
-                ['Running for', durationText(own.uptimeSeconds * 1_000)],
+                ['Uptime', durationText(own.uptimeSeconds * 1_000)],
                 [
                   'Disk',
                   <>
@@ -67,11 +69,11 @@ export function NodeView({ name, picture }: { readonly name: string; readonly pi
               ] as const)),
         ]}
       />
-      <h2>Its shards</h2>
+      <h2>Shards</h2>
       <ul class="shard-grid">
-        {picture.shards.map(([leader, voters, learners], shard) => {
-          if (!voters.includes(place) && !learners.includes(place)) return null
-          const role = leader === place ? 'leads' : voters.includes(place) ? 'follows' : 'copies'
+        {overview.shards.map(([leader, voters, learners], shard) => {
+          if (!voters.includes(index) && !learners.includes(index)) return null
+          const role = leader === index ? 'leader' : voters.includes(index) ? 'follower' : 'learner'
           return (
             <li key={shard}>
               <a
@@ -86,12 +88,12 @@ export function NodeView({ name, picture }: { readonly name: string; readonly pi
           )
         })}
       </ul>
-      <p class="caption">Filled: it leads. Outlined: it follows. Dashed: it is being copied.</p>
-      <h2>To take it out</h2>
+      <p class="caption">Filled: leader. Outlined: follower. Dashed: learner.</p>
+      <h2>Remove this node</h2>
       <p>
         {node.isDown
-          ? 'Give it up, if its disk or machine is lost, and have its replicas rebuilt: '
-          : 'Its replicas move to the others first: '}
+          ? 'If its data is lost, rebuild its replicas on another node: '
+          : 'This moves its replicas to the other nodes first: '}
         <Command words={node.isDown ? ['replace', name, 'NEW-NODE'] : ['leave', name]} />
       </p>
     </>

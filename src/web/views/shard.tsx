@@ -1,28 +1,30 @@
-/** One shard: who has it, and which of its slots are busy. */
+/** One shard: its replicas, its size, and the load on its slots. */
 
+import { isAvailable } from '../../api/health/availability.ts'
 import { addHeat, heatLevel } from '../../api/heat.ts'
-import type { Picture } from '../../api/json/cluster-view.ts'
+import type { Overview } from '../../api/json/cluster-view.ts'
 import { slotCount, slotsOfShard } from '../../api/slot.ts'
-import { countText } from '../format.ts'
+import { bytesText, countText, leaderlessText } from '../format.ts'
 import { Command, Facts, NodeName } from '../parts.tsx'
 import { useTheme } from '../theme.ts'
 
 const hottestMax = 5
 
-export function ShardView({ shard, picture }: { readonly shard: number; readonly picture: Picture }) {
+export function ShardView({ shard, overview }: { readonly shard: number; readonly overview: Overview }) {
   const theme = useTheme()
-  const { shards, cluster, heat } = picture
+  const { shards, cluster, heat, sizes } = overview
   const row = shards[shard]
   if (row === undefined)
     return (
       <div class="statement warning">
         <h1>There is no such shard</h1>
         <p>
-          They go from 0 to {shards.length - 1}. <a href="#/">Back to the cluster</a>
+          Shards are numbered from 0 to {shards.length - 1}. <a href="#/">Back to the cluster</a>
         </p>
       </div>
     )
-  const [leader, voters, learners, term] = row
+  const [leader, voters, learners, term, state] = row
+  const size = sizes[shard] ?? null
   const { from, to } = slotsOfShard(shard, shards.length)
   const rates = new Float32Array(slotCount)
   addHeat(heat, rates)
@@ -33,32 +35,38 @@ export function ShardView({ shard, picture }: { readonly shard: number; readonly
     .filter(({ rate }) => rate > 0)
     .sort((a, b) => b.rate - a.rate)
     .slice(0, hottestMax)
-  const name = (place: number) => cluster.nodes[place]?.nodeId ?? null
-  const color = leader < 0 ? theme.bad : theme.nodeColor(leader)
-  const neighbour = (step: number) => (shard + step + shards.length) % shards.length
+  const name = (index: number) => cluster.nodes[index]?.nodeId ?? null
+  const color = leader < 0 ? theme.muted : theme.nodeColor(leader)
+  const neighbor = (step: number) => (shard + step + shards.length) % shards.length
   return (
     <>
-      <div class={`statement ${leader < 0 ? 'bad' : 'good'}`}>
-        <h1>{leader < 0 ? `Shard ${shard} has no leader.` : `Shard ${shard} is led by ${name(leader)}.`}</h1>
+      <div class={`statement ${isAvailable(state) ? 'good' : 'bad'}`}>
+        <h1>
+          {leader < 0
+            ? `Shard ${shard}: ${leaderlessText[state]}.`
+            : `Shard ${shard} is led by ${name(leader)}.`}
+        </h1>
         <p>
-          Slots {from} to {to - 1}. <a href={`#/shards/${neighbour(-1)}`}>Shard {neighbour(-1)}</a>{' '}
-          <a href={`#/shards/${neighbour(1)}`}>Shard {neighbour(1)}</a>
+          Slots {from} to {to - 1}. <a href={`#/shards/${neighbor(-1)}`}>Shard {neighbor(-1)}</a>{' '}
+          <a href={`#/shards/${neighbor(1)}`}>Shard {neighbor(1)}</a>
         </p>
       </div>
       <Facts
         facts={[
-          ['Leader', <NodeName nodes={cluster.nodes} name={leader < 0 ? null : name(leader)} />],
+          ['Leader', leader < 0 ? '–' : <NodeName nodes={cluster.nodes} name={name(leader)} />],
           ...voters
-            .filter(place => place !== leader)
-            .map(place => ['Follower', <NodeName nodes={cluster.nodes} name={name(place)} />] as const),
+            .filter(index => index !== leader)
+            .map(index => ['Follower', <NodeName nodes={cluster.nodes} name={name(index)} />] as const),
           ...learners.map(
-            place => ['Being copied to', <NodeName nodes={cluster.nodes} name={name(place)} />] as const,
+            index => ['Learner', <NodeName nodes={cluster.nodes} name={name(index)} />] as const,
           ),
           ['Term', String(term)],
+          ['Keys', size?.[0].toLocaleString('en') ?? '–'],
+          ['Data', size === null ? '–' : bytesText(size[1])],
           ['Load', `${countText(total)} operations/s`],
         ]}
       />
-      <h2>Its slots</h2>
+      <h2>Slots</h2>
       <div
         class="slot-grid"
         role="img"
@@ -77,10 +85,10 @@ export function ShardView({ shard, picture }: { readonly shard: number; readonly
       </div>
       <p class="caption">
         {hottest.length === 0
-          ? 'No keys of this shard are in use right now.'
+          ? 'This shard has no traffic right now.'
           : `Busiest: ${hottest.map(({ slot, rate }) => `slot ${slot} with ${countText(rate)}/s`).join(', ')}.`}
       </p>
-      <h2>To compare its replicas</h2>
+      <h2>Verify the replicas</h2>
       <p>
         <Command words={['verify', String(shard)]} />
       </p>

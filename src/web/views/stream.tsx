@@ -1,12 +1,12 @@
-/** One stream: its partitions, who reads it and how far, and its last records as they come. */
+/** One stream: its latest records, partitions and consumer groups. */
 import { useState } from 'preact/hooks'
 import type { GroupView, StreamView as View } from '../../api/json/stream-view.ts'
 import { amount } from '../../lib/plural.ts'
 import { call, get } from '../api.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
-import { Command, Form, Heads, NodeName, Trouble, useAction, useLoaded } from '../parts.tsx'
-import { keptText } from './streams.tsx'
+import { Command, ErrorMessage, Form, Heads, NodeName, useAction, useLoaded } from '../parts.tsx'
+import { retentionText } from './streams.tsx'
 import { Tail } from './tail.tsx'
 
 const everyMs = 1_000
@@ -18,21 +18,22 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
     return (
       <>
         <h1>{name}</h1>
-        {problem === null ? <p class="waiting">Asking for the stream …</p> : <Trouble problem={problem} />}
+        {problem === null ? <p class="waiting">Loading…</p> : <ErrorMessage problem={problem} />}
       </>
     )
-  const { parts, groups, records, bytes, retentionMs, retentionBytes } = stream
-  const most = Math.max(1, ...parts.map(({ start, end }) => end - start))
+  const { parts, groups, records, bytes, retentionMs, retentionBytes, isCompacted } = stream
+  const most = Math.max(1, ...parts.map(part => part.records))
   return (
     <>
       <h1>{name}</h1>
       <p class="lead">
         {records === null
-          ? 'Not all partitions answer'
+          ? 'Some partitions are not responding'
           : `${amount(records, 'record')} in ${amount(parts.length, 'partition')}`}
-        {bytes === null ? '' : `, ${bytesText(bytes)}`}, kept {keptText(retentionMs, retentionBytes)}.
+        {bytes === null ? '' : `, ${bytesText(bytes)}`}
+        {isCompacted && ', compacted'}. Retention: {retentionText(retentionMs, retentionBytes)}.
       </p>
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
       <Tail name={name} parts={parts} />
       <Append name={name} onDone={reload} />
       <h2>Partitions</h2>
@@ -43,27 +44,27 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
               ['Partition', 'number'],
               'Leader',
               ['Records', 'number'],
-              ['', 'share-cell', 'Share of the largest'],
-              ['First', 'number'],
-              ['Next', 'number'],
+              ['', 'share-cell', 'Relative size'],
+              ['First offset', 'number'],
+              ['Next offset', 'number'],
               ['Size', 'number'],
               'Last record',
             ]}
           />
           <tbody>
-            {parts.map(({ partition, shard, leader, start, end, bytes, lastMs, error }) => (
+            {parts.map(({ partition, shard, leader, start, end, records, bytes, lastMs, error }) => (
               <tr key={partition}>
                 <th scope="row" class="number">
                   <a href={`#/shards/${shard}`}>{partition}</a>
                 </th>
                 <td>
-                  <NodeName nodes={live.picture?.cluster.nodes ?? []} name={leader} />
+                  <NodeName nodes={live.overview?.cluster.nodes ?? []} name={leader} />
                 </td>
                 {error === null ? (
                   <>
-                    <td class="number">{countText(end - start)}</td>
+                    <td class="number">{countText(records)}</td>
                     <td class="share-cell">
-                      <i class="share" style={{ width: `${(100 * (end - start)) / most}%` }} />
+                      <i class="share" style={{ width: `${(100 * records) / most}%` }} />
                     </td>
                     <td class="number">{start}</td>
                     <td class="number">{end}</td>
@@ -82,41 +83,47 @@ export function StreamView({ name, live }: { readonly name: string; readonly liv
       </div>
       <h2>Consumer groups</h2>
       {groups === null ? (
-        <p>Who reads this stream is not known: a leader is missing, or you may not see it.</p>
+        <p>The consumer groups cannot be shown. Their shard has no leader, or you do not have access.</p>
       ) : groups.length === 0 ? (
         <p>
-          Nobody reads {name} in a group. This does:{' '}
+          No consumer group reads {name}. To start one, run:{' '}
           <Command words={['consume', name, '--group', 'NAME', '--follow']} />
         </p>
       ) : (
-        groups.map(group => <Group key={group.name} group={group} />)
+        groups.map(group => <Group key={group.name} group={group} unit={isCompacted ? 'offset' : 'record'} />)
       )}
     </>
   )
 }
 
-function Group({ group: { name, state, members, parts } }: { readonly group: GroupView }) {
+function Group({
+  group: { name, state, members, parts },
+  unit,
+}: {
+  readonly group: GroupView
+  readonly unit: string
+}) {
   const lag = parts.reduce((sum, part) => sum + part.lag, 0)
   const most = Math.max(1, ...parts.map(part => part.lag))
   return (
     <section class="group">
       <h3>{name}</h3>
       <p>
-        {lag === 0 ? 'Has read everything' : `${amount(lag, 'record')} behind`}, {amount(members, 'member')}
-        {state === 'moving' ? ', partitions change hands' : ''}.
+        {lag === 0 ? 'Caught up' : `${amount(lag, unit)} behind`}, {amount(members, 'member')}
+        {state === 'moving' ? ', reassigning partitions' : ''}.
       </p>
       <ol class="lags" start={0}>
         {parts.map(({ lag, member }, partition) => (
           <li
             key={partition}
             class={member === null ? 'free' : ''}
-            title={member === null ? 'Nobody reads it' : `Read by ${member}`}
+            title={member === null ? 'Not assigned' : `Read by ${member}`}
           >
             <span class="column">
               <i style={{ height: `${(100 * lag) / most}%` }} />
             </span>
             <small>{partition}</small>
-            <span class="unseen">: {amount(lag, 'record')} behind</span>
+            <span class="unseen">: {amount(lag, unit)} behind</span>
           </li>
         ))}
       </ol>
@@ -147,15 +154,15 @@ function Append({ name, onDone }: { readonly name: string; readonly onDone: () =
       />
       <input
         class="short"
-        aria-label="Key of the record"
-        placeholder="Key, if any"
+        aria-label="Record key"
+        placeholder="Key (optional)"
         value={key}
         onInput={event => setKey(event.currentTarget.value)}
       />
       <button type="submit" disabled={value === ''}>
         Append
       </button>
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
     </Form>
   )
 }

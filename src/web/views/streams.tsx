@@ -1,9 +1,9 @@
-/** All streams, with who is furthest behind. */
+/** The list of streams, each with its largest consumer lag. */
 import type { StreamSummary } from '../../api/json/stream-view.ts'
 import { get } from '../api.ts'
 import { bytesText, countText, durationText } from '../format.ts'
 import type { Live } from '../live.ts'
-import { Command, Heads, Trouble, useLoaded } from '../parts.tsx'
+import { Command, ErrorMessage, Heads, useLoaded } from '../parts.tsx'
 
 const everyMs = 3_000
 
@@ -13,16 +13,16 @@ export function StreamsView({ live }: { readonly live: Live }) {
     signal => get<StreamSummary[]>('/page/streams', signal),
     everyMs,
   )
-  const lags = live.picture?.cluster.lags ?? []
+  const lags = live.overview?.cluster.lags ?? []
   return (
     <>
       <h1>Streams</h1>
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
       {streams === null ? (
-        problem === null && <p class="waiting">Asking for the streams …</p>
+        problem === null && <p class="waiting">Loading…</p>
       ) : streams.length === 0 ? (
         <div class="empty">
-          <p>There is no stream yet. Make one and append some records:</p>
+          <p>There are no streams yet. Create one and append some records:</p>
           <p>
             <Command words={['stream', 'create', 'orders', '--partitions', '8']} />
           </p>
@@ -39,8 +39,8 @@ export function StreamsView({ live }: { readonly live: Live }) {
                 ['Partitions', 'number'],
                 ['Records', 'number'],
                 ['Size', 'number'],
-                'Kept',
-                'Furthest behind',
+                'Retention',
+                'Largest lag',
               ]}
             />
             <tbody>
@@ -54,7 +54,7 @@ export function StreamsView({ live }: { readonly live: Live }) {
                     <td class="number">{partitions}</td>
                     <td class="number">{records === null ? '–' : countText(records)}</td>
                     <td class="number">{bytes === null ? '–' : bytesText(bytes)}</td>
-                    <td>{keptText(retentionMs, retentionBytes)}</td>
+                    <td>{retentionText(retentionMs, retentionBytes)}</td>
                     <td>{lag === undefined ? '–' : `${lag.group}: ${countText(lag.records)}`}</td>
                   </tr>
                 )
@@ -67,10 +67,10 @@ export function StreamsView({ live }: { readonly live: Live }) {
   )
 }
 
-export function keptText(retentionMs: number | null, retentionBytes: number | null): string {
+export function retentionText(retentionMs: number | null, retentionBytes: number | null): string {
   const limits = [
     ...(retentionMs === null ? [] : [durationText(retentionMs)]),
-    ...(retentionBytes === null ? [] : [`${bytesText(retentionBytes)} a partition`]),
+    ...(retentionBytes === null ? [] : [`${bytesText(retentionBytes)} per partition`]),
   ]
-  return limits.length === 0 ? 'for ever' : limits.join(', ')
+  return limits.length === 0 ? 'unlimited' : limits.join(', ')
 }

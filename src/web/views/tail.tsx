@@ -1,13 +1,13 @@
 /**
- * The last records of a stream as they come. Where more come than anybody can read, it shows the last ones of each second
- * and says how many it left out: a busy stream must not flood the browser.
+ * The live tail of a stream. For a busy stream it shows only the latest records of each second and reports how many offsets
+ * it skipped, so that the browser is not flooded.
  */
 import { useEffect, useRef, useState } from 'preact/hooks'
 import type { JsonBytes } from '../../api/json/bytes.ts'
 import type { StreamView } from '../../api/json/stream-view.ts'
 import { amount } from '../../lib/plural.ts'
 import { call, type Problem, problemOf } from '../api.ts'
-import { Trouble } from '../parts.tsx'
+import { ErrorMessage } from '../parts.tsx'
 import { readable, textOf } from '../text.ts'
 
 interface ShownRecord {
@@ -19,7 +19,7 @@ interface ShownRecord {
   readonly headers?: Readonly<Record<string, unknown>>
 }
 
-/** Of a partition, at a time. */
+/** The most offsets read per partition and update. */
 const recordsAtOnce = 20
 const shownMax = 100
 const shortChars = 400
@@ -29,7 +29,7 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
   const [skipped, setSkipped] = useState(0)
   const [isPaused, setPaused] = useState(false)
   const [problem, setProblem] = useState<Problem | null>(null)
-  /** By partition the offset that comes next. */
+  /** The next offset to read in each partition. */
   const next = useRef(new Map<number, number>())
   const isReading = useRef(false)
 
@@ -46,7 +46,7 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
       count += end - from
     }
     if (cursor.length === 0) return
-    // Partitions that are left out of a cursor begin at their ends.
+    // Partitions without new records start at their end.
     const all = parts.map(
       ({ partition, end }) => cursor.find(each => each.startsWith(`${partition}:`)) ?? `${partition}:${end}`,
     )
@@ -65,7 +65,7 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
   }
 
   useEffect(() => {
-    // What is refused is refused the next time, too, and each time it is logged.
+    // Stop polling after a denial: it would be denied and logged every time.
     if (isPaused || isReading.current || problem?.status === 403) return
     isReading.current = true
     read()
@@ -83,20 +83,20 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
       <header>
         <h2>Live tail</h2>
         <button type="button" aria-pressed={isPaused} onClick={() => setPaused(!isPaused)}>
-          {isPaused ? 'Go on' : 'Pause'}
+          {isPaused ? 'Resume' : 'Pause'}
         </button>
-        {skipped > 0 && <small>{amount(skipped, 'record')} of the last second left out</small>}
+        {skipped > 0 && <small>{amount(skipped, 'offset')} skipped in the last second</small>}
       </header>
-      {problem !== null && <Trouble problem={problem} />}
+      {problem !== null && <ErrorMessage problem={problem} />}
       {records.length === 0 ? (
-        <p class="waiting">No records yet: they appear here as they come.</p>
+        <p class="waiting">No recent records. New ones appear here as they arrive.</p>
       ) : (
-        // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
-        <ol tabIndex={0} aria-label="Records, the newest first">
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: the list scrolls
+        <ol tabIndex={0} aria-label="Records, newest first">
           {records.map(({ partition, offset, timestamp, key, value }) => (
             <li key={`${partition}/${offset}`}>
               <time dateTime={timestamp}>{new Date(timestamp).toLocaleTimeString('en-GB')}</time>
-              <span class="place">
+              <span class="offset">
                 {partition}/{offset}
               </span>
               <span class="key">{key === undefined ? '' : textOf(key)}</span>
@@ -110,11 +110,13 @@ export function Tail({ name, parts }: { readonly name: string; readonly parts: S
 }
 
 function Value({ text }: { readonly text: string }) {
-  if (text.length <= shortChars) return <span class="value">{text}</span>
+  const isJson = /^\s*[[{]/.test(text)
+  const [isOpen, setOpen] = useState(false)
+  if (text.length <= shortChars && !isJson) return <span class="value">{text}</span>
   return (
-    <details class="value">
-      <summary>{text.slice(0, shortChars)} …</summary>
-      <pre>{readable(text)}</pre>
+    <details class="value" onToggle={event => setOpen(event.currentTarget.open)}>
+      <summary>{text.length > shortChars ? `${text.slice(0, shortChars)}…` : text}</summary>
+      {isOpen && <pre class="user-text">{readable(text)}</pre>}
     </details>
   )
 }

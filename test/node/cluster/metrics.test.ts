@@ -9,7 +9,7 @@ import { Figures } from '../../../src/node/cluster/metrics.ts'
 function start() {
   const router = {
     durations: new Durations(),
-    failures: new Map<'unavailable', number>(),
+    failuresByCommand: new Map<string, number>(),
     slotCalls: new Uint32Array(16_384),
   }
   const register = {
@@ -20,6 +20,7 @@ function start() {
   const world = { timeMs: 1_000_500 }
   const figures = new Figures({
     ...{ nodeId: 'n1', commands, router, register: () => register },
+    host: { all: () => [] } as never,
     hash64: text => BigInt(text.length * 7_919 + text.charCodeAt(text.length - 1)) << 40n,
     peers: {
       async ask(address: string, method: string, body: string) {
@@ -49,7 +50,7 @@ describe('a node’s figures', () => {
     call('GET', 5)
     call('SET', 2, 7)
     call('GROUP.LIST', 9)
-    router.failures.set('unavailable', 1)
+    router.failuresByCommand.set('SET', 1).set('STREAM.TRIM', 4)
     second()
     const { second: last, rows, clockAheadMs, stats } = await figures.of('n1', 0)
     assert.deepEqual({ last, clockAheadMs, stats }, { last: 1_001, clockAheadMs: 3, stats: { cpu_s: 1 } })

@@ -88,6 +88,18 @@ describe('GET /metrics', () => {
     assert.equal(status, 0, `${stdout}${stderr}`)
   })
 
+  it('has the expiry of the certificate only with TLS', async () => {
+    assert.doesNotMatch(await scrape(), /^roundhouse_certificate_expiry/m)
+    const { status } = h.service
+    const plain = h.service.status()
+    h.service.status = () => ({
+      ...plain,
+      nodes: plain.nodes.map(node => ({ ...node, certificateExpiresMs: 2e12 })),
+    })
+    assert.match(await scrape(), /^roundhouse_certificate_expiry_timestamp_seconds 2000000000$/m)
+    h.service.status = status
+  })
+
   it('has all that alerts and the dashboard ask for', async () => {
     const known = new Set(families.map(({ name }) => name))
     for (const file of ['prometheus/alerts.yml', 'grafana/roundhouse.json']) {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { get } from 'node:http'
 import { after, before, describe, it } from 'node:test'
-import type { Picture } from '../../../src/api/json/cluster-view.ts'
+import type { Overview } from '../../../src/api/json/cluster-view.ts'
+import type { StreamView } from '../../../src/api/json/stream-view.ts'
 import { quantile, Seconds } from '../../../src/wire/http/page/seconds.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
@@ -40,14 +41,14 @@ describe('the page', () => {
 
   /** Messages as they come, until the connection is closed. */
   const follow = () => {
-    const messages: Partial<Picture>[] = []
+    const messages: Partial<Overview>[] = []
     const request = get(`http://${h.address}/page/events`, response => {
       let text = ''
       response.setEncoding('utf8').on('data', (part: string) => {
         text += part
         const whole = text.split('\n\n')
         text = whole.pop()!
-        messages.push(...whole.map(each => JSON.parse(each.slice(6)) as Partial<Picture>))
+        messages.push(...whole.map(each => JSON.parse(each.slice(6)) as Partial<Overview>))
       })
       response.on('error', () => {})
     })
@@ -87,7 +88,7 @@ describe('the page', () => {
     await until('each has two messages', () => readers.every(({ messages }) => messages.length >= 2))
     for (const { close } of readers) close()
     const [first, second] = readers[0]!.messages
-    assert.deepEqual(Object.keys(first!), ['cluster', 'shards', 'seconds', 'heat', 'ring'])
+    assert.deepEqual(Object.keys(first!), ['cluster', 'shards', 'seconds', 'heat', 'ring', 'sizes'])
     assert.deepEqual(first!.shards, [
       [0, [0], [], 3, 'serving'],
       [-1, [0], [], 4, 'no_leader'],
@@ -97,6 +98,15 @@ describe('the page', () => {
     // One more to tell which names the cluster has.
     assert.ok(looks <= 6, `${looks} looks for two or three messages`)
     h.service.status = status
+  })
+
+  it('counts the records of a compacted stream, not its offsets', async () => {
+    await h.call('PUT', '/streams/prices?partitions=1')
+    const { streams } = h.service
+    const { stream, partitions } = await streams.describe('prices')
+    streams.describe = async () => ({ stream, partitions: [{ ...partitions[0]!, end: 300, records: 2 }] })
+    const view = JSON.parse((await h.call('GET', '/page/streams/prices')).text) as StreamView
+    assert.deepEqual([view.records, view.parts[0]!.records], [2, 2])
   })
 
   it('pauses a rebalance by POST alone, and not for other sites', async () => {

@@ -1,13 +1,12 @@
 /**
- * `/page/events`: the cluster as it is, a message a second (json/picture.ts). It is built once for all readers, and not at
- * all while there are none. Other nodes are asked for their figures and never waited for: one that is down must not hold up
- * the picture that shows it.
+ * `/page/events`: the state of the cluster, one message per second (api/json/cluster-view.ts). A message is built once for all
+ * readers, and only while there are any. It never waits for the metrics of other nodes, so a dead node cannot delay it.
  */
 
 import { downNodes, shardState } from '../../../api/health/availability.ts'
 import { verdictOf } from '../../../api/health/verdict.ts'
 import { addHeat, packHeat } from '../../../api/heat.ts'
-import type { ClusterPart, PageNode, Picture, ShardRow } from '../../../api/json/cluster-view.ts'
+import type { ClusterPart, Overview, PageNode, ShardRow, Size } from '../../../api/json/cluster-view.ts'
 import { slotCount } from '../../../api/slot.ts'
 import type { StatusResponse } from '../../../gen/roundhouse/v1/admin.ts'
 import type { Clock } from '../../../lib/clock.ts'
@@ -18,31 +17,31 @@ import { GroupLags } from '../metrics/group-lag.ts'
 import { Seconds } from './seconds.ts'
 
 const tickMs = 1_000
-/** How long a node's own report counts. */
+/** How long a node's report is considered current. */
 const freshMs = 5_000
-/** A row may still change while nodes report theirs. */
+/** The latest rows are sent again, because some nodes report them late. */
 const settlingSeconds = 5
 const secondsMax = 300
 const lagsMax = 20
-/** Then a reader has to reconnect, and is authenticated again. */
+/** A reader must reconnect after this time, which authenticates it again. */
 const readerMsMax = 60_000
 
-/** node10 comes after node9. */
+/** Sorts node10 after node9. */
 const byName = new Intl.Collator('en', { numeric: true })
 
-type Part = keyof Picture
+type Part = keyof Overview
 
 interface Reader {
   readonly out: Outlet
   readonly sinceMs: number
-  /** It has taken all that was sent. */
+  /** The reader has accepted everything sent so far. */
   isReady: boolean
-  /** It needs all parts: it is new, or a message was left out for it. */
+  /** The reader needs all parts, because it is new or has missed a message. */
   isBehind: boolean
   readonly end: () => void
 }
 
-interface Told {
+interface Report {
   readonly figures: NodeFigures
   readonly atMs: number
   readonly cpu: number
@@ -54,13 +53,13 @@ export class Feed {
   private readonly lags: GroupLags
   private readonly readers = new Set<Reader>()
   private readonly seconds = new Seconds()
-  private readonly told = new Map<string, Told>()
+  private readonly reports = new Map<string, Report>()
   private readonly asked = new Set<string>()
   /** The last known leader of each shard. */
   private readonly leaders = new Map<number, string>()
-  /** As they were sent last. */
+  /** The parts as last sent. */
   private parts = new Map<Part, string>()
-  private madeMs = Number.NEGATIVE_INFINITY
+  private updatedMs = Number.NEGATIVE_INFINITY
   private isTicking = false
 
   constructor(service: Service, clock: Clock) {
@@ -105,12 +104,12 @@ export class Feed {
     this.clock.after(tickMs, () => this.tick())
     const nowMs = this.clock.now()
     const changed = this.update(nowMs)
-    const news = this.message(changed)
+    const changes = this.message(changed)
     let all: string | null = null
     for (const reader of [...this.readers]) {
       if (nowMs - reader.sinceMs >= readerMsMax) reader.end()
       else if (!reader.isReady) reader.isBehind = true
-      else if (!reader.isBehind) this.send(reader, news)
+      else if (!reader.isBehind) this.send(reader, changes)
       else {
         all ??= this.message([...this.parts.keys()])
         this.send(reader, all)
@@ -126,7 +125,7 @@ export class Feed {
     })
   }
 
-  /** To those that follow only the last seconds are new. */
+  /** Only a complete message carries all five minutes of `seconds`. */
   private message(parts: readonly Part[]): string {
     const isWhole = parts.length === this.parts.size
     const texts = parts.map(part => {
@@ -136,18 +135,18 @@ export class Feed {
     return `data: {${texts.join(',')}}\n\n`
   }
 
-  /** Answers what has changed. */
+  /** Returns the parts that have changed. */
   private update(nowMs: number): Part[] {
-    // There were no readers for a while: what nodes said then is outdated.
-    if (nowMs - this.madeMs > freshMs) this.parts = new Map()
-    this.madeMs = nowMs
+    // After a time without readers, the stored parts are outdated.
+    if (nowMs - this.updatedMs > freshMs) this.parts = new Map()
+    this.updatedMs = nowMs
     const found = this.service.status()
-    // Colours and places in the picture go by this order: who joined first does not matter to those who look.
+    // This order determines the colors and positions of the nodes.
     const nodes = found.nodes.toSorted((a, b) => byName.compare(a.nodeId, b.nodeId))
     const status = { ...found, nodes }
     const members = new Set(nodes.map(({ nodeId }) => nodeId))
     this.seconds.keep(members)
-    for (const node of this.told.keys()) if (!members.has(node)) this.told.delete(node)
+    for (const node of this.reports.keys()) if (!members.has(node)) this.reports.delete(node)
     for (const { nodeId, state } of nodes) if (state !== 'dead') this.ask(nodeId)
     const message = statusMessage(status)
     const next: Readonly<Record<Part, string>> = {
@@ -156,6 +155,7 @@ export class Feed {
       seconds: this.secondsText(settlingSeconds),
       heat: JSON.stringify(this.heat(nowMs)),
       ring: JSON.stringify(this.service.figures.ring()),
+      sizes: JSON.stringify(this.sizes(status, nowMs)),
     }
     const changed = (Object.keys(next) as Part[]).filter(part => next[part] !== this.parts.get(part))
     for (const part of changed) this.parts.set(part, next[part])
@@ -163,7 +163,7 @@ export class Feed {
   }
 
   private secondsText(count: number): string {
-    // Not all nodes have reported the last one yet.
+    // Not all nodes have reported the latest second yet.
     return JSON.stringify(this.seconds.rows(this.seconds.lastOf(this.service.nodeId) - 1, count))
   }
 
@@ -174,23 +174,37 @@ export class Feed {
       .of(node, this.seconds.lastOf(node))
       .then(
         figures => {
-          const before = this.told.get(node)
+          const before = this.reports.get(node)
           const atMs = this.clock.now()
           const spent = (figures.stats.cpu_s ?? 0) - (before?.figures.stats.cpu_s ?? 0)
           const cpu =
             before === undefined ? 0 : Math.max(0, (spent * 1_000) / Math.max(1, atMs - before.atMs))
-          this.told.set(node, { figures, atMs, cpu })
+          this.reports.set(node, { figures, atMs, cpu })
           this.seconds.add(node, figures.second, figures.rows)
           if (figures.rows.length > settlingSeconds) for (const reader of this.readers) reader.isBehind = true
         },
-        // It is down, or of a release without figures: the picture shows it without figures.
+        // The node is down or too old to report metrics, so it is shown without them.
         () => {},
       )
       .finally(() => this.asked.delete(node))
   }
 
+  /** Prefers the leader's replica. A learner may hold only part of the data. */
+  private sizes({ shards }: ClusterStatus, nowMs: number): (Size | null)[] {
+    const sizes = shards.map((): Size | null => null)
+    for (const [node, { figures, atMs }] of this.reports) {
+      if (nowMs - atMs >= freshMs) continue
+      for (const [index, keys, bytes] of figures.sizes ?? []) {
+        const shard = shards[index]
+        if (shard?.leader === node || (sizes[index] === null && shard?.voters.includes(node)))
+          sizes[index] = [keys, bytes]
+      }
+    }
+    return sizes
+  }
+
   private heat(nowMs: number): string {
-    const known = [...this.told.values()].filter(({ atMs }) => nowMs - atMs < freshMs)
+    const known = [...this.reports.values()].filter(({ atMs }) => nowMs - atMs < freshMs)
     const busy = known.filter(({ figures }) => figures.heat !== '')
     if (busy.length < 2) return busy[0]?.figures.heat ?? ''
     const rates = new Float32Array(slotCount)
@@ -217,7 +231,8 @@ export class Feed {
   private shardRows(status: StatusResponse): ShardRow[] {
     const down = downNodes(status)
     const indexes = new Map(status.nodes.map(({ nodeId }, i) => [nodeId, i]))
-    const indexesOf = (ids: readonly string[]) => ids.flatMap(id => indexes.get(id) ?? [])
+    const indexesOf = (ids: readonly string[]) =>
+      ids.flatMap(id => indexes.get(id) ?? []).sort((a, b) => a - b)
     return status.shards.map(shard => {
       const state = shardState(shard, down)
       if (state !== 'electing') this.leaders.set(shard.shardId, state === 'serving' ? shard.leader : '')
@@ -228,22 +243,23 @@ export class Feed {
 
   private node(node: NodeStatus, isDown: boolean, nowMs: number): PageNode {
     const { nodeId, clientAddress, address, zone, state, disk = 'ok', level, replicas, leaders } = node
-    const told = this.told.get(nodeId)
-    const isFresh = told !== undefined && nowMs - told.atMs < freshMs && !isDown
+    const report = this.reports.get(nodeId)
+    const isFresh = report !== undefined && nowMs - report.atMs < freshMs && !isDown
     return {
       ...{ nodeId, clientAddress, address, zone, state, disk, level, replicas, leaders },
       silentMs: Math.round(node.silentMs ?? 0),
       isDown,
-      own: isFresh ? ownOf(told) : null,
+      own: isFresh ? ownOf(report) : null,
     }
   }
 }
 
-function ownOf({ figures: { rows, stats, clockAheadMs }, cpu }: Told): PageNode['own'] {
+function ownOf({ figures: { rows, stats, clockAheadMs, sizes }, cpu }: Report): PageNode['own'] {
   const [reads = 0, writes = 0] = rows.at(-1) ?? []
   return {
     operations: reads + writes,
     cpu: Number(cpu.toFixed(3)),
+    size: sizes?.reduce<Size>((sum, [, keys, bytes]) => [sum[0] + keys, sum[1] + bytes], [0, 0]) ?? null,
     memoryBytes: stats.rss_bytes ?? 0,
     uptimeSeconds: Math.floor(stats.uptime_s ?? 0),
     diskFreeBytes: stats.disk_free_bytes ?? 0,

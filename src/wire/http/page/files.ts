@@ -1,6 +1,6 @@
 /**
- * The page's files, which `npm run build` writes to dist/web. Their names change with what is in them, so browsers may keep
- * them. They are read and compressed once, when somebody first asks.
+ * The static files of the web UI, which `npm run build` writes to dist/web. Their names contain a content hash, so browsers
+ * may cache them. Each is read and compressed once, on its first request.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -19,7 +19,7 @@ const types: Readonly<Record<string, string>> = {
   '.json': 'application/json',
 }
 
-/** Scripts and styles of the page's own files, and nothing else; no text can become code or markup. */
+/** Allows only the web UI's own scripts and styles, so stored text can never become code or markup. */
 const pagePolicy = [
   "default-src 'none'",
   ...["script-src 'self'", "style-src 'self'", "img-src 'self'", "connect-src 'self'"],
@@ -39,7 +39,7 @@ interface File {
 
 const files = new Map<string, Promise<File | null>>()
 
-/** `dist/web` of the package that this file is in, wherever in it a build has put it; null: it was not built. */
+/** Finds this package's `dist/web` from the source or the build. Returns null if it has not been built. */
 function findFolder(): string | null {
   for (let folder = import.meta.dirname; folder !== dirname(folder); folder = dirname(folder)) {
     const found = join(folder, 'dist', 'web')
@@ -69,7 +69,7 @@ async function fileAnswer(
   if (found === undefined) {
     found = load(name)
     files.set(name, found)
-    // What is not there now may be built later, and made-up names are not to be kept.
+    // Misses are not cached: the file may be built later, and arbitrary names must not fill the map.
     void found.then(
       file => file === null && files.delete(name),
       () => files.delete(name),
@@ -96,12 +96,15 @@ export async function pageAnswer(request: HttpRequest): Promise<HttpAnswer> {
     'referrer-policy': 'no-referrer',
     'cross-origin-opener-policy': 'same-origin',
   })
-  return found ?? text('The page is not built: run "npm run build".\n', 503)
+  return found ?? text('The web UI is not built: run "npm run build".\n', 503)
 }
 
 export async function assetAnswer(request: HttpRequest, name: string): Promise<HttpAnswer> {
   const found = /^[\w-]+(\.[\w-]+)+$/.test(name)
     ? await fileAnswer(request, name, { 'cache-control': 'private, max-age=31536000, immutable' })
     : null
-  return found ?? refusal(404, 'NO_SUCH_PATH', 'there is no such file: the page may be of another release')
+  return (
+    found ??
+    refusal(404, 'NO_SUCH_PATH', 'no such file; reload the web UI, which may be from another release')
+  )
 }

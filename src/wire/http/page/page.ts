@@ -1,11 +1,11 @@
-/** The routes behind the page at `/`. They are the page's own, and change with it. */
+/** The routes of the web UI. They are private to it and may change in any release. */
 import type { ServerOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
 import { assetAnswer } from './files.ts'
 import { streamPageRoutes } from './streams.ts'
 
-/** Where users who may do something without a name can log in: no other page asks them to. */
+/** Prompts for credentials. No other route does so if anonymous callers have some rights. */
 export const loginPath = '/login'
 
 export function pageRoutes(options: ServerOptions): readonly Route[] {
@@ -14,22 +14,22 @@ export function pageRoutes(options: ServerOptions): readonly Route[] {
     {
       method: 'GET',
       path: '/page/events',
-      summary: 'The cluster as it is, each second',
+      summary: 'The state of the cluster, once per second',
       need: 'admin',
       serve: () => feed.answer(),
     },
     {
       method: 'GET',
-      // Not below /page: browsers send a password to all that is beside the path where they were asked for it.
+      // Not under /page, because browsers reuse credentials only within the directory that prompted for them.
       path: loginPath,
-      summary: 'The page, for who is asked for a user and a password first',
+      summary: 'Prompts for a user and password, then redirects to the web UI',
       need: 'client',
       serve: () => ({ status: 303, headers: { location: '/' } }),
     },
     {
       method: 'GET',
       path: '/page/files/:name',
-      summary: 'Files of the page',
+      summary: 'Static files of the web UI',
       need: 'client',
       serve: (request, [name]) => assetAnswer(request, name!),
     },

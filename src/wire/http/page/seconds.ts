@@ -1,16 +1,16 @@
-/** What all nodes measured, second by second: rows of the same second are added up, and latencies taken from the sum. */
+/** The per-second metrics of all nodes. Rows of the same second are added, and latencies are computed from the sum. */
 import type { SecondRow } from '../../../api/json/cluster-view.ts'
 import { durationBoundsMs } from '../../../lib/durations.ts'
 
 const secondsMax = 300
-/** Reads, writes, failures; then durations by bucket. */
+/** A row holds reads, writes and failures, followed by the latency histogram. */
 const bucketsAt = 3
 
 export class Seconds {
-  /** By node and second. */
+  /** Rows by node and second. */
   private readonly nodes = new Map<string, Map<number, readonly number[]>>()
 
-  /** `second` is that of the last row. */
+  /** `second` is the time of the last row. */
   add(node: string, second: number, rows: readonly (readonly number[])[]): void {
     const own = this.nodes.get(node) ?? new Map<number, readonly number[]>()
     this.nodes.set(node, own)
@@ -23,17 +23,17 @@ export class Seconds {
     }
   }
 
-  /** Of what is not a member any more nothing is shown. */
+  /** Discards the rows of all other nodes. */
   keep(nodes: ReadonlySet<string>): void {
     for (const node of this.nodes.keys()) if (!nodes.has(node)) this.nodes.delete(node)
   }
 
-  /** The last second that a node has reported; 0: none. */
+  /** The last second that a node has reported, or 0. */
   lastOf(node: string): number {
     return Math.max(0, ...[...(this.nodes.get(node)?.keys() ?? [])].slice(-1))
   }
 
-  /** Rows of `count` seconds up to `last`, oldest first; a second without reports is left out. */
+  /** The `count` seconds up to `last`, oldest first. Seconds without reports are omitted. */
   rows(last: number, count: number): SecondRow[] {
     const found: SecondRow[] = []
     for (let second = last - count + 1; second <= last; second++) {
@@ -51,7 +51,7 @@ export class Seconds {
   }
 }
 
-/** In ms, three digits; within its bucket a duration is taken to be as likely at any place. null: there are none. */
+/** A quantile in ms with three digits, interpolated linearly within its bucket. Null for an empty histogram. */
 export function quantile(buckets: readonly number[], share: number): number | null {
   const total = buckets.reduce((sum, each) => sum + each, 0)
   if (total === 0) return null

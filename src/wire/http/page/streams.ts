@@ -1,4 +1,4 @@
-/** What the page shows of streams. Readers of the same one within a second share an answer: ten tabs cost what one does. */
+/** The stream routes of the web UI. Identical requests within a second share one response, so extra tabs cost nothing. */
 
 import type { GroupView, StreamSummary, StreamView } from '../../../api/json/stream-view.ts'
 import type { DescribedGroup } from '../../../commands/groups/group-describe.ts'
@@ -12,7 +12,7 @@ import type { Route } from '../service.ts'
 import { nameOf } from '../streams.ts'
 
 const sharedMs = 900
-/** Partitions that an overview of all streams asks; further ones are shown without figures. */
+/** The stream list queries at most this many partitions; further streams are listed without sizes. */
 const partitionsMax = 256
 const groupsMax = 50
 
@@ -26,7 +26,7 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
       streams.list().map(async stream => {
         asked += stream.partitions
         if (asked > partitionsMax) return summaryOf(stream, null)
-        // One that was deleted just now is listed without figures, and gone at the next update.
+        // A stream that was just deleted is listed without sizes until the next update.
         return summaryOf(stream, await streams.describe(stream.name).catch(() => null))
       }),
     )
@@ -42,7 +42,7 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
     const names = listed.kind === 'list' ? listed.items.map(({ key }) => toUtf8(key!)) : []
     const groups = await Promise.all(
       names.slice(0, groupsMax).map(async name => {
-        // It may have gone meanwhile.
+        // The group may have been deleted since it was listed.
         const reply = await ask('GROUP.DESCRIBE', name).catch(() => null)
         if (reply?.kind !== 'value') return []
         return [groupView(name, JSON.parse(toUtf8(reply.value)) as DescribedGroup, stream.id, partitions)]
@@ -57,10 +57,11 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
       ...summaryOf(description.stream, description),
       parts: description.partitions.map(({ partition, shard, leader, start, end, bytes, ...each }) => ({
         ...{ partition, shard, leader, start, end, bytes },
+        records: each.records,
         lastMs: each.timestampMs,
         error: each.error,
       })),
-      // The right to read a stream is not the right to see its groups; without a leader, they are not known.
+      // Reading a stream does not imply the right to see its groups, and their shard may have no leader.
       groups: await groupsOf(description).catch(() => null),
     }
   }
@@ -69,14 +70,14 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
     {
       method: 'GET',
       path: '/page/streams',
-      summary: 'All streams, for the page',
+      summary: 'All streams, for the web UI',
       need: 'client',
       serve: async () => json(await shared.get('', list)),
     },
     {
       method: 'GET',
       path: '/page/streams/:name',
-      summary: 'A stream with its partitions and groups, for the page',
+      summary: 'A stream with its partitions and groups, for the web UI',
       need: 'client',
       serve: async (_, [part]) => {
         const name = nameOf(part!)
@@ -87,19 +88,20 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
 }
 
 function summaryOf(
-  { name, partitions, retentionMs, retentionBytes, createdMs }: StreamRecord,
+  { name, partitions, retentionMs, retentionBytes, createdMs, compactAfterMs }: StreamRecord,
   description: StreamDescription | null,
 ): StreamSummary {
   const parts = description?.partitions ?? []
   const isKnown = parts.length > 0 && parts.every(({ error }) => error === null)
   return {
     ...{ name, partitions, retentionMs, retentionBytes, createdMs },
-    records: isKnown ? parts.reduce((sum, { start, end }) => sum + end - start, 0) : null,
+    isCompacted: compactAfterMs !== undefined,
+    records: isKnown ? parts.reduce((sum, each) => sum + each.records, 0) : null,
     bytes: isKnown ? parts.reduce((sum, each) => sum + each.bytes, 0) : null,
   }
 }
 
-/** Nothing committed: all that there is lies before the group. */
+/** Without a committed offset, the lag is the whole partition. */
 function groupView(
   name: string,
   { state, members, offsets }: DescribedGroup,
@@ -109,13 +111,13 @@ function groupView(
   return {
     ...{ name, state, members: members.length },
     parts: partitions.map(({ partition, start, end }) => {
-      const isHis = ({ assigned }: DescribedGroup['members'][number]) =>
+      const isOwner = ({ assigned }: DescribedGroup['members'][number]) =>
         assigned.some(each => each.stream === stream && each.partitions.includes(partition))
       const row = offsets.find(each => each.stream === stream && each.partition === partition)
       return {
         committed: row?.offset ?? null,
         lag: Math.max(0, end - Math.max(start, row?.offset ?? 0)),
-        member: members.find(isHis)?.member ?? null,
+        member: members.find(isOwner)?.member ?? null,
       }
     }),
   }
