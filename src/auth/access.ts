@@ -1,23 +1,15 @@
-/**
- * Authentication and authorization of callers, checked by every protocol before a call runs.
- *
- *   authorization: Basic …   a user with a password; a wrong one is refused, whatever certificate comes with it
- *   a good certificate       its common name
- *   neither                  `anonymous`, who may do what the rules say of that name, and is refused without them
- *   roundhouse-peer: …       a node, which proves it by the shared secret or by its certificate
- */
+/** The users and rules of a node: checks passwords and the proofs of peers, and decides the rights of an identity. */
 import { createHmac, timingSafeEqual } from 'node:crypto'
 import { RoundhouseError } from '../errors.ts'
-import type { Connection } from '../wire/shared/connections.ts'
+import type { Caller } from './caller.ts'
 import type { Rules } from './casbin.ts'
 import type { OnAccess } from './events.ts'
 import type { Guard } from './guarded-service.ts'
 import { Passwords } from './passwords.ts'
-import { peerHeader, peerProofByCertificate } from './peer-proof.ts'
+import { peerProofByCertificate } from './peer-proof.ts'
+import { anonymous } from './principal.ts'
 import { allRights, clientRights, noRights, type Rights } from './rules/rights.ts'
 import type { PasswordHash } from './rules/users.ts'
-
-export { peerHeader }
 
 /** What the files say. */
 export interface AccessFiles {
@@ -27,12 +19,11 @@ export interface AccessFiles {
   readonly rules: Rules | null
 }
 
-/** What a connection has proved last: it sends the same with each request. */
-export interface Proved {
-  readonly header: string
-  /** With others another password may be the right one. */
-  readonly files: AccessFiles
-  readonly identity: Identity
+/** Where a connection comes from. */
+export interface Origin {
+  /** Address and port. */
+  readonly from: string
+  readonly address: string
 }
 
 export interface Identity {
@@ -49,18 +40,16 @@ function identityOf(by: Identity['by'], user: string, isAdmin = false): Identity
 }
 
 const nobody = identityOf('nothing', 'anonymous')
-const basic = /^Basic +([A-Za-z0-9+/]+={0,2}) *$/i
 
 export class AccessControl {
-  private files: AccessFiles
+  /** Replaced as a whole when a file changes. */
+  files: AccessFiles
   private readonly passwords: Passwords
   private readonly peerProof: Buffer | null
   private readonly onEvent: OnAccess
   /** Only nodes write to it; null: there is none. */
   private readonly auditStream: string | null
   private change = new AbortController()
-  /** Who connections are by their certificates. */
-  private readonly byCertificate = new WeakMap<Connection, Identity>()
 
   /** `peerProof`: what nodes show that know the secret; null: they have certificates. */
   constructor(
@@ -89,55 +78,21 @@ export class AccessControl {
     this.passwords.close()
   }
 
-  isPeer(connection: Connection, proof: string | undefined): boolean {
-    if (proof === undefined) return false
-    if (proof === peerProofByCertificate) return connection.certified?.node != null
+  isPeer(certificate: Caller | null, proof: string): boolean {
+    if (proof === peerProofByCertificate) return certificate?.node != null
     return this.peerProof !== null && timingSafeEqual(digestOf(proof), this.peerProof)
   }
 
-  /** A caller claimed to be a node without proof. */
-  refusedPeer(connection: Connection): RoundhouseError {
-    const { certified, from } = connection
-    const error = new RoundhouseError('NOT_A_PEER', { who: from, what: 'speak as a peer' })
-    const who = certified?.user ?? 'a caller without a name'
-    this.onEvent({ event: 'refusal', who, what: error.message, from })
-    return error
+  /** The identity of a caller that gives no password. */
+  connected({ from }: Origin, certificate: Caller | null): Identity {
+    if (certificate === null) return nobody
+    this.onEvent({ event: 'login', who: certificate.user, what: 'certificate', from })
+    return identityOf('certificate', certificate.user, certificate.isAdmin)
   }
 
-  /** Throws, or rejects with, UNAUTHENTICATED and OVERLOADED. */
-  identify(connection: Connection, authorization: string | undefined): Identity | Promise<Identity> {
-    if (authorization === undefined) return this.connected(connection)
-    const { proved } = connection
-    if (proved?.header === authorization && proved.files === this.files) return proved.identity
-    const text = Buffer.from(basic.exec(authorization)?.[1] ?? '', 'base64').toString()
-    const end = text.indexOf(':')
-    if (end < 0)
-      throw new RoundhouseError('UNAUTHENTICATED', { why: 'the header authorization is none of `Basic`' })
-    const { files } = this
-    const prove = (identity: Identity) => {
-      connection.proved = { header: authorization, files, identity }
-      return identity
-    }
-    const identity = this.login(connection, text.slice(0, end), text.slice(end + 1))
-    return identity instanceof Promise ? identity.then(prove) : prove(identity)
-  }
-
-  /** The caller's identity by the connection alone. */
-  connected(connection: Connection): Identity {
-    const known = this.byCertificate.get(connection)
-    if (known !== undefined) return known
-    const { certified, from } = connection
-    if (certified === null) return nobody
-    const identity = identityOf('certificate', certified.user, certified.isAdmin)
-    this.byCertificate.set(connection, identity)
-    this.onEvent({ event: 'login', who: identity.user, what: 'certificate', from })
-    return identity
-  }
-
-  /** Throws, or rejects with, UNAUTHENTICATED and OVERLOADED. */
-  login(connection: Connection, user: string, password: string): Identity | Promise<Identity> {
+  /** Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
+  login({ from, address }: Origin, user: string, password: string): Identity | Promise<Identity> {
     const settle = (isGood: boolean): Identity => {
-      const { from } = connection
       if (isGood) {
         this.onEvent({ event: 'login', who: user, what: 'password', from })
         return identityOf('password', user)
@@ -148,12 +103,12 @@ export class AccessControl {
       this.onEvent({ event: 'refusal', who, what: why, from })
       throw new RoundhouseError('UNAUTHENTICATED', { why })
     }
-    const isGood = this.passwords.check(user, password, connection.socket.remoteAddress ?? '')
+    const isGood = this.passwords.check(user, password, address)
     return isGood instanceof Promise ? isGood.then(settle) : settle(isGood)
   }
 
   guardOf(identity: Identity): Guard {
-    const who = identity.by === 'nothing' ? 'a caller without a name' : identity.user
+    const who = identity.by === 'nothing' ? anonymous : identity.user
     let known: AccessFiles | null = null
     let rights = noRights
     return {

@@ -8,7 +8,6 @@
  * Where callers are not checked (no TLS, or no CA) there is no caller, and anyone is anyone.
  */
 import type { X509Certificate } from 'node:crypto'
-import type { Metadata } from '@grpc/grpc-js'
 import { RoundhouseError } from '../errors.ts'
 import { nameOf, subjectOf, urisOf } from '../net/tls/certificates.ts'
 import { nodeOfUri, nodeUri } from '../net/tls/node-uri.ts'
@@ -22,11 +21,6 @@ export interface Caller {
   readonly node: string | null
   readonly isAdmin: boolean
 }
-
-/** By a call's metadata, which nobody but the server's gate can bind to a caller; null: callers are not checked. */
-export type CallerOf = (metadata: Metadata) => Caller | null
-
-export const authenticationDisabled: CallerOf = () => null
 
 /** Of a certificate that was verified. */
 export function callerOfCertificate(certificate: X509Certificate): Caller {

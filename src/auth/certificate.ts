@@ -9,7 +9,7 @@ export type Authentication =
   | { readonly caller: Caller; readonly error: null }
   | { readonly caller: null; readonly error: RoundhouseError }
 
-export function authenticate(socket: Socket, wallMs: number): Authentication {
+export function checkCertificate(socket: Socket, wallMs: number): Authentication {
   const why = isTls(socket) ? refusalOf(socket, wallMs) : 'the connection is none of TLS'
   return why === null
     ? { caller: callerOfCertificate((socket as TLSSocket).getPeerX509Certificate()!), error: null }

@@ -135,8 +135,14 @@ export function guardedService(service: Service, guard: Guard): Service {
     },
     heartbeat: () => denyPeer('speak as a peer'),
     readChunk: () => denyPeer('read snapshots'),
-    status: () => service.status(),
-    stats: () => service.stats(),
+    status() {
+      guard.rights()
+      return service.status()
+    },
+    stats() {
+      guard.rights()
+      return service.stats()
+    },
     isWell: () => service.isWell(),
     isServing: () => service.isServing(),
     leave: (node, ...args) => administer(`leave ${node}`, 'cluster', () => service.leave(node, ...args)),
@@ -246,7 +252,10 @@ function guardedStreams(
     change: (name, retention) =>
       administer(`change stream ${name}`, object(name), () => streams.change(name, retention)),
     delete: name => administer(`delete stream ${name}`, object(name), () => streams.delete(name)),
-    list: () => streams.list().filter(({ name }) => knows(name)),
+    list() {
+      guard.rights()
+      return streams.list().filter(({ name }) => knows(name))
+    },
     async describe(name) {
       authorizeKnown(name)
       return streams.describe(name)

@@ -6,6 +6,8 @@ import { createHmac } from 'node:crypto'
 
 export const peerHeader = 'roundhouse-peer'
 export const peerProofByCertificate = 'certificate'
+/** Proves nothing. A node without rules sends it so that it can use the connections reserved for nodes. */
+export const noPeerProof = 'none'
 
 /** The secret itself is never sent. */
 export function proofOf(secret: string): string {

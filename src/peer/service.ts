@@ -2,38 +2,23 @@
  * roundhouse.v1.Peer, the server side: frames of other nodes in, after a handshake that says who sends them; questions
  * answered. A frame that can't be read ends its stream with a reason and nothing else.
  */
-import {
-  Metadata,
-  type MethodDefinition,
-  type ServerReadableStream,
-  type ServerUnaryCall,
-  type sendUnaryData,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js'
-import { type CallerOf, requireIdentity } from '../auth/caller.ts'
+import { requireIdentity } from '../auth/caller.ts'
+import type { Principal } from '../auth/principal.ts'
 import { RoundhouseError } from '../errors.ts'
 import { AskRequest, AskResponse, PeerService as Contract } from '../gen/roundhouse/v1/peer.ts'
 import type { Clock } from '../lib/clock.ts'
 import { decodeMessage, encodeMessage } from '../net/grpc/proto-io.ts'
+import type { Respond, ServerCall, ServerMethod } from '../net/grpc/server-call.ts'
 import type { GrpcStatus } from '../net/grpc/status.ts'
-import type { PeerService } from '../node/ports.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeFrame, identityOf, readHandshake } from './frames.ts'
 
-const raw = (bytes: Buffer) => bytes
-
-/** Bytes in and out: what is broken in them is ours to answer. */
-function rawMethod(method: { path: string; requestStream: boolean; responseStream: boolean }) {
-  const { path, requestStream, responseStream } = method
-  return {
-    path,
-    requestStream,
-    responseStream,
-    requestSerialize: raw,
-    requestDeserialize: raw,
-    responseSerialize: raw,
-    responseDeserialize: raw,
-  } satisfies MethodDefinition<Buffer, Buffer>
+/** Messages stay bytes, so that the handler can say what is wrong with a malformed one. */
+function rawMethod({
+  path,
+  requestStream,
+}: Omit<ServerMethod<unknown>, 'requestDeserialize'>): ServerMethod<Buffer> {
+  return { path, requestStream, requestDeserialize: bytes => bytes }
 }
 
 export const peerMethods = {
@@ -67,15 +52,15 @@ export interface CallWeight {
 }
 
 export interface PeerHandlersOptions {
-  readonly service: PeerService
   /** Reports what is unexpected and makes the status of any error. */
   readonly statusOf: (error: unknown) => GrpcStatus
-  readonly callerOf: CallerOf
   readonly clock: Clock
-  readonly memoryOf: (grpcCall: unknown) => CallWeight
 }
 
-type FrameStream = ServerReadableStream<Buffer, Buffer>
+export interface PeerCall extends ServerCall<Buffer> {
+  readonly principal: Pick<Principal, 'caller' | 'peerService'>
+  readonly memory: CallWeight
+}
 
 type End = (error: RoundhouseError) => void
 
@@ -92,11 +77,10 @@ export class PeerHandlers {
     this.options = options
   }
 
-  handlers(): UntypedServiceImplementation {
+  handlers(): Readonly<Record<'frames' | 'ask', (call: PeerCall, respond: Respond) => void>> {
     return {
-      frames: (stream: FrameStream, callback: sendUnaryData<Buffer>) => this.frames(stream, callback),
-      ask: (call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>) =>
-        this.ask(call, callback),
+      frames: (stream, callback) => this.frames(stream, callback),
+      ask: (call, callback) => this.ask(call, callback),
     }
   }
 
@@ -104,8 +88,9 @@ export class PeerHandlers {
     for (const end of [...this.ends]) end(new RoundhouseError('SHUTTING_DOWN', {}))
   }
 
-  private frames(stream: FrameStream, callback: sendUnaryData<Buffer>): void {
-    const { service, statusOf, callerOf, clock, memoryOf } = this.options
+  private frames(stream: PeerCall, callback: Respond): void {
+    const { statusOf, clock } = this.options
+    const { caller, peerService: service } = stream.principal
     const { streamsMax, handshakeMsMax } = peerLimits
     if (this.ends.size >= streamsMax) {
       const overloaded = new RoundhouseError('OVERLOADED', { what: 'streams of frames', max: streamsMax })
@@ -116,7 +101,7 @@ export class PeerHandlers {
       }
       longest(overloaded)
     }
-    const memory = memoryOf(stream)
+    const memory = stream.memory
     let from: string | null = null
     let isOver = false
     const close = () => {
@@ -143,14 +128,14 @@ export class PeerHandlers {
       try {
         if (from === null) {
           const { identity } = readHandshake(bytes)
-          requireIdentity(callerOf(stream.metadata), identity.nodeId)
+          requireIdentity(caller, identity.nodeId)
           service.admit(identity)
           from = identity.nodeId
           cancelDeadline()
           this.strangers.delete(end)
           this.remember(from, end)
           // Headers before the end of a stream that has none: they tell the sender that it was admitted.
-          stream.sendMetadata(new Metadata())
+          stream.sendHeaders()
         } else service.receive(from, decodeFrame(bytes))
       } catch (error) {
         end(error)
@@ -174,9 +159,10 @@ export class PeerHandlers {
     if (ends?.size === 0) this.endsOf.delete(node)
   }
 
-  private ask(call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>): void {
-    const { service, statusOf, callerOf, memoryOf } = this.options
-    const memory = memoryOf(call)
+  private ask(call: PeerCall, callback: Respond): void {
+    const { statusOf } = this.options
+    const { caller, peerService: service } = call.principal
+    const memory = call.memory
     const refuse = (error: unknown) => callback(statusOf(error))
     const max = peerLimits.questionsMax
     if (this.questions >= max) {
@@ -185,7 +171,7 @@ export class PeerHandlers {
     }
     try {
       const { from, method, body } = readChangesRequest(call.request)
-      requireIdentity(callerOf(call.metadata), from.nodeId)
+      requireIdentity(caller, from.nodeId)
       this.questions++
       service
         .ask(identityOf(from), method, body)

@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import xxhash from 'xxhash-wasm'
 import { openAccess } from '../auth/files.ts'
+import { noPeerProof } from '../auth/peer-proof.ts'
 import type { NodeExit, RunningNode, StartNode } from '../cli/server/serve.ts'
 import { commands } from '../commands/table.ts'
 import { joinAddress, splitAddress } from '../config/forms.ts'
@@ -177,7 +178,7 @@ async function bind(
     clock: systemClock,
     random: systemRandom,
     ...(tls === null ? {} : { credentials: tls.channel }),
-    proof: access.peerProof,
+    proof: access.peerProof ?? noPeerProof,
     ...(access.control === null ? { onRecognized } : {}),
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!

@@ -1,5 +1,6 @@
 /** What the node serves on its ports: the list of wires, and what they share. */
 
+import { authenticator } from '../auth/authenticator.ts'
 import { Refusals } from '../net/refusals.ts'
 import { GrpcService } from './grpc/service.ts'
 import { Http1Wire } from './http/http1.ts'
@@ -9,10 +10,14 @@ import { LoggerheadWire } from './loggerhead/wire.ts'
 import { Dispatcher } from './resp/dispatcher.ts'
 import { RespWire } from './resp/wire.ts'
 import { Connections } from './shared/connections.ts'
-import { GuardedGrpc, GuardedHttp } from './shared/guarded-protocols.ts'
 import { Http2Wire } from './shared/http2.ts'
 import { Listener, type Wire } from './shared/listener.ts'
-import { connectionLimits, connectionsWithin, type ServerOptions } from './shared/options.ts'
+import {
+  connectionLimits,
+  connectionsWithin,
+  type ProtocolOptions,
+  type ServerOptions,
+} from './shared/options.ts'
 
 export type { ServerOptions } from './shared/options.ts'
 
@@ -33,44 +38,35 @@ export interface Server {
 /** Interval between searches for calls that do not end by themselves. */
 const endStreamsMs = 100
 
-export function createServer(options: ServerOptions): Server {
-  const { clock, certificates = null } = options
-  const refusals = new Refusals(clock, options.onRefused ?? (() => {}))
-  const connectionsMax = connectionsWithin(options.openFilesMax ?? null)
-  const limits = { ...connectionLimits, connectionsMax, ...options.limits }
-  const areCallersChecked = certificates !== null && certificates.current.server.caPem !== null
-  const { access } = options
-  const connections = new Connections(limits, clock, refusals, areCallersChecked, access !== undefined)
-  const grpc = new GrpcService(options, connections, refusals)
-  const openHttp = httpService(options, connections, refusals)
-  const grpcOf = (own: ServerOptions) => new GrpcService(own, connections, refusals)
-  const guardedGrpc = access && new GuardedGrpc(access, grpc, options, grpcOf)
-  const http =
-    access === undefined
-      ? openHttp
-      : new GuardedHttp(access, openHttp, options, own => httpService(own, connections, refusals))
+export function createServer(given: ServerOptions): Server {
+  const { service, peerService, access = null, certificates = null, ...settings } = given
+  const options: ProtocolOptions = { ...settings, node: service }
+  const { clock } = options
+  const refusals = new Refusals(clock, given.onRefused ?? (() => {}))
+  const connectionsMax = connectionsWithin(given.openFilesMax ?? null)
+  const limits = { ...connectionLimits, connectionsMax, ...given.limits }
+  const connections = new Connections(limits, clock, refusals)
+  const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
+  const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
+  const grpc = new GrpcService(options, connections)
+  const http = httpService(options, service, connections)
   const http1 = new Http1Wire(http, options.messageTimeoutMs)
   const http2 = new Http2Requests(http, options.messageTimeoutMs)
   const redis = new Dispatcher(options)
-  const wires: readonly Wire[] = [
-    new Http2Wire([guardedGrpc ?? grpc, http2]),
-    http1,
-    new RespWire(redis, 'standalone'),
-  ]
+  const wires: readonly Wire[] = [new Http2Wire([grpc, http2]), http1, new RespWire(redis, 'standalone')]
   /** Only on ports of their own: no first bytes tell them from the others. */
   const apart: readonly Wire[] = [
     new RespWire(redis, 'cluster'),
     new LoggerheadWire('read', options),
     new LoggerheadWire('write', options),
   ]
-  const listener = new Listener(connections, clock, certificates)
+  const listener = new Listener(connections, authenticate, clock, certificates)
 
   let drained: Promise<void> | null = null
   let cancelEnd = () => {}
   /** Some are begun until their clients know. */
   const endStreams = () => {
     grpc.endStreams()
-    guardedGrpc?.endStreams()
     http2.endStreams()
     cancelEnd = clock.after(endStreamsMs, endStreams)
   }

@@ -1,7 +1,6 @@
-/** The doors of a server without a network: calls as grpc-js hands them over, and a node behind them that can be called. */
+/** The gRPC handlers without a network: fake calls, and a node behind them that can be called. */
 import { EventEmitter } from 'node:events'
-import { Metadata } from '@grpc/grpc-js'
-import { authenticationDisabled } from '../../src/auth/caller.ts'
+import { trustedPrincipal } from '../../src/auth/principal.ts'
 import type { Command, Plan, Reply } from '../../src/commands/command.ts'
 import { encodeEnvelope, type Operation, prepareOperation } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
@@ -19,6 +18,7 @@ import { Refusals } from '../../src/net/refusals.ts'
 import type { Call, CallResult, PeerService, Service } from '../../src/node/ports.ts'
 import { PeerHandlers, type PeerHandlersOptions } from '../../src/peer/service.ts'
 import { CallMemory, Connections } from '../../src/wire/shared/connections.ts'
+import type { ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { connectionLimits } from '../../src/wire/shared/options.ts'
 import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
 
@@ -27,15 +27,12 @@ export interface RawMethod {
   readonly requestDeserialize: (bytes: Buffer) => unknown
 }
 
-export const noMetadata = new Metadata()
-
 export function callOf(method: RawMethod, bytes: Uint8Array): EventEmitter {
   return Object.assign(new EventEmitter(), {
     request: method.requestDeserialize(Buffer.from(bytes)),
-    metadata: noMetadata,
     memory: uncounted,
-    cancelled: false,
-    getDeadline: () => Number.POSITIVE_INFINITY,
+    isCancelled: false,
+    deadlineMs: Number.POSITIVE_INFINITY,
   })
 }
 
@@ -49,10 +46,24 @@ export function unaryNow(handler: unknown, method: RawMethod, bytes: Uint8Array)
   return result
 }
 
-export function gateOptions(service: Service) {
+/** The handlers that `make` creates, with every call made by a caller that may do everything on `service`. */
+export function handlersOn(
+  service: Service,
+  make: (options: ProtocolOptions) => object,
+  peerService: PeerService = new FakePeerService(),
+): Record<string, unknown> {
+  const principal = trustedPrincipal({ service, peerService })
+  const bound = Object.entries(make(gateOptions(service))).map(([name, handler]) => [
+    name,
+    (call: object, respond: unknown) =>
+      handler(Object.assign(call, { principal, memory: uncounted }), respond),
+  ])
+  return Object.fromEntries(bound)
+}
+
+export function gateOptions(node: Service): ProtocolOptions {
   return {
-    service,
-    peerService: new FakePeerService(),
+    node,
     isKeyed: (command: string) => (commands.get(command.toUpperCase())?.keys ?? 'none') !== 'none',
     messageTimeoutMs: 5_000,
     clock: frozenClock,
@@ -157,22 +168,20 @@ function result(reply: Reply): CallResult {
 }
 
 export class FakeStream extends EventEmitter {
-  readonly metadata = noMetadata
-  readonly memory = uncounted
+  readonly deadlineMs = Number.POSITIVE_INFINITY
   readonly written: Buffer[] = []
   ends = 0
   isPaused = false
 
-  getDeadline(): number {
-    return Number.POSITIVE_INFINITY
-  }
+  sendHeaders(): void {}
 
-  sendMetadata(): void {}
-
-  write(bytes: Buffer, sent: () => void): boolean {
+  write(bytes: Buffer, sent: () => void): void {
     this.written.push(bytes)
     queueMicrotask(sent)
-    return true
+  }
+
+  fail(status: unknown): void {
+    this.emit('error', status)
   }
 
   pause(): void {
@@ -190,7 +199,9 @@ export class FakeStream extends EventEmitter {
 
 /** The node's side of roundhouse.v1.Peer, whatever calls hold. */
 export function peerHandlers(service: PeerService, statusOf: PeerHandlersOptions['statusOf']) {
-  const memoryOf = () => ({ handOver: () => {}, answered: () => {} })
-  const clock = frozenClock
-  return new PeerHandlers({ service, statusOf, callerOf: authenticationDisabled, clock, memoryOf }).handlers()
+  return handlersOn(
+    new FakeService(),
+    ({ clock }) => new PeerHandlers({ statusOf, clock }).handlers(),
+    service,
+  )
 }

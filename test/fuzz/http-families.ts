@@ -1,14 +1,16 @@
 /** Requests of HTTP as no client would make them, through all routes: each is answered, and none with a fault of the node. */
+
 import { systemClock } from '../../src/lib/clock.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { Refusals } from '../../src/net/refusals.ts'
-import type { HttpRequest } from '../../src/wire/http/exchange.ts'
+import type { IncomingRequest } from '../../src/wire/http/exchange.ts'
 import { httpService } from '../../src/wire/http/routes.ts'
 import { type Connection, Connections } from '../../src/wire/shared/connections.ts'
-import { connectionLimits, type ServerOptions } from '../../src/wire/shared/options.ts'
+import { connectionLimits, type ProtocolOptions } from '../../src/wire/shared/options.ts'
 import { Shard } from '../commands/shard.ts'
-import { FakePeerService, FakeService } from '../wire/grpc/fake-service.ts'
+import { FakeService } from '../wire/grpc/fake-service.ts'
 import { runOn } from '../wire/http/harness.ts'
+import { openConnection } from '../wire/unauthenticated.ts'
 import type { Family } from './family.ts'
 
 const paths = [
@@ -148,15 +150,17 @@ function serve(): (random: Prng) => Promise<'taken' | 'refused'> {
   const service = new FakeService()
   const shard = new Shard()
   service.onExecute = async call => runOn(shard, call)
-  const options: ServerOptions = {
-    ...{ service, peerService: new FakePeerService(), isKeyed: () => true, messageTimeoutMs: 1_000 },
+  const options: ProtocolOptions = {
+    ...{ node: service, isKeyed: () => true, messageTimeoutMs: 1_000 },
     ...{ clock: systemClock, onUnexpected: error => unexpected.push(error) },
   }
   const refusals = new Refusals(systemClock, () => {})
-  const http = httpService(options, new Connections(connectionLimits, systemClock, refusals), refusals)
+  const connections = new Connections(connectionLimits, systemClock, refusals)
+  const http = httpService(options, service, connections)
+  const connection = openConnection({}, service, connections)
   return async random => {
     const controller = new AbortController()
-    const { status, follow } = await http.answer(requestOf(random, controller.signal))
+    const { status, follow } = await http.answer(requestOf(random, connection, controller.signal))
     controller.abort()
     await follow?.({ signal: controller.signal, write: async () => {} })
     if (unexpected.length > 0) throw unexpected[0]
@@ -165,7 +169,7 @@ function serve(): (random: Prng) => Promise<'taken' | 'refused'> {
   }
 }
 
-function requestOf(random: Prng, signal: AbortSignal): HttpRequest {
+function requestOf(random: Prng, connection: Connection, signal: AbortSignal): IncomingRequest {
   const one = <T>(of: readonly T[]): T => of[random.below(of.length)]!
   const noise = () => String.fromCharCode(...random.bytes(random.below(12)))
   const text = (of: readonly string[]) => (random.below(12) === 0 ? noise() : one(of))
@@ -178,7 +182,7 @@ function requestOf(random: Prng, signal: AbortSignal): HttpRequest {
     method: one(['GET', 'GET', 'PUT', 'POST', 'DELETE', 'HEAD', 'PATCH', '']),
     path: random.below(8) === 0 ? one(paths) + noise() : one(paths),
     ...{ query, signal },
-    connection: { from: 'fuzz', caller: null } as Connection,
+    connection,
     header: name => given.get(name),
     body: async () => body,
   }

@@ -1,18 +1,14 @@
 /** Connections of HTTP/2 by hand, and gRPC's calls over them: from anybody who reaches the port. */
-import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import type { ServiceDefinition } from '@grpc/grpc-js'
-import { authenticationDisabled } from '../../src/auth/caller.ts'
 import { CommandResponse, HeartbeatResponse } from '../../src/gen/clusterpb/cluster.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { framePrefixBytes, grpcFrame } from '../../src/net/grpc/frame.ts'
 import { decodeMessage } from '../../src/net/grpc/proto-io.ts'
 import { ClientConnection } from '../../src/net/http2/client-connection.ts'
 import { headerOf } from '../../src/net/http2/hpack.ts'
-import { Refusals } from '../../src/net/refusals.ts'
 import { GrpcCalls } from '../../src/wire/grpc/calls.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
-import { Connection } from '../../src/wire/shared/connections.ts'
+import type { Connection } from '../../src/wire/shared/connections.ts'
 import {
   ack,
   block,
@@ -41,8 +37,9 @@ import {
   Wire,
   windowFrame,
 } from '../net/http2/caller.ts'
+import { openConnection } from '../wire/unauthenticated.ts'
 import type { Family } from './family.ts'
-import { connections, frozenClock, gateOptions, OneShard, throwUnexpected } from './gate.ts'
+import { connections, gateOptions, OneShard, throwUnexpected } from './gate.ts'
 import { Mutator } from './mutate.ts'
 import { inputsOfOneShard, requestBytes, requestCorpus } from './wire-families.ts'
 
@@ -123,15 +120,17 @@ const grpcCalls: Family = {
   open: async random => {
     const requests = new Mutator(requestCorpus(random))
     const frames = new Mutator(requestCorpus(random).map(grpcFrame))
+    let service: OneShard
     let calls: GrpcCalls
     let inputs = 0
     return {
       run: async each => {
         if (inputs++ % inputsOfOneShard === 0) {
-          calls = new GrpcCalls(new Refusals(frozenClock, () => {}))
-          const handlers = new ClusterNodeHandlers(gateOptions(new OneShard(random)), authenticationDisabled)
+          calls = new GrpcCalls()
+          service = new OneShard(random)
+          const handlers = new ClusterNodeHandlers(gateOptions(service))
           calls.add(handlers.commandMethod())
-          calls.addService(clusterNodeMethods as unknown as ServiceDefinition, handlers.handlers())
+          calls.addService(clusterNodeMethods, handlers.handlers())
         }
         const window = [65_535, 65_535, 0, 1, 100][each.below(5)]!
         /** What is due an answer. */
@@ -146,7 +145,7 @@ const grpcCalls: Family = {
             return { data: () => {}, complete: () => {}, closed: () => {} }
           },
         })
-        held = new Connection(caller.wire as unknown as Socket, connections)
+        held = openConnection(caller.wire, service, connections)
         connections.opened(held, () => caller.connection.destroy(codes.cancel))
         const heard = await caller.send(preface, settingsFrame([initialWindow, window]))
         let isTaken = false

@@ -1,6 +1,5 @@
 /** Streams from end to end: their requests, what a node asks another about them, records, groups, and files of records. */
 
-import { authenticationDisabled } from '../../src/auth/caller.ts'
 import { parseCall } from '../../src/commands/table.ts'
 import { AtomicRequest, AtomicResponse } from '../../src/gen/clusterpb/cluster.ts'
 import {
@@ -63,7 +62,7 @@ import { SimDisk } from '../lib/sim-disk.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { FakeService } from '../wire/grpc/fake-service.ts'
 import { decodes, type Family, type Outcome } from './family.ts'
-import { FakeStream, gateOptions, OneShard, type RawMethod, throwUnexpected, unaryLater } from './gate.ts'
+import { FakeStream, handlersOn, OneShard, type RawMethod, throwUnexpected, unaryLater } from './gate.ts'
 import { damagedJson, Mutator } from './mutate.ts'
 
 /** What the cases of a family hold grows with them; a new one every so often keeps that in bounds. */
@@ -197,7 +196,7 @@ const logCalls: Family = {
     let handlers: Record<string, unknown>
     const begin = async () => {
       service = new FakeService()
-      handlers = new LogHandlers(gateOptions(service)).handlers()
+      handlers = handlersOn(service, options => new LogHandlers(options).handlers())
       const retention = { retentionMs: null, retentionBytes: null }
       await service.streams.create({ name: 'orders', partitions: 3, ...retention, ifMissing: true })
     }
@@ -341,7 +340,7 @@ const atomicRequests: Family = {
     let handler: unknown
     const begin = async () => {
       service = new OneShard(random)
-      handler = new ClusterNodeHandlers(gateOptions(service), authenticationDisabled).handlers().atomic
+      handler = handlersOn(service, options => new ClusterNodeHandlers(options).handlers()).atomic
       const retention = { retentionMs: null, retentionBytes: null }
       await service.streams.create({ name: 'orders{u}', partitions: 2, ...retention, ifMissing: true })
     }
@@ -410,11 +409,10 @@ const streamsCalls: Family = {
     if (!(await cluster.boot(1))) throw new Error('the cluster does not come up')
     const { world } = cluster
     const { node } = cluster.machines[0]!
-    const options = gateOptions(node!)
-    const handlers = {
+    const handlers = handlersOn(node!, options => ({
       ...streamsHandlers(options),
       ...new LogHandlers(options).handlers(),
-    }
+    }))
     return {
       run: async each => {
         let isSettled = false

@@ -11,7 +11,7 @@ import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
 import { WatchHandlers, watchMethods } from '../../src/wire/grpc/watch.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
 import { decodes, type Family } from './family.ts'
-import { FakeStream, gateOptions, throwUnexpected, unaryLater } from './gate.ts'
+import { FakeStream, handlersOn, throwUnexpected, unaryLater } from './gate.ts'
 import { damagedJson, Mutator } from './mutate.ts'
 
 const text = (value: string): Buffer => Buffer.from(value)
@@ -107,9 +107,10 @@ const calls: Family = {
     if (!(await cluster.boot(1))) throw new Error('the cluster does not come up')
     const { world } = cluster
     const { node } = cluster.machines[0]!
-    const options = gateOptions(node!)
-    const open = new WatchHandlers(options).handlers().watch as unknown as (stream: FakeStream) => void
-    const handlers = streamsHandlers(options)
+    const open = handlersOn(node!, options => new WatchHandlers(options).handlers()).watch as unknown as (
+      stream: FakeStream,
+    ) => void
+    const handlers = handlersOn(node!, streamsHandlers)
     const alive = () => {
       const { ended } = cluster.machines[0]!
       if (ended !== null || cluster.machines[0]!.node !== node) throw new Error(`the node ended: ${ended}`)

@@ -1,7 +1,6 @@
 /** What comes in over gRPC: from anybody who reaches the port, from peers, and from the peers that this node asked. */
 import { EventEmitter } from 'node:events'
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
-import { authenticationDisabled } from '../../src/auth/caller.ts'
 import { decodeText, readReply as readClientReply } from '../../src/client/commands/reply.ts'
 import { CallError } from '../../src/client/core/call-error.ts'
 import { ShardMap } from '../../src/client/core/shard-map.ts'
@@ -46,7 +45,7 @@ import { decodes, type Family, type Outcome } from './family.ts'
 import {
   FakeStream,
   frozenClock,
-  gateOptions,
+  handlersOn,
   OneShard,
   peerHandlers,
   throwUnexpected,
@@ -207,14 +206,13 @@ const questions: Family = {
     )
     const handlers = peerHandlers(new FakePeerService(), expectedStatus)
     const ask = handlers.ask as unknown as (
-      call: { request: Bytes; metadata: Metadata },
+      call: { request: Bytes },
       callback: (error: unknown) => void,
     ) => void
-    const metadata = new Metadata()
     return {
       run: each =>
         new Promise<Outcome>(resolve => {
-          ask({ request: Buffer.from(mutator.next(each)), metadata }, error =>
+          ask({ request: Buffer.from(mutator.next(each)) }, error =>
             resolve(error === null ? 'taken' : 'refused'),
           )
         }),
@@ -268,7 +266,7 @@ const heartbeats: Family = {
       detector.tick(now)
       return { clusterId, view: detector.payload(), wallMs: 1, clusterMs: 1 }
     }
-    const handlers = new ClusterNodeHandlers(gateOptions(service), authenticationDisabled).handlers()
+    const handlers = handlersOn(service, options => new ClusterNodeHandlers(options).handlers())
     return {
       run: each => {
         const answer = unaryNow(handlers.heartbeat, clusterNodeMethods.heartbeat, mutator.next(each))
@@ -420,10 +418,9 @@ const unaryCommands: Family = {
     return {
       run: each => {
         if (inputs++ % inputsOfOneShard === 0)
-          handler = new ClusterNodeHandlers(
-            gateOptions(new OneShard(random)),
-            authenticationDisabled,
-          ).handlers().runCommand
+          handler = handlersOn(new OneShard(random), options =>
+            new ClusterNodeHandlers(options).handlers(),
+          ).runCommand
         const bytes = requestBytes(each, mutator)
         return unaryLater(handler, clusterNodeMethods.runCommand, bytes).then(answer => {
           if (answer === null) return 'refused'
@@ -448,10 +445,9 @@ const streamedCommands: Family = {
     return {
       run: async each => {
         if (inputs++ % inputsOfOneShard === 0) {
-          const handlers = new ClusterNodeHandlers(
-            gateOptions(new OneShard(random)),
-            authenticationDisabled,
-          ).handlers()
+          const handlers = handlersOn(new OneShard(random), options =>
+            new ClusterNodeHandlers(options).handlers(),
+          )
           open = handlers.streamCommand as unknown as typeof open
         }
         const stream = new FakeStream()

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { EventEmitter } from 'node:events'
 import { describe, it } from 'node:test'
-import { Metadata, status } from '@grpc/grpc-js'
-import { authenticationDisabled } from '../../src/auth/caller.ts'
+import { status } from '@grpc/grpc-js'
 import { AskRequest } from '../../src/gen/roundhouse/v1/peer.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { deferred } from '../../src/lib/deferred.ts'
@@ -37,11 +36,10 @@ class Timers implements Clock {
   }
 }
 
-/** A stream as grpc-js hands it over; null while it is open, 'OK' or what it ended with. */
+/** A stream of frames. `end` is null while it is open, 'OK' or what it ended with. */
 class Stream extends EventEmitter {
-  readonly metadata = new Metadata()
   end: 'OK' | GrpcStatus | null = null
-  sendMetadata(): void {}
+  sendHeaders(): void {}
 
   introduce(nodeId: string): this {
     this.emit('data', encodeHandshake({ clusterId: 'c1', nodeId, storeId: 's' }, 'control'))
@@ -63,18 +61,13 @@ function setUp() {
       },
     }
   }
-  const handlers = new PeerHandlers({
-    service,
-    statusOf,
-    callerOf: authenticationDisabled,
-    clock,
-    memoryOf,
-  }).handlers()
+  const handlers = new PeerHandlers({ statusOf, clock }).handlers()
+  const principal = { caller: null, peerService: service }
   type Frames = (stream: Stream, callback: (error: GrpcStatus | null) => void) => void
   type Ask = (call: object, callback: (error: GrpcStatus | null, answer?: Buffer) => void) => void
   const { frames, ask } = handlers as unknown as { frames: Frames; ask: Ask }
   const open = (): Stream => {
-    const stream = new Stream()
+    const stream = Object.assign(new Stream(), { principal, memory: memoryOf() })
     frames(stream, error => {
       assert.equal(stream.end, null)
       stream.end = error ?? 'OK'
@@ -85,7 +78,7 @@ function setUp() {
     const from = { clusterId: 'c1', nodeId: 'n2', storeId: 's', lane: '' }
     const request = encodeMessage(AskRequest, { from, method: 'x', body: '{}' })
     return new Promise<GrpcStatus | 'answered'>(resolve =>
-      ask({ request, metadata: new Metadata() }, error => resolve(error ?? 'answered')),
+      ask({ request, principal, memory: memoryOf() }, error => resolve(error ?? 'answered')),
     )
   }
   return { clock, service, weights, open, question }

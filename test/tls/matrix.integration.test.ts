@@ -391,7 +391,7 @@ describe('a port with TLS', () => {
     await Promise.all(closed)
     // Who says nothing is a load balancer's probe, or a browser's connection in reserve.
     assert.equal(server.refusals.length, 1)
-    assert.match(server.refusals[0]!.why, /did not begin to speak/)
+    assert.match(server.refusals[0]!.why, /sent no complete request/)
     assert.equal((await call(client, ping)).code, status.OK)
     client.close()
     await server.close()

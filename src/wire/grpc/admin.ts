@@ -1,5 +1,5 @@
 /** roundhouse.v1.Admin, what operators ask; and Shards, the part of it that clients need who route by themselves. */
-import type { UntypedServiceImplementation } from '@grpc/grpc-js'
+
 import { RoundhouseError } from '../../errors.ts'
 import {
   AdminService,
@@ -35,7 +35,8 @@ import { ShardsService } from '../../gen/roundhouse/v1/shards.ts'
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Handlers } from './call.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
 export const adminMethods = {
@@ -59,14 +60,16 @@ export const shardsMethods = { map: rawMethod(ShardsService.map, MapRequest) }
 const rebalanceActions = ['show', 'pause', 'resume'] as const
 
 export function adminHandlers(
-  { service, onUnexpected }: ServerOptions,
+  { onUnexpected }: ProtocolOptions,
   connections: Connections,
-): UntypedServiceImplementation {
+): Handlers<typeof adminMethods> {
   const unary = unaryOf(onUnexpected)
 
   return {
-    status: unary<StatusRequest>(() => encodeMessage(StatusResponse, statusMessage(service.status()))),
-    map: unary<MapRequest>(() => {
+    status: unary<StatusRequest>((_, service) =>
+      encodeMessage(StatusResponse, statusMessage(service.status())),
+    ),
+    map: unary<MapRequest>((_, service) => {
       const { clusterId, epoch, shardCount, nodes, shards, timeMs } = service.status()
       const leaders = Array.from({ length: shardCount }, () => '')
       for (const { shardId, leader } of shards) if (shardId < shardCount) leaders[shardId] = leader ?? ''
@@ -79,7 +82,7 @@ export function adminHandlers(
         timeMs: BigInt(timeMs),
       })
     }),
-    stats: unary<StatsRequest>(() => {
+    stats: unary<StatsRequest>((_, service) => {
       const cpu = process.cpuUsage()
       return encodeMessage(StatsResponse, {
         nodeId: service.nodeId,
@@ -89,12 +92,12 @@ export function adminHandlers(
         counters: { ...service.stats(), ...connections.stats() },
       })
     }),
-    leave: unary<LeaveRequest>(({ nodeId, allowUnderReplicated }) => {
+    leave: unary<LeaveRequest>(({ nodeId, allowUnderReplicated }, service) => {
       if (nodeId === '')
         throw new RoundhouseError('INVALID_ARGUMENT', { what: 'node_id', accepted: 'a node id' })
       return service.leave(nodeId, allowUnderReplicated).then(() => encodeMessage(LeaveResponse, {}))
     }),
-    replace: unary<ReplaceRequest>(({ nodeId, replacement }) => {
+    replace: unary<ReplaceRequest>(({ nodeId, replacement }, service) => {
       if (nodeId === '' || replacement === '')
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: 'replace',
@@ -102,7 +105,7 @@ export function adminHandlers(
         })
       return service.replace(nodeId, replacement).then(() => encodeMessage(ReplaceResponse, {}))
     }),
-    verify: unary<VerifyRequest>(({ shardId }) =>
+    verify: unary<VerifyRequest>(({ shardId }, service) =>
       service.verify(shardId).then(({ shard, index, verdict, replicas }) =>
         encodeMessage(VerifyResponse, {
           shardId: shard,
@@ -118,7 +121,7 @@ export function adminHandlers(
         }),
       ),
     ),
-    rebalance: unary<RebalanceRequest>(({ action }) => {
+    rebalance: unary<RebalanceRequest>(({ action }, service) => {
       const known = rebalanceActions.find(each => each === action)
       if (known === undefined) {
         const accepted = rebalanceActions.join(', ')
@@ -128,14 +131,14 @@ export function adminHandlers(
         .rebalance(known)
         .then(status => encodeMessage(RebalanceResponse, { rebalance: writeRebalance(status) }))
     }),
-    cut: unary<CutRequest>(async () => {
+    cut: unary<CutRequest>(async (_, service) => {
       const { shards, heldMs } = await service.copies.cut()
       return encodeMessage(CutResponse, {
         heldMs,
         shards: shards.map(({ node, index }) => ({ nodeId: node, index: BigInt(index) })),
       })
     }),
-    copyShard: unary<CopyShardRequest>(async ({ shardId, cut }) => {
+    copyShard: unary<CopyShardRequest>(async ({ shardId, cut }, service) => {
       const at = cut === undefined ? null : { node: cut.nodeId, index: Number(cut.index) }
       const { node, id, index, term, parts } = await service.copies.make(shardId, at)
       return encodeMessage(CopyShardResponse, {
@@ -146,15 +149,15 @@ export function adminHandlers(
         parts: parts.map(({ name, bytes, crc }) => ({ name, bytes: BigInt(bytes), crc32: crc })),
       })
     }),
-    readCopy: unary<ReadCopyRequest>(async ({ nodeId, copyId, part, position, length }) => {
+    readCopy: unary<ReadCopyRequest>(async ({ nodeId, copyId, part, position, length }, service) => {
       const transfer = { snapshot: copyId, part, position: Number(position), length }
       return encodeMessage(ReadCopyResponse, { bytes: await service.copies.read(nodeId, transfer) })
     }),
-    dropCopy: unary<DropCopyRequest>(async ({ nodeId, copyId }) => {
+    dropCopy: unary<DropCopyRequest>(async ({ nodeId, copyId }, service) => {
       await service.copies.drop(nodeId, copyId)
       return encodeMessage(DropCopyResponse, {})
     }),
-    restore: unary<RestoreRequest>(async ({ note, holdsClients, replacedStreams }) => {
+    restore: unary<RestoreRequest>(async ({ note, holdsClients, replacedStreams }, service) => {
       const request =
         note === undefined ? null : { note: note === '' ? null : note, holdsClients, replacedStreams }
       return encodeMessage(RestoreResponse, { note: await service.copies.restore(request) })

@@ -1,15 +1,15 @@
 /**
- * A call of any kind, for handlers that are written for grpc-js: it has what they use of grpc-js's own calls, under the same
- * names and with the same meaning (ServerUnaryCall, ServerReadableStream, ServerWritableStream, ServerDuplexStream), and
- * nothing else. `cancelled` is emitted at the end of every call, as grpc-js does.
+ * One gRPC call of any kind on an HTTP/2 stream: reads and decompresses its messages, enforces its deadline, and writes its
+ * responses. `cancelled` is emitted at the end of every call.
  */
 import { EventEmitter } from 'node:events'
 import { gunzip, inflate } from 'node:zlib'
-import { Metadata, type MethodDefinition, status } from '@grpc/grpc-js'
-import type { Caller } from '../../auth/caller.ts'
+import { Metadata, status } from '@grpc/grpc-js'
+import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { framePrefixBytes, writeMessage } from '../../net/grpc/frame.ts'
 import { GrpcReader } from '../../net/grpc/reader.ts'
+import type { Respond, ServerCall, ServerMethod } from '../../net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
 import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory } from '../shared/connections.ts'
@@ -17,11 +17,21 @@ import { answerHeaders, okTrailers, statusAlone, statusTrailers } from './answer
 import { grpcLimits } from './limits.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
 
-/** What grpc-js calls a handler with: the call, and for one answer a callback. */
-export type Handler = (
-  call: GrpcCall,
-  callback: (error: Partial<GrpcStatus> | null, message?: Buffer) => void,
-) => void
+/** A call with its caller and the account of the memory that it holds. */
+export interface Call<Request> extends ServerCall<Request> {
+  readonly principal: Principal
+  readonly memory: CallMemory
+}
+
+/** A method with one response ends its call through `respond`. */
+export type Handler<Request> = (call: Call<Request>, respond: Respond) => void
+
+/** One handler for each method of a service. */
+export type Handlers<Methods> = {
+  readonly [Name in keyof Methods]: Methods[Name] extends ServerMethod<infer Request>
+    ? Handler<Request>
+    : never
+}
 
 /** Of messages that come; answers are not compressed. */
 export const encodings = ['identity', 'deflate', 'gzip'] as const
@@ -31,29 +41,19 @@ export function isEncoding(name: string): name is Encoding {
   return encodings.some(each => each === name)
 }
 
-/** What handlers are given as metadata: who calls is all that they read of it. */
-export class CallMetadata extends Metadata {
-  readonly caller: Caller | null
-
-  constructor(caller: Caller | null) {
-    super()
-    this.caller = caller
-  }
-}
-
 /** Timers of Node.js end at once beyond it. */
 const timerMsMax = 2 ** 31 - 1
 
-export class GrpcCall extends EventEmitter implements StreamReceiver {
+export class GrpcCall extends EventEmitter implements Call<unknown>, StreamReceiver {
   /** Of a call with one request. */
   request: unknown
-  readonly metadata: CallMetadata
+  readonly principal: Principal
   readonly memory: CallMemory
-  cancelled = false
-  private readonly method: MethodDefinition<unknown, unknown>
-  private readonly handler: Handler
+  isCancelled = false
+  private readonly method: ServerMethod<unknown>
+  private readonly handler: Handler<unknown>
   private readonly stream: Stream
-  private readonly deadlineMs: number
+  readonly deadlineMs: number
   private readonly onDenied: (why: string) => void
   private readonly encoding: Encoding
   private readonly reader: GrpcReader
@@ -70,10 +70,10 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
   private isClosed = false
 
   constructor(options: {
-    readonly method: MethodDefinition<unknown, unknown>
-    readonly handler: Handler
+    readonly method: ServerMethod<unknown>
+    readonly handler: Handler<unknown>
     readonly stream: Stream
-    readonly caller: Caller | null
+    readonly principal: Principal
     readonly memory: CallMemory
     readonly deadlineMs: number
     readonly encoding: Encoding
@@ -83,20 +83,24 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
     this.method = options.method
     this.handler = options.handler
     this.stream = options.stream
-    this.metadata = new CallMetadata(options.caller)
+    this.principal = options.principal
     this.encoding = options.encoding
     this.reader = new GrpcReader(grpcLimits.messageBytesMax, unreadable, this.encoding !== 'identity')
     this.memory = options.memory
     this.deadlineMs = options.deadlineMs
     this.onDenied = options.onDenied
-    this.on('error', (error: Partial<GrpcStatus>) => this.refuse(error))
   }
 
   /** The caller is allowed to make it: with requests one after another its handler begins now. */
   begin(): void {
     const { deadlineMs } = this
     if (deadlineMs !== Number.POSITIVE_INFINITY) {
-      const late = () => this.refuse({ code: status.DEADLINE_EXCEEDED, details: 'the deadline is over' })
+      const late = () =>
+        this.fail({
+          code: status.DEADLINE_EXCEEDED,
+          details: 'the deadline has passed',
+          metadata: new Metadata(),
+        })
       this.timer = setTimeout(late, Math.min(timerMsMax, Math.max(0, deadlineMs - Date.now())))
     }
     if (this.method.requestStream) this.handler(this, this.answer)
@@ -104,21 +108,14 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
 
   // What handlers use.
 
-  getDeadline(): number {
-    return this.deadlineMs
-  }
-
-  /** Headers before the first answer. */
-  sendMetadata(_none: Metadata): void {
+  sendHeaders(): void {
     this.stream.respond(answerHeaders)
   }
 
-  /** `onSent`: the system has it. Always true: the writer counts by `onSent`. */
-  write(message: unknown, onSent?: () => void): boolean {
-    if (this.isAnswered) return true
+  write(message: Buffer, onSent?: () => void): void {
+    if (this.isAnswered) return
     if (!this.stream.isAnswered) this.stream.respond(answerHeaders)
-    writeMessage(this.stream, this.method.responseSerialize(message), onSent)
-    return true
+    writeMessage(this.stream, message, onSent)
   }
 
   end(): void {
@@ -165,8 +162,8 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
   }
 
   private cancel(): void {
-    if (this.cancelled) return
-    this.cancelled = true
+    if (this.isCancelled) return
+    this.isCancelled = true
     this.emit('cancelled', 'cancelled')
   }
 
@@ -187,7 +184,7 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
       if (this.isRequestOver) this.reportEnd()
     } catch (error) {
       if (!(error instanceof RoundhouseError)) throw error
-      this.refuse(statusOf(error))
+      this.fail(statusOf(error))
     }
   }
 
@@ -219,7 +216,7 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
         return
       }
       const accepted = `${this.encoding}, of at most ${max} bytes`
-      this.refuse(statusOf(new RoundhouseError('INVALID_ARGUMENT', { what: 'compressed request', accepted })))
+      this.fail(statusOf(new RoundhouseError('INVALID_ARGUMENT', { what: 'compressed request', accepted })))
     })
   }
 
@@ -252,23 +249,21 @@ export class GrpcCall extends EventEmitter implements StreamReceiver {
     else this.handler(this, this.answer)
   }
 
-  private readonly answer = (error: Partial<GrpcStatus> | null, message?: Buffer): void => {
+  private readonly answer: Respond = (error, message) => {
     if (error !== null) {
-      this.refuse(error)
+      this.fail(error)
       return
     }
     this.write(message!)
     this.end()
   }
 
-  /** Ends the call with a status. What was answered before it leaves before it. */
-  private refuse({ code = status.UNKNOWN, details = '', metadata }: Partial<GrpcStatus>): void {
+  fail(error: GrpcStatus): void {
     if (this.isAnswered) return
     this.isAnswered = true
-    if (code === status.PERMISSION_DENIED) this.onDenied(details)
-    const refusal = { code, details, metadata: metadata ?? new Metadata() }
-    if (this.stream.isAnswered) this.stream.finish(statusTrailers(refusal))
-    else this.stream.respond(statusAlone(refusal), true)
+    if (error.code === status.PERMISSION_DENIED) this.onDenied(error.details)
+    if (this.stream.isAnswered) this.stream.finish(statusTrailers(error))
+    else this.stream.respond(statusAlone(error), true)
     // What was begun for it ends, whether its caller reads the answer or not.
     this.cancel()
   }

@@ -1,8 +1,8 @@
 /**
- * Calls of gRPC over our own HTTP/2: grpc-js's server makes some forty objects, listeners and closures for each.
+ * gRPC over our own HTTP/2: finds the method of a call, authorizes its caller, and starts its handler. The server of grpc-js
+ * is not used because it creates about forty objects, listeners and closures per call.
  *
- * RunCommand, the call that is made most, is one object (CommandCall); all others are served by handlers as grpc-js has them,
- * with a call of their own (call.ts).
+ * RunCommand, the most frequent call, is a single object (CommandCall). Every other method gets a GrpcCall.
  *
  * ```
  *  request   HEADERS, DATA*: 0 (1: compressed), length (4 bytes, big-endian), message; END_STREAM
@@ -11,37 +11,33 @@
  * ```
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
-import {
-  Metadata,
-  type MethodDefinition,
-  type ServiceDefinition,
-  status,
-  type UntypedServiceImplementation,
-} from '@grpc/grpc-js'
-import type { Caller } from '../../auth/caller.ts'
-import { admit } from '../../auth/grpc-gate.ts'
+import { Metadata, status } from '@grpc/grpc-js'
+import { peerHeader } from '../../auth/peer-proof.ts'
+import type { Need, Principal } from '../../auth/principal.ts'
+import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { writeMessage } from '../../net/grpc/frame.ts'
 import { GrpcReader } from '../../net/grpc/reader.ts'
+import type { Respond, ServerMethod } from '../../net/grpc/server-call.ts'
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
 import { type HeaderList, headerOf } from '../../net/http2/hpack.ts'
 import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
-import type { Refusals } from '../../net/refusals.ts'
 import { peerMethods } from '../../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
 import { answerHeaders, okTrailers, statusAlone } from './answer.ts'
-import { encodings, GrpcCall, type Handler, isEncoding } from './call.ts'
+import { encodings, GrpcCall, type Handler, type Handlers, isEncoding } from './call.ts'
+import { DeferredReceiver } from './deferred-receiver.ts'
 import { grpcLimits } from './limits.ts'
-import type { Answer, Arrived } from './method.ts'
+import type { Arrived } from './method.ts'
+import { needOf } from './needs.ts'
 import { knownPath } from './service-names.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
 
 /** What a handler of a unary call is given, whichever way the call came. */
 export interface UnaryArrival<Message> {
   readonly request: Arrived<Message>
-  /** null: callers are not checked. */
-  readonly caller: Caller | null
+  readonly principal: Principal
   readonly memory: CallMemory
   /** Wall-clock ms; Infinity: the caller waits for ever. */
   readonly deadlineMs: number
@@ -53,7 +49,7 @@ export interface UnaryArrival<Message> {
 export interface CommandMethod<Message> {
   readonly path: string
   readonly deserialize: (bytes: Buffer) => Arrived<Message>
-  readonly serve: (call: UnaryArrival<Message>, answer: Answer) => void
+  readonly serve: (call: UnaryArrival<Message>, respond: Respond) => void
 }
 
 /** With the form of its messages, which is protobuf; not grpc-web. */
@@ -83,8 +79,11 @@ function statusWith(code: status, details: string, fields: Record<string, string
 }
 
 interface Served {
-  readonly method: MethodDefinition<unknown, unknown>
-  readonly handler: Handler
+  readonly method: ServerMethod<unknown>
+  readonly handler: Handler<unknown>
+  readonly need: Need
+  /** How errors and logs name a call of this method. */
+  readonly what: string
 }
 
 /** All methods that are served, and who serves them. */
@@ -93,22 +92,25 @@ export class GrpcCalls implements RequestService {
   private readonly others = new Map<string, Served>()
   /** By path: adds its service. */
   private readonly later = new Map<string, () => void>()
-  private readonly refusals: Refusals
-
-  constructor(refusals: Refusals) {
-    this.refusals = refusals
-  }
 
   add<Message>(method: CommandMethod<Message>): void {
     this.unary.set(method.path, method as CommandMethod<unknown>)
   }
 
-  /** The methods of a service, with handlers for grpc-js. */
-  addService(methods: ServiceDefinition, handlers: UntypedServiceImplementation): void {
+  addService<Methods extends Readonly<Record<string, ServerMethod<unknown>>>>(
+    methods: Methods,
+    handlers: Handlers<Methods>,
+  ): void {
     for (const [name, method] of Object.entries(methods)) {
-      const handler = handlers[name] ?? handlers[method.originalName ?? name]
-      if (handler !== undefined)
-        this.others.set(method.path, { method, handler: handler as unknown as Handler })
+      const { path } = method
+      const need = needOf(path)
+      assert(need !== undefined, `needs.ts does not say who may call ${path}`)
+      this.others.set(path, {
+        method,
+        handler: handlers[name] as Handler<unknown>,
+        need,
+        what: `call ${path}`,
+      })
     }
   }
 
@@ -127,49 +129,83 @@ export class GrpcCalls implements RequestService {
   }
 
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {
-    return isGrpc(headers)
-      ? this.serve(knownPath(headerOf(headers, ':path') ?? ''), stream, headers, connection)
-      : null
-  }
-
-  /** A call of gRPC; `path` is the one by which it is known here. */
-  serve(path: string, stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver {
+    if (!isGrpc(headers)) return null
+    const path = knownPath(headerOf(headers, ':path') ?? '')
     const memory = connection.begin()
     const refuse = (status: GrpcStatus): StreamReceiver => {
       stream.respond(statusAlone(status), true)
       return { data: () => {}, complete: () => {}, taken: () => memory.close(), closed: () => memory.close() }
     }
-    const other = this.find(path)
-    if (other === undefined)
-      return refuse(statusWith(status.UNIMPLEMENTED, `the method ${path} is not served here`))
+    const served = this.find(path)
+    if (served === undefined) return refuse(statusWith(status.UNIMPLEMENTED, `unknown method ${path}`))
     const encoding = headerOf(headers, 'grpc-encoding') ?? 'identity'
     if (!isEncoding(encoding)) {
       const accepted = { 'grpc-accept-encoding': encodings.join() }
-      return refuse(statusWith(status.UNIMPLEMENTED, `the encoding ${encoding} is not known here`, accepted))
+      return refuse(statusWith(status.UNIMPLEMENTED, `unsupported grpc-encoding ${encoding}`, accepted))
     }
     const deadlineMs = deadlineOf(headerOf(headers, 'grpc-timeout'))
-    if (deadlineMs === null) return refuse(statusWith(status.INTERNAL, 'the header grpc-timeout is none'))
-    const onDenied = (why: string) => this.refusals.report(path, connection.from, why)
-    let caller: Caller | null
-    try {
-      caller = admit(path, connection)
-    } catch (error) {
-      const refusal = statusOf(error)
-      onDenied(refusal.details)
-      return refuse(refusal)
+    if (deadlineMs === null) return refuse(statusWith(status.INTERNAL, 'malformed grpc-timeout header'))
+
+    const { method, handler, need, what } = served
+    const peerProof = headerOf(headers, peerHeader)
+    const onDenied = (why: string) => connection.reportDenied(path, why)
+    const deny = (error: unknown) => {
+      const denial = statusOf(error)
+      onDenied(denial.details)
+      return refuse(denial)
     }
-    connection.isPeer ||= path === peerMethods.frames.path
-    const unary = encoding === 'identity' ? this.unary.get(path) : undefined
-    if (unary !== undefined) return new CommandCall(unary, stream, caller, memory, deadlineMs, onDenied)
-    const call = new GrpcCall({ ...other, stream, caller, memory, deadlineMs, encoding, onDenied })
-    call.begin()
-    return call
+    const start = (principal: Principal): StreamReceiver => {
+      try {
+        // Nodes pull snapshots and forward calls through the methods that clients use.
+        connection.admit(
+          principal,
+          peerProof !== undefined && need === 'client' && principal.may('node') ? 'node' : need,
+          what,
+        )
+      } catch (error) {
+        return deny(error)
+      }
+      connection.isPeer ||= path === peerMethods.frames.path
+      const unary = encoding === 'identity' ? this.unary.get(path) : undefined
+      if (unary !== undefined) return new CommandCall(unary, stream, principal, memory, deadlineMs, onDenied)
+      const call = new GrpcCall({
+        method,
+        handler,
+        stream,
+        principal,
+        memory,
+        deadlineMs,
+        encoding,
+        onDenied,
+      })
+      call.begin()
+      return call
+    }
+
+    let principal: Principal | Promise<Principal>
+    try {
+      const authorization = need === 'health' ? undefined : headerOf(headers, 'authorization')
+      principal = connection.credentials.ofRequest(authorization, peerProof)
+    } catch (error) {
+      return deny(error)
+    }
+    if (!(principal instanceof Promise)) return start(principal)
+    const deferred = new DeferredReceiver(
+      stream,
+      bytes => memory.add(bytes),
+      () => memory.close(),
+    )
+    principal.then(
+      found => deferred.resolve(() => start(found)),
+      error => deferred.resolve(() => deny(error)),
+    )
+    return deferred
   }
 }
 
 class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   request!: Arrived<unknown>
-  readonly caller: Caller | null
+  readonly principal: Principal
   readonly memory: CallMemory
   readonly deadlineMs: number
   private readonly method: CommandMethod<unknown>
@@ -182,14 +218,14 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   constructor(
     method: CommandMethod<unknown>,
     stream: Stream,
-    caller: Caller | null,
+    principal: Principal,
     memory: CallMemory,
     deadlineMs: number,
     onDenied: (why: string) => void,
   ) {
     this.method = method
     this.stream = stream
-    this.caller = caller
+    this.principal = principal
     this.memory = memory
     this.deadlineMs = deadlineMs
     this.onDenied = onDenied

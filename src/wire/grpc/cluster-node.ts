@@ -2,14 +2,10 @@
  * clusterpb.ClusterNode: decodes requests into calls for the node, and encodes their results. What a command means and where
  * it runs is decided by the layers below.
  */
+
 import { setMaxListeners } from 'node:events'
-import type {
-  ServerDuplexStream,
-  ServerUnaryCall,
-  sendUnaryData,
-  UntypedServiceImplementation,
-} from '@grpc/grpc-js'
-import { type Caller, type CallerOf, requireIdentity, requireNode } from '../../auth/caller.ts'
+import { type Caller, requireIdentity, requireNode } from '../../auth/caller.ts'
+import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import {
   AtomicRequest,
@@ -21,6 +17,7 @@ import {
 } from '../../gen/clusterpb/cluster.ts'
 import { crc32 } from '../../lib/crc.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
+import type { Respond } from '../../net/grpc/server-call.ts'
 import { factsOf, isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call, Session } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
@@ -34,11 +31,12 @@ import {
   writeErrorResponse,
 } from '../../peer/call-codec.ts'
 import { readMembers, writeMember } from '../../peer/member-codec.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { readAtomic, writeAtomic } from './atomic.ts'
+import type { Call as GrpcCall, Handlers } from './call.ts'
 import type { CommandMethod, UnaryArrival } from './calls.ts'
 import { grpcLimits } from './limits.ts'
-import { type Answer, type Arrived, fail, memoryOf, rawMethod, respond } from './method.ts'
+import { type Arrived, fail, rawMethod, respond, timeLeftMs } from './method.ts'
 import { OrderedWindow } from './ordered-window.ts'
 
 export const clusterNodeMethods = {
@@ -51,27 +49,23 @@ export const clusterNodeMethods = {
 
 const windowLimits = { requestsMax: grpcLimits.windowRequestsMax, bytesMax: grpcLimits.windowBytesMax }
 
-type Unary<Message> = ServerUnaryCall<Arrived<Message>, Buffer>
-type CommandStream = ServerDuplexStream<Arrived<CommandRequest>, Buffer>
+type Unary<Message> = GrpcCall<Arrived<Message>>
+type CommandStream = GrpcCall<Arrived<CommandRequest>>
 
 export class ClusterNodeHandlers {
-  private readonly options: ServerOptions
-  private readonly callerOf: CallerOf
+  private readonly options: ProtocolOptions
   private readonly streams = new Set<OrderedWindow<Arrived<CommandRequest>>>()
 
-  constructor(options: ServerOptions, callerOf: CallerOf) {
+  constructor(options: ProtocolOptions) {
     this.options = options
-    this.callerOf = callerOf
   }
 
-  handlers(): UntypedServiceImplementation {
+  handlers(): Handlers<typeof clusterNodeMethods> {
     return {
-      heartbeat: (call: Unary<HeartbeatRequest>, callback: sendUnaryData<Buffer>) =>
-        this.heartbeat(call, callback),
-      runCommand: (call: Unary<CommandRequest>, callback: sendUnaryData<Buffer>) =>
-        this.runCommand(this.arrivalOf(call), callback),
-      atomic: (call: Unary<AtomicRequest>, callback: sendUnaryData<Buffer>) => this.atomic(call, callback),
-      streamCommand: (stream: CommandStream) => this.streamCommand(stream),
+      heartbeat: (call, callback) => this.heartbeat(call, callback),
+      runCommand: (call, callback) => this.runCommand(arrivalOf(call), callback),
+      atomic: (call, callback) => this.atomic(call, callback),
+      streamCommand: stream => this.streamCommand(stream),
     }
   }
 
@@ -82,23 +76,23 @@ export class ClusterNodeHandlers {
 
   /** Every open stream answers what it has begun, then ends with SHUTTING_DOWN. */
   endStreams(): void {
-    const status = Object.assign(new Error(), statusOf(new RoundhouseError('SHUTTING_DOWN', {})))
+    const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const window of this.streams) window.finish(status)
   }
 
-  private heartbeat(call: Unary<HeartbeatRequest>, callback: sendUnaryData<Buffer>): void {
-    const { request, metadata } = call
-    respond(callback, memoryOf(call), this.options.onUnexpected, () => {
+  private heartbeat(call: Unary<HeartbeatRequest>, callback: Respond): void {
+    const { request, principal } = call
+    respond(callback, call.memory, this.options.onUnexpected, () => {
       if (request.message === null) throw request.error
       const { self, peers, clusterId, wallMs, clusterMs } = request.message
-      requireIdentity(this.callerOf(metadata), self?.nodeId ?? '')
+      requireIdentity(principal.caller, self?.nodeId ?? '')
       const greeting = {
         clusterId,
         view: readMembers(self, peers),
         wallMs: toSafeInteger(wallMs, 'wall_ms'),
         clusterMs: toSafeInteger(clusterMs, 'cluster_ms'),
       }
-      const answer = this.options.service.heartbeat(greeting)
+      const answer = principal.service.heartbeat(greeting)
       return encodeMessage(HeartbeatResponse, {
         clusterId: answer.clusterId,
         peers: answer.view.map(writeMember),
@@ -108,28 +102,16 @@ export class ClusterNodeHandlers {
     })
   }
 
-  /** The way past grpc-js for the call that is made most. */
+  /** The fast path for uncompressed RunCommand calls. */
   commandMethod(): CommandMethod<CommandRequest> {
     const { path, requestDeserialize } = clusterNodeMethods.runCommand
     return { path, deserialize: requestDeserialize, serve: (call, answer) => this.runCommand(call, answer) }
   }
 
-  private arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
-    return {
-      request: call.request,
-      caller: this.callerOf(call.metadata),
-      memory: memoryOf(call),
-      deadlineMs: Number(call.getDeadline()),
-      get isCancelled() {
-        return call.cancelled
-      },
-      onCancelled: run => void call.once('cancelled', run),
-    }
-  }
-
-  private runCommand(arrival: UnaryArrival<CommandRequest>, answer: Answer): void {
-    const { service, onUnexpected, isKeyed } = this.options
-    const { memory, caller } = arrival
+  private runCommand(arrival: UnaryArrival<CommandRequest>, answer: Respond): void {
+    const { onUnexpected, isKeyed } = this.options
+    const { memory } = arrival
+    const { service, caller } = arrival.principal
     const { message, error } = arrival.request
     if (message === null) {
       fail(answer, memory, error, onUnexpected)
@@ -153,15 +135,16 @@ export class ClusterNodeHandlers {
     )
   }
 
-  private atomic(grpcCall: Unary<AtomicRequest>, callback: sendUnaryData<Buffer>): void {
-    const { service, onUnexpected, isKeyed } = this.options
+  private atomic(grpcCall: Unary<AtomicRequest>, callback: Respond): void {
+    const { onUnexpected, isKeyed } = this.options
+    const { service } = grpcCall.principal
     const { message, error } = grpcCall.request
-    const memory = memoryOf(grpcCall)
+    const memory = grpcCall.memory
     if (message === null) {
       fail(callback, memory, error, onUnexpected)
       return
     }
-    const timeoutMs = this.timeoutMs(Number(grpcCall.getDeadline()))
+    const timeoutMs = this.timeoutMs(grpcCall.deadlineMs)
     const run = () =>
       respond(callback, memory, onUnexpected, async () => {
         const requested = await readAtomic(message, service, isKeyed)
@@ -177,14 +160,13 @@ export class ClusterNodeHandlers {
     // Each call of the window may listen.
     setMaxListeners(0, abort.signal)
     const order = new CallOrder()
-    const caller = this.callerOf(stream.metadata)
-    const memory = memoryOf(stream)
+    const memory = stream.memory
     const window = new OrderedWindow(stream, windowLimits, memory, ({ message, error }) => {
       if (message === null) return this.inBand(0n, error)
       use ??= message.transfer === undefined ? 'commands' : 'bulk'
       return use === 'bulk'
-        ? this.chunk(message, caller)
-        : this.command(message, caller, stream, abort.signal, order)
+        ? this.chunk(message, stream.principal)
+        : this.command(message, stream, abort.signal, order)
     })
     this.streams.add(window)
     stream.once('cancelled', () => {
@@ -197,12 +179,12 @@ export class ClusterNodeHandlers {
   /** Never rejects. Invoked in request order, and so is `execute`: the node keeps the order of a shard's calls from there. */
   private command(
     message: CommandRequest,
-    caller: Caller | null,
     stream: CommandStream,
     signal: AbortSignal,
     order: CallOrder,
   ): Promise<Buffer> | Buffer {
-    const { service, isKeyed } = this.options
+    const { isKeyed } = this.options
+    const { service, caller } = stream.principal
     try {
       if (message.transfer !== undefined) throw misplacedTransfer()
       const requested = readRequest(message, isKeyed)
@@ -216,7 +198,7 @@ export class ClusterNodeHandlers {
         forward: requested.forward,
         hops: requested.hops,
         shard: requested.shard,
-        timeoutMs: this.timeoutMs(Number(stream.getDeadline())),
+        timeoutMs: this.timeoutMs(stream.deadlineMs),
         signal,
         order,
       }
@@ -229,11 +211,11 @@ export class ClusterNodeHandlers {
     }
   }
 
-  private chunk(message: CommandRequest, caller: Caller | null): Promise<Buffer> | Buffer {
+  private chunk(message: CommandRequest, { service, caller }: Principal): Promise<Buffer> | Buffer {
     try {
       requireNode(caller, 'read snapshots')
       if (message.transfer === undefined) throw misplacedTransfer()
-      return this.options.service
+      return service
         .readChunk(readTransfer(message.transfer))
         .then(bytes => encodeMessage(CommandResponse, writeChunk(bytes, crc32(bytes))))
         .catch((error: unknown) => this.inBand(message.id, error))
@@ -251,10 +233,23 @@ export class ClusterNodeHandlers {
     )
   }
 
-  /** What is left until the caller's deadline, at most `message_timeout`. */
-  private timeoutMs(deadline: number): number {
-    const max = this.options.messageTimeoutMs
-    return deadline === Number.POSITIVE_INFINITY ? max : Math.max(1, Math.min(max, deadline - Date.now()))
+  private timeoutMs(deadlineMs: number): number {
+    return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
+  }
+}
+
+/** Adapts a compressed RunCommand call, which does not take the fast path. */
+function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
+  const { request, principal, memory, deadlineMs } = call
+  return {
+    request,
+    principal,
+    memory,
+    deadlineMs,
+    get isCancelled() {
+      return call.isCancelled
+    },
+    onCancelled: run => void call.once('cancelled', run),
   }
 }
 

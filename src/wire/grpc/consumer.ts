@@ -1,15 +1,15 @@
 /**
- * One ConsumeStream: reads on from an offset, and at the tail waits to be woken. What it holds is bounded by what the
- * consumer takes: while more than `aheadBytesMax` of what was written has not left, or the stream says that it is blocked,
- * nothing is read. So a consumer that stops reading costs one read's worth of memory, and no time.
+ * One ConsumeStream call: reads from an offset and waits at the end of the partition. It reads only as fast as the client
+ * does, so a consumer that stops reading costs the memory of one read and no CPU time.
  */
-import type { ServerWritableStream } from '@grpc/grpc-js'
 import { isError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { GrpcStatus } from '../../net/grpc/status.ts'
 import { isTransient } from '../../node/cluster/controller.ts'
 import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
-import type { CallMemory } from '../shared/connections.ts'
+import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'
+import { PacedWriter } from './paced-writer.ts'
 
 export type Position =
   | { readonly kind: 'offset'; readonly offset: number }
@@ -41,9 +41,8 @@ export async function startOf(
 }
 
 export interface ConsumerOptions {
-  readonly stream: ServerWritableStream<unknown, Buffer>
+  readonly stream: Call<unknown>
   readonly streams: StreamService
-  readonly memory: CallMemory
   /** Aborts when the consumer is gone. */
   readonly signal: AbortSignal
   readonly find: () => Promise<PartitionPlace>
@@ -59,8 +58,6 @@ export interface ConsumerOptions {
   readonly timeoutMs: number
 }
 
-/** Written and not yet sent, of one consumer: while one response is on its way, the next is read. */
-const aheadBytesMax = 768 * 1024
 /** How long one wait at the tail is at most; then there is another. */
 const waitMsMax = 10 * 60_000
 /** A partition that has no leader for this long ends the call. */
@@ -68,20 +65,13 @@ const failingMsMax = 30_000
 
 export class Consumer {
   private readonly options: ConsumerOptions
-  private unsentBytes = 0
-  private isBlocked = false
+  private readonly writer: PacedWriter
   private isOver = false
-  private wake: () => void = () => {}
   private sent = 0
 
   constructor(options: ConsumerOptions) {
     this.options = options
-    const goOn = () => {
-      this.isBlocked = false
-      this.wake()
-    }
-    options.stream.on('drain', goOn)
-    options.signal.addEventListener('abort', () => this.wake(), { once: true })
+    this.writer = new PacedWriter(options.stream)
   }
 
   /** Resolves when the call is over; rejects with what it shall end with. */
@@ -132,11 +122,10 @@ export class Consumer {
   }
 
   /** Ends the call from outside, with `status`. */
-  end(status: Error): void {
+  end(status: GrpcStatus): void {
     if (this.hasEnded) return
     this.isOver = true
-    this.wake()
-    this.options.stream.emit('error', status)
+    this.options.stream.fail(status)
   }
 
   private isAtEarliest(offset: number, { start }: { readonly start: number }): boolean {
@@ -162,39 +151,12 @@ export class Consumer {
     partition: PartitionState,
   ): Promise<void> {
     if (this.options.isBatched) {
-      await this.write(encodeBatchResponse(kept, offsetOf, partition))
+      await this.writer.write(encodeBatchResponse(kept, offsetOf, partition))
       return
     }
     for (let i = 0; i < kept.length && !this.hasEnded; i++) {
-      const room = this.write(encodeRecordResponse(kept[i]!, offsetOf(i), partition))
+      const room = this.writer.write(encodeRecordResponse(kept[i]!, offsetOf(i), partition))
       if (room !== null) await room
-    }
-  }
-
-  /** null: there is room for more. */
-  private write(response: Buffer): Promise<void> | null {
-    const { stream, memory } = this.options
-    const bytes = response.length
-    this.unsentBytes += bytes
-    memory.add(bytes)
-    const isFree = stream.write(response, () => {
-      this.unsentBytes -= bytes
-      memory.add(-bytes)
-      if (this.unsentBytes < aheadBytesMax) this.wake()
-    })
-    if (!isFree) this.isBlocked = true
-    return this.hasRoom ? null : this.room()
-  }
-
-  private get hasRoom(): boolean {
-    return !this.isBlocked && this.unsentBytes < aheadBytesMax
-  }
-
-  private async room(): Promise<void> {
-    while (!this.hasRoom && !this.hasEnded) {
-      await new Promise<void>(resolve => {
-        this.wake = resolve
-      })
     }
   }
 }

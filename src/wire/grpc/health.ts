@@ -3,13 +3,13 @@
  * it. A check looks at the node when it is asked; watchers hear of a change within `healthRefreshMs`.
  */
 import { createRequire } from 'node:module'
-import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import type { HealthImplementation } from 'grpc-health-check'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { statusOf } from '../../net/grpc/status.ts'
-import type { GrpcCall } from './call.ts'
+import type { Call } from './call.ts'
 import type { GrpcCalls } from './calls.ts'
+import { libraryServer } from './library-service.ts'
 import { grpcLimits } from './limits.ts'
 
 type Library = typeof import('grpc-health-check')
@@ -27,7 +27,7 @@ export class Health {
   private readonly clock: Clock
   /** null: nobody has asked yet. */
   private implementation: HealthImplementation | null = null
-  private readonly watchers = new Set<GrpcCall>()
+  private readonly openCalls = new Set<Call<unknown>>()
   private known: boolean | null = null
   private isClosing = false
   private cancelTimer: () => void = () => {}
@@ -46,23 +46,12 @@ export class Health {
     const { HealthImplementation } = createRequire(import.meta.url)('grpc-health-check') as Library
     this.implementation = new HealthImplementation()
     this.setStatus()
-    const addService = (definition: object, handlers: object) => {
-      const { check, watch, ...others } = handlers as Record<string, (call: GrpcCall, done?: unknown) => void>
-      const ours = {
-        ...others,
-        check: (call: GrpcCall, done: unknown) => {
-          this.refresh()
-          check!(call, done)
-        },
-        watch: (call: GrpcCall) => {
-          this.watchers.add(call)
-          call.once('close', () => this.watchers.delete(call))
-          watch!(call)
-        },
-      }
-      calls.addService(definition as ServiceDefinition, ours as unknown as UntypedServiceImplementation)
-    }
-    this.implementation.addToServer({ addService } as Parameters<HealthImplementation['addToServer']>[0])
+    const server = libraryServer(calls, call => {
+      this.refresh()
+      this.openCalls.add(call)
+      call.once('close', () => this.openCalls.delete(call))
+    })
+    this.implementation.addToServer(server as Parameters<HealthImplementation['addToServer']>[0])
   }
 
   /** NOT_SERVING from now on: load balancers should look elsewhere while the last calls end. */
@@ -74,7 +63,7 @@ export class Health {
 
   /** Watchers have no other end. */
   endStreams(): void {
-    for (const call of this.watchers) call.emit('error', statusOf(new RoundhouseError('SHUTTING_DOWN', {})))
+    for (const call of this.openCalls) call.fail(statusOf(new RoundhouseError('SHUTTING_DOWN', {})))
   }
 
   private watch(): void {

@@ -2,14 +2,8 @@
  * log.v1.Log: records by stream and partition, on the wire of the seeds. Without a stream it is `default`, without more
  * than an offset it is partition 0.
  */
+
 import { setMaxListeners } from 'node:events'
-import type {
-  ServerDuplexStream,
-  ServerUnaryCall,
-  ServerWritableStream,
-  sendUnaryData,
-  UntypedServiceImplementation,
-} from '@grpc/grpc-js'
 import { RoundhouseError } from '../../errors.ts'
 import {
   ConsumeRequest,
@@ -21,18 +15,19 @@ import {
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { defaultStream } from '../../metadata/streams.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
-import { isExpected, statusOf } from '../../net/grpc/status.ts'
+import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
 import {
   type Batch,
   offsetAt,
   type PartitionPlace,
   plainCall,
+  type Service,
   type Session,
-  type StreamService,
 } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import { callLimits } from '../../peer/call-codec.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Call, Handler, Handlers } from './call.ts'
 import { Consumer, type Position, startOf } from './consumer.ts'
 import { grpcLimits } from './limits.ts'
 import {
@@ -42,7 +37,7 @@ import {
   encodeRecordResponse,
   produceRequestType,
 } from './log-codec.ts'
-import { type Arrived, fail, memoryOf, rawMethod, respond } from './method.ts'
+import { type Arrived, fail, rawMethod, respond, timeLeftMs } from './method.ts'
 import { OrderedWindow } from './ordered-window.ts'
 
 export const logMethods = {
@@ -71,35 +66,36 @@ const windowLimits = {
   answerBytes: 64,
 }
 
-type Unary<Message> = ServerUnaryCall<Arrived<Message>, Buffer>
-type ProduceStream = ServerDuplexStream<Arrived<ArrivedBatch>, Buffer>
-type ConsumeStream = ServerWritableStream<Arrived<ConsumeRequest>, Buffer>
+type Unary<Message> = Call<Arrived<Message>>
+type ProduceStream = Call<Arrived<ArrivedBatch>>
+type ConsumeStream = Call<Arrived<ConsumeRequest>>
 
 export class LogHandlers {
-  private readonly options: ServerOptions
-  private readonly streams: StreamService
+  private readonly options: ProtocolOptions
   private readonly producers = new Set<OrderedWindow<Arrived<ArrivedBatch>>>()
   private readonly consumers = new Set<Consumer>()
 
-  constructor(options: ServerOptions) {
+  constructor(options: ProtocolOptions) {
     this.options = options
-    this.streams = options.service.streams
   }
 
-  handlers(): UntypedServiceImplementation {
+  handlers(): Handlers<typeof logMethods> {
     return {
       produce: this.unary<ArrivedBatch>((message, call) =>
-        this.streams.produce(this.batchOf(message, call, signalOf(call))).then(encodeProduced),
+        call.principal.service.streams
+          .produce(this.batchOf(message, call, signalOf(call)))
+          .then(encodeProduced),
       ),
       consume: this.unary<ConsumeRequest>((message, call) => this.consume(message, call)),
-      consumeStream: (call: ConsumeStream) => void this.consumeStream(call),
-      produceStream: (stream: ProduceStream) => this.produceStream(stream),
-      getServers: this.unary<GetServersRequest>(async ({ stream, partition }) => {
+      consumeStream: call => void this.consumeStream(call),
+      produceStream: stream => this.produceStream(stream),
+      getServers: this.unary<GetServersRequest>(async ({ stream, partition }, call) => {
+        const { streams } = call.principal.service
         // To ask who would lead `default` does not make it.
         const isDefault = (stream === '' || stream === defaultStream) && partition === 0
-        if (!isDefault) await this.streams.find(stream, partition)
+        if (!isDefault) await streams.find(stream, partition)
         return encodeMessage(GetServersResponse, {
-          servers: this.streams.servers(stream, partition).map(({ nodeId, clientAddress, isLeader }) => ({
+          servers: streams.servers(stream, partition).map(({ nodeId, clientAddress, isLeader }) => ({
             id: nodeId,
             rpcAddr: clientAddress,
             isLeader,
@@ -116,16 +112,18 @@ export class LogHandlers {
 
   /** Producers get the answers of what they have begun; all end with SHUTTING_DOWN. */
   endStreams(): void {
-    const status = errorStatus(new RoundhouseError('SHUTTING_DOWN', {}))
+    const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const window of this.producers) window.finish(status)
     for (const consumer of this.consumers) consumer.end(status)
   }
 
-  private unary<Message>(answer: (message: Message, call: Unary<Message>) => Promise<Buffer> | Buffer) {
+  private unary<Message>(
+    answer: (message: Message, call: Unary<Message>) => Promise<Buffer> | Buffer,
+  ): Handler<Arrived<Message>> {
     const { onUnexpected } = this.options
-    return (call: Unary<Message>, callback: sendUnaryData<Buffer>): void => {
+    return (call, callback) => {
       const { message, error } = call.request
-      const memory = memoryOf(call)
+      const memory = call.memory
       if (message === null) {
         fail(callback, memory, error, onUnexpected)
         return
@@ -137,12 +135,7 @@ export class LogHandlers {
 
   // --- Producing ----------------------------------------------------------------------------------------------------
 
-  private batchOf(
-    message: ArrivedBatch,
-    call: { getDeadline(): Date | number },
-    signal: AbortSignal,
-    order?: CallOrder,
-  ): Batch {
+  private batchOf(message: ArrivedBatch, call: Call<unknown>, signal: AbortSignal, order?: CallOrder): Batch {
     const { stream, partition, records, acks } = message
     if (acks !== 0)
       throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -163,12 +156,12 @@ export class LogHandlers {
     /** The first batch that failed: what is behind it is not begun, its place would be the wrong one; what is before goes on. */
     let failedAt = Number.POSITIVE_INFINITY
     let isGone = false
-    const refuse = (number: number, error: unknown): Error => {
+    const refuse = (number: number, error: unknown): GrpcStatus => {
       failedAt = Math.min(failedAt, number)
       if (!isExpected(error)) this.options.onUnexpected(error)
-      return errorStatus(error)
+      return statusOf(error)
     }
-    const memory = memoryOf(stream)
+    const memory = stream.memory
     const window = new OrderedWindow(stream, windowLimits, memory, ({ message, error }) => {
       const number = begun++
       if (message === null) return refuse(number, error)
@@ -177,7 +170,7 @@ export class LogHandlers {
       const isCalledOff = () => isGone || failedAt < number
       try {
         const batch = { ...this.batchOf(message, stream, abort.signal, order), isCalledOff }
-        return this.streams
+        return stream.principal.service.streams
           .produce(batch)
           .then(encodeProduced)
           .catch(failure => {
@@ -201,9 +194,10 @@ export class LogHandlers {
 
   /** One read. The end has no record yet, and saying so is not for a replica that may lag. */
   private async consume(message: ConsumeRequest, call: Unary<ConsumeRequest>): Promise<Buffer> {
-    const place = await this.placeOf(message)
-    const { streams } = this
-    const from = await startOf(streams, place, this.positionOf(message))
+    const { service } = call.principal
+    const { streams } = service
+    const place = await placeOf(service, message)
+    const from = await startOf(streams, place, this.positionOf(service, message))
     const bytesMax = message.batches ? readBytesOf(message) : 1
     const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal: signalOf(call) }
     const { linearizable: isLinearizable } = message
@@ -222,15 +216,11 @@ export class LogHandlers {
     return encodeBatchResponse(max === 0 ? kept : kept.slice(0, max), offsetOf, around)
   }
 
-  private placeOf({ stream, partition, streamId }: ConsumeRequest): Promise<PartitionPlace> {
-    return this.streams.find(stream, partition, toSafeInteger(streamId, 'stream_id'))
-  }
-
   private async consumeStream(call: ConsumeStream): Promise<void> {
     const { message, error } = call.request
     const end = (cause: unknown) => {
       if (!isExpected(cause)) this.options.onUnexpected(cause)
-      call.emit('error', errorStatus(cause))
+      call.fail(statusOf(cause))
     }
     if (message === null) {
       end(error)
@@ -241,7 +231,7 @@ export class LogHandlers {
       end(new RoundhouseError('OVERLOADED', { what: 'consumers at this node', max: consumersMax }))
       return
     }
-    const memory = memoryOf(call)
+    const memory = call.memory
     memory.begun()
     const abort = new AbortController()
     // Said at the end of every call, too.
@@ -253,11 +243,10 @@ export class LogHandlers {
     try {
       const made = new Consumer({
         stream: call,
-        streams: this.streams,
-        memory,
+        streams: call.principal.service.streams,
         signal: abort.signal,
-        find: () => this.placeOf(message),
-        position: this.positionOf(message),
+        find: () => placeOf(call.principal.service, message),
+        position: this.positionOf(call.principal.service, message),
         bytesMax: readBytesOf(message),
         recordsMax: toSafeInteger(message.maxRecords, 'max_records') || Number.POSITIVE_INFINITY,
         idleMs: message.idleMs ?? null,
@@ -276,10 +265,10 @@ export class LogHandlers {
   }
 
   /** A group says where to begin where the request does not. Throws INVALID_ARGUMENT. */
-  private positionOf(message: ConsumeRequest): Position {
+  private positionOf(service: Service, message: ConsumeRequest): Position {
     const { group, from, offset } = message
     if (group === '' || from !== From.OFFSET || offset !== 0n) return positionOf(message)
-    const { service, messageTimeoutMs } = this.options
+    const { messageTimeoutMs } = this.options
     return {
       kind: 'committed',
       offsetOf: async ({ id, partition }) => {
@@ -292,12 +281,16 @@ export class LogHandlers {
     }
   }
 
-  /** What is left until the caller's deadline, at most `message_timeout`. */
-  private timeoutMs(call: { getDeadline(): Date | number }): number {
-    const deadline = Number(call.getDeadline())
-    const max = this.options.messageTimeoutMs
-    return deadline === Number.POSITIVE_INFINITY ? max : Math.max(1, Math.min(max, deadline - Date.now()))
+  private timeoutMs({ deadlineMs }: Call<unknown>): number {
+    return timeLeftMs(deadlineMs, this.options.messageTimeoutMs)
   }
+}
+
+function placeOf(
+  { streams }: Service,
+  { stream, partition, streamId }: ConsumeRequest,
+): Promise<PartitionPlace> {
+  return streams.find(stream, partition, toSafeInteger(streamId, 'stream_id'))
 }
 
 /** Stands behind an error in a window, where nothing is sent any more. */
@@ -340,14 +333,10 @@ function readBytesOf({ maxBytes }: ConsumeRequest): number {
   return maxBytes === 0 ? logLimits.readBytes : Math.min(maxBytes, logLimits.readBytesMax)
 }
 
-function errorStatus(error: unknown): Error {
-  return Object.assign(new Error(), statusOf(error))
-}
-
 /** Made when somebody asks: an AbortController costs a tenth of a whole call. */
 function signalOf(call: Unary<unknown>): AbortSignal {
   const controller = new AbortController()
-  if (call.cancelled) controller.abort()
+  if (call.isCancelled) controller.abort()
   else call.once('cancelled', () => controller.abort())
   return controller.signal
 }

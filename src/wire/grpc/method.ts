@@ -1,15 +1,17 @@
 /**
- * What all methods of the server share: requests arrive with their size and their own error where they are broken, and
- * responses leave as bytes, so that neither a decoding nor an encoding error is thrown inside grpc-js, which would answer
- * INTERNAL without logging it.
+ * What all gRPC handlers share. A request arrives with its size, and with an error instead of a message if it is malformed,
+ * so that a streaming handler can report that error in band.
  */
-import type { MethodDefinition, ServerUnaryCall, sendUnaryData } from '@grpc/grpc-js'
+
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Decoder, decodeMessage, hasMoreFields } from '../../net/grpc/proto-io.ts'
-import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
+import type { Respond, ServerMethod } from '../../net/grpc/server-call.ts'
+import { isExpected, statusOf } from '../../net/grpc/status.ts'
+import type { Service } from '../../node/ports.ts'
 import { callLimits } from '../../peer/call-codec.ts'
 import type { CallMemory } from '../shared/connections.ts'
+import type { Handler } from './call.ts'
 import { grpcLimits } from './limits.ts'
 import type { Sized } from './ordered-window.ts'
 
@@ -27,21 +29,15 @@ type Decode<Message> = (bytes: Bytes) => Message
 
 /** The method with our ways in and out. `sizeOf` adds what the answer will weigh, where the request says so. */
 export function rawMethod<Message>(
-  method: { readonly path: string; readonly requestStream: boolean; readonly responseStream: boolean },
+  method: { readonly path: string; readonly requestStream: boolean },
   type: Decoder<Message> | Decode<Message>,
   sizeOf: (message: Message) => number = () => 0,
-): MethodDefinition<Arrived<Message>, Buffer> {
+): ServerMethod<Arrived<Message>> {
   const decode = typeof type === 'function' ? type : (bytes: Bytes) => decodeMessage(type, bytes)
   return {
     path: method.path,
     requestStream: method.requestStream,
-    responseStream: method.responseStream,
-    requestSerialize: () => {
-      throw new Error(`${method.path} is served here, not called`)
-    },
     requestDeserialize: bytes => arrive(bytes, decode, method.path, sizeOf),
-    responseSerialize: bytes => bytes,
-    responseDeserialize: bytes => bytes,
   }
 }
 
@@ -73,13 +69,15 @@ function arrive<Message>(
   }
 }
 
-/** Ends a unary call: with a refusal, or null and the bytes of a message. grpc-js's own callback is one. */
-export type Answer = (refusal: GrpcStatus | null, message?: Buffer) => void
-
 export type OnUnexpected = (error: unknown) => void
 
 /** Ends a unary call with an error; what was not expected is reported and its text kept inside. */
-export function fail(callback: Answer, memory: CallMemory, error: unknown, onUnexpected: OnUnexpected): void {
+export function fail(
+  callback: Respond,
+  memory: CallMemory,
+  error: unknown,
+  onUnexpected: OnUnexpected,
+): void {
   if (!isExpected(error)) onUnexpected(error)
   const status = statusOf(error)
   memory.answered(status.details.length)
@@ -88,7 +86,7 @@ export function fail(callback: Answer, memory: CallMemory, error: unknown, onUne
 
 /** Runs `answer` and sends what it encodes, or its error. */
 export function respond(
-  callback: Answer,
+  callback: Respond,
   memory: CallMemory,
   onUnexpected: OnUnexpected,
   answer: () => Promise<Buffer> | Buffer,
@@ -114,18 +112,20 @@ export function respond(
   else send(answered)
 }
 
-/** What a call holds. Handlers are typed for calls of grpc-js, and get ours, which have the same and this. */
-export function memoryOf(call: unknown): CallMemory {
-  return (call as { readonly memory: CallMemory }).memory
+/** Creates handlers from functions that return the encoded response. `service` is the node as the caller may use it. */
+export function unaryOf(onUnexpected: OnUnexpected) {
+  return <Message>(
+    answer: (message: Message, service: Service) => Promise<Buffer> | Buffer,
+  ): Handler<Arrived<Message>> =>
+    ({ request, memory, principal }, callback) =>
+      respond(callback, memory, onUnexpected, () => {
+        if (request.message === null) throw request.error
+        return answer(request.message, principal.service)
+      })
 }
 
-/** Makes handlers of functions that answer a message. */
-export function unaryOf(onUnexpected: OnUnexpected) {
-  return <Message>(answer: (message: Message) => Promise<Buffer> | Buffer) =>
-    (call: ServerUnaryCall<Arrived<Message>, Buffer>, callback: sendUnaryData<Buffer>): void =>
-      respond(callback, memoryOf(call), onUnexpected, () => {
-        const { message, error } = call.request
-        if (message === null) throw error
-        return answer(message)
-      })
+/** The time left until the caller's deadline, at most `timeoutMsMax`. */
+export function timeLeftMs(deadlineMs: number, timeoutMsMax: number): number {
+  if (deadlineMs === Number.POSITIVE_INFINITY) return timeoutMsMax
+  return Math.max(1, Math.min(timeoutMsMax, deadlineMs - Date.now()))
 }

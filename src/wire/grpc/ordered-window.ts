@@ -1,8 +1,8 @@
 /**
  * A stream's requests in flight: read in order, begun in order, run side by side, answered in order. What was read and
  * has not left yet is bounded in number and bytes (of the requests and of answers that wait for their turn); at a bound
- * reading pauses, and the client's flow control window pushes back from there. Writing respects the stream in the same
- * way: while it does not drain, answers keep their place here. All of it counts as the connection's, too.
+ * reading pauses, and the client's flow control window pushes back from there. A response keeps its place until
+ * it has been sent. All of it counts as the connection's, too.
  *
  * How long an answer will be is not known when its request is begun, and 256 short requests may bring 8 MiB each. So a
  * request that runs weighs at least what the largest answer before it did, which fades as smaller ones come; at first,
@@ -10,7 +10,8 @@
  *
  *   requests in →  [ answered | running | answered | running ]  → responses out, from the left, as far as answered
  */
-import type { ServerDuplexStream } from '@grpc/grpc-js'
+import type { ServerCall } from '../../net/grpc/server-call.ts'
+import type { GrpcStatus } from '../../net/grpc/status.ts'
 import type { CallMemory } from '../shared/connections.ts'
 
 export interface WindowLimits {
@@ -38,10 +39,10 @@ interface Slot {
 }
 
 /** An error ends the stream with its status in its turn: what came before it is answered, what comes after it is not. */
-type Answer = Buffer | Error
+type Answer = Buffer | GrpcStatus
 
 export class OrderedWindow<Request extends Sized> {
-  private readonly stream: ServerDuplexStream<Request, Buffer>
+  private readonly stream: ServerCall<Request>
   private readonly limits: WindowLimits
   private readonly memory: CallMemory
   private readonly answer: (request: Request) => Promise<Answer> | Answer
@@ -52,14 +53,13 @@ export class OrderedWindow<Request extends Sized> {
   private bytes = 0
   private expectedBytes: number
   private isPaused = false
-  private isBlocked = false
   private isEnding = false
   private isOver = false
-  private endError: Error | null = null
+  private endError: GrpcStatus | null = null
 
   /** `answer` is called in the order of the requests and never rejects: an error is a response too. */
   constructor(
-    stream: ServerDuplexStream<Request, Buffer>,
+    stream: ServerCall<Request>,
     limits: WindowLimits,
     memory: CallMemory,
     answer: (request: Request) => Promise<Answer> | Answer,
@@ -70,11 +70,7 @@ export class OrderedWindow<Request extends Sized> {
     this.answer = answer
     this.expectedBytes = limits.answerBytes ?? firstAnswerBytes
     stream.on('data', (request: Request) => this.accept(request))
-    stream.on('end', () => this.finish())
-    stream.on('drain', () => {
-      this.isBlocked = false
-      this.flush()
-    })
+    stream.once('end', () => this.finish())
   }
 
   get requestsInFlight(): number {
@@ -82,7 +78,7 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   /** Begins nothing more, answers what was begun, then ends the stream: with `error`, where there is one. */
-  finish(error: Error | null = null): void {
+  finish(error: GrpcStatus | null = null): void {
     this.isEnding = true
     this.endError ??= error
     this.flush()
@@ -115,7 +111,7 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   private fill(slot: Slot, response: Answer): void {
-    const bytes = response instanceof Error ? 0 : response.length
+    const bytes = response instanceof Uint8Array ? response.length : 0
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
     this.memory.ended()
@@ -128,22 +124,21 @@ export class OrderedWindow<Request extends Sized> {
 
   private flush(): void {
     if (this.isOver) return
-    while (!this.isBlocked && this.next < this.slots.length) {
+    while (this.next < this.slots.length) {
       const slot = this.slots[this.next]!
       if (slot.response === null) break
-      if (slot.response instanceof Error) {
+      if (!(slot.response instanceof Uint8Array)) {
         this.endError ??= slot.response
         this.isEnding = true
         this.slots.length = this.next
         break
       }
       this.next++
-      this.isBlocked = !this.stream.write(slot.response, this.onSent)
+      this.stream.write(slot.response, this.onSent)
     }
     if (this.isEnding && this.requestsInFlight === 0) this.end()
   }
 
-  /** The stream itself takes 16 answers of any size before it says that it is blocked: they count until they are sent. */
   private readonly onSent = (): void => {
     if (this.isOver || this.head === this.next) return
     const slot = this.slots[this.head++]!
@@ -165,7 +160,7 @@ export class OrderedWindow<Request extends Sized> {
   private end(): void {
     this.isOver = true
     if (this.endError === null) this.stream.end()
-    else this.stream.emit('error', this.endError)
+    else this.stream.fail(this.endError)
   }
 
   private hasRoom(): boolean {

@@ -2,17 +2,16 @@
  * Peer.Calls, the leader's side (peer/call-stream.ts has the other). Each call in it counts as one of its connection, and waits
  * for room like any other. The stream ends when its sender has ended it and all is answered.
  */
-import { Metadata, type ServerDuplexStream } from '@grpc/grpc-js'
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call } from '../../node/ports.ts'
 import { decodeCalls, PackedWriter, unansweredMax } from '../../peer/call-messages.ts'
 import type { CallMemory } from '../shared/connections.ts'
-import type { ServerOptions } from '../shared/options.ts'
-import { memoryOf } from './method.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Call as GrpcCall } from './call.ts'
 
-type CallsStream = ServerDuplexStream<Buffer, Buffer>
+type CallsStream = GrpcCall<Buffer>
 
 interface Answer {
   readonly id: number
@@ -22,14 +21,14 @@ interface Answer {
 
 export class PeerCalls {
   private readonly stream: CallsStream
-  private readonly options: ServerOptions
+  private readonly options: ProtocolOptions
   /** Of the calls whose answers have not left yet. */
   private readonly held = new Set<CallMemory>()
   private unanswered = 0
   private answers: Answer[] = []
   private isEnding = false
 
-  constructor(stream: CallsStream, options: ServerOptions) {
+  constructor(stream: CallsStream, options: ProtocolOptions) {
     this.stream = stream
     this.options = options
   }
@@ -45,11 +44,11 @@ export class PeerCalls {
       for (const memory of this.held) memory.close()
     })
     // The sender learns from these headers that it is served.
-    stream.sendMetadata(new Metadata())
+    stream.sendHeaders()
   }
 
   private received(message: Buffer): void {
-    memoryOf(this.stream).handOver()
+    this.stream.memory.handOver()
     try {
       const calls = decodeCalls(message)
       if (this.unanswered + calls.length > unansweredMax)
@@ -57,13 +56,14 @@ export class PeerCalls {
       for (const { id, call, bytes } of calls) this.begin(id, call, bytes)
     } catch (error) {
       if (!isExpected(error)) this.options.onUnexpected(error)
-      this.stream.emit('error', statusOf(error))
+      this.stream.fail(statusOf(error))
     }
   }
 
   private begin(id: number, call: Call, bytes: number): void {
-    const { service, messageTimeoutMs, onUnexpected } = this.options
-    const memory = memoryOf(this.stream).sibling()
+    const { messageTimeoutMs, onUnexpected } = this.options
+    const { service } = this.stream.principal
+    const memory = this.stream.memory.sibling()
     memory.add(bytes)
     this.held.add(memory)
     this.unanswered++
@@ -87,7 +87,7 @@ export class PeerCalls {
     const { answers, stream } = this
     this.answers = []
     this.unanswered -= answers.length
-    for (let next = 0; next < answers.length && !stream.cancelled; ) {
+    for (let next = 0; next < answers.length && !stream.isCancelled; ) {
       const message = new PackedWriter()
       const memories: CallMemory[] = []
       while (next < answers.length && !message.isFull) {

@@ -1,11 +1,10 @@
 /** Server reflection from generated descriptors. No .proto file is read at run time. */
 import { createRequire } from 'node:module'
 import { BinaryReader } from '@bufbuild/protobuf/wire'
-import type { ServiceDefinition, UntypedServiceImplementation } from '@grpc/grpc-js'
 import type { ReflectionService } from '@grpc/reflection'
 import { image } from '../../gen/image.ts'
-import type { GrpcCall } from './call.ts'
 import type { GrpcCalls } from './calls.ts'
+import { libraryServer } from './library-service.ts'
 
 type Library = typeof import('@grpc/reflection')
 
@@ -24,32 +23,10 @@ const services = [
 
 /** The library and the descriptors are loaded on the first request. */
 export function addReflection(calls: GrpcCalls): void {
-  const add = () => addTo(calls)
+  const add = () =>
+    makeReflection().addToServer(libraryServer(calls) as Parameters<ReflectionService['addToServer']>[0])
   for (const version of ['v1', 'v1alpha'])
     calls.addServiceLater(`grpc.reflection.${version}.ServerReflection`, ['ServerReflectionInfo'], add)
-}
-
-function addTo(calls: GrpcCalls): void {
-  const addService = (definition: object, handlers: object) => {
-    const paced = Object.entries(handlers as Record<string, (call: GrpcCall) => void>).map(
-      ([name, handler]) => [name, (call: GrpcCall) => handler(pushingBack(call))] as const,
-    )
-    calls.addService(
-      definition as ServiceDefinition,
-      Object.fromEntries(paced) as unknown as UntypedServiceImplementation,
-    )
-  }
-  makeReflection().addToServer({ addService } as Parameters<ReflectionService['addToServer']>[0])
-}
-
-/** A small request produces kilobytes, so the next request is read only after the response is sent. */
-function pushingBack(call: GrpcCall): GrpcCall {
-  const write = call.write.bind(call)
-  call.write = message => {
-    call.pause()
-    return write(message, () => call.resume())
-  }
-  return call
 }
 
 function makeReflection(): ReflectionService {

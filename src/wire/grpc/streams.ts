@@ -1,5 +1,5 @@
 /** roundhouse.v1.Streams: the catalogue of streams. */
-import type { UntypedServiceImplementation } from '@grpc/grpc-js'
+
 import { RoundhouseError } from '../../errors.ts'
 import {
   ChangeStreamRequest,
@@ -21,7 +21,8 @@ import {
 } from '../../gen/roundhouse/v1/streams.ts'
 import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import type { PartitionStatus, StreamService } from '../../node/ports.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Handlers } from './call.ts'
 import { rawMethod, unaryOf } from './method.ts'
 
 type StreamRecord = ReturnType<StreamService['list']>[number]
@@ -36,15 +37,12 @@ export const streamsMethods = {
   copy: rawMethod(StreamsService.copy, CopyStreamRequest),
 }
 
-export function streamsHandlers({
-  service: { streams },
-  onUnexpected,
-}: ServerOptions): UntypedServiceImplementation {
+export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typeof streamsMethods> {
   const unary = unaryOf(onUnexpected)
 
   return {
     create: unary<CreateStreamRequest>(
-      async ({ name, partitions, ifMissing, compactAfterMs, leastId, ...retention }) => {
+      async ({ name, partitions, ifMissing, compactAfterMs, leastId, ...retention }, { streams }) => {
         const stream = await streams.create({
           name,
           partitions: partitions || 1,
@@ -59,17 +57,17 @@ export function streamsHandlers({
         return encodeMessage(CreateStreamResponse, { stream: writeStream(stream) })
       },
     ),
-    list: unary<ListStreamsRequest>(() =>
+    list: unary<ListStreamsRequest>((_, { streams }) =>
       encodeMessage(ListStreamsResponse, { streams: streams.list().map(writeStream) }),
     ),
-    describe: unary<DescribeStreamRequest>(async ({ name }) => {
+    describe: unary<DescribeStreamRequest>(async ({ name }, { streams }) => {
       const { stream, partitions } = await streams.describe(name)
       return encodeMessage(DescribeStreamResponse, {
         stream: writeStream(stream),
         partitions: partitions.map(writePartition),
       })
     }),
-    change: unary<ChangeStreamRequest>(async ({ name, ...retention }) => {
+    change: unary<ChangeStreamRequest>(async ({ name, ...retention }, { streams }) => {
       const retentionMs = amountOf(retention.retentionMs, 'retention_ms')
       const retentionBytes = amountOf(retention.retentionBytes, 'retention_bytes')
       const stream = await streams.change(name, {
@@ -78,15 +76,15 @@ export function streamsHandlers({
       })
       return encodeMessage(ChangeStreamResponse, { stream: writeStream(stream) })
     }),
-    delete: unary<DeleteStreamRequest>(({ name }) =>
+    delete: unary<DeleteStreamRequest>(({ name }, { streams }) =>
       streams.delete(name).then(() => encodeMessage(DeleteStreamResponse, {})),
     ),
-    truncate: unary<TruncateStreamRequest>(async ({ name, partition, beforeOffset }) => {
+    truncate: unary<TruncateStreamRequest>(async ({ name, partition, beforeOffset }, { streams }) => {
       const before = toSafeInteger(beforeOffset, 'before_offset')
       const start = await streams.truncate(name, partition, before)
       return encodeMessage(TruncateStreamResponse, { startOffset: BigInt(start) })
     }),
-    copy: unary<CopyStreamRequest>(async ({ name, partition, offset, records, offsets }) => {
+    copy: unary<CopyStreamRequest>(async ({ name, partition, offset, records, offsets }, { streams }) => {
       const copied = records.map(({ value, key, headers, type, crc, timestampMs }) => ({
         ...{ value, key: key ?? null, headers, type },
         ...(crc === undefined ? {} : { crc }),

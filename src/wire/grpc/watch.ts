@@ -6,7 +6,6 @@
  * cursor of the status, or that of a watch begun anew.
  */
 import { setMaxListeners } from 'node:events'
-import type { ServerWritableStream, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { isError, RoundhouseError } from '../../errors.ts'
 import {
   type WatchChange,
@@ -21,17 +20,16 @@ import { encodeMessage, toSafeInteger } from '../../net/grpc/proto-io.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Service } from '../../node/ports.ts'
 import type { OpenWatch, WatchOptions, WatchResult } from '../../node/watch/ports.ts'
-import type { CallMemory } from '../shared/connections.ts'
-import type { ServerOptions } from '../shared/options.ts'
-import { type Arrived, memoryOf, rawMethod } from './method.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import type { Call, Handlers } from './call.ts'
+import { type Arrived, rawMethod } from './method.ts'
+import { PacedWriter } from './paced-writer.ts'
 
 export const watchMethods = { watch: rawMethod(WatchContract.watch, WatchRequest) }
 
 export const watchWireLimits = {
   /** Of one message, about; an entry that is longer goes in several. */
   messageBytes: 512 * 1024,
-  /** Written and not yet sent, of one watch: while one message is on its way, the next is read. */
-  aheadBytesMax: 768 * 1024,
   progressMs: 10_000,
   progressMsMin: 100,
   progressMsMax: 600_000,
@@ -45,15 +43,15 @@ const kinds = {
   expire: WatchChange_Kind.EXPIRE,
 } as const
 
-type Stream = ServerWritableStream<Arrived<WatchRequest>, Buffer>
+type Stream = Call<Arrived<WatchRequest>>
 type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
 
 export class WatchHandlers {
-  private readonly options: ServerOptions
+  private readonly options: ProtocolOptions
   /** Of the calls that are open: ends them with that error. */
   private readonly ends = new Set<(error: unknown) => void>()
 
-  constructor(options: ServerOptions) {
+  constructor(options: ProtocolOptions) {
     this.options = options
   }
 
@@ -62,8 +60,8 @@ export class WatchHandlers {
     for (const end of [...this.ends]) end(new RoundhouseError('SHUTTING_DOWN', {}))
   }
 
-  handlers(): UntypedServiceImplementation {
-    return { watch: (stream: Stream) => void this.watch(stream) }
+  handlers(): Handlers<typeof watchMethods> {
+    return { watch: stream => void this.watch(stream) }
   }
 
   private async watch(stream: Stream): Promise<void> {
@@ -80,19 +78,19 @@ export class WatchHandlers {
       if (abort.signal.aborted) return
       over()
       if (!isExpected(cause)) this.options.onUnexpected(cause)
-      stream.emit('error', Object.assign(new Error(), statusOf(cause)))
+      stream.fail(statusOf(cause))
     }
     this.ends.add(end)
     // Said at the end of every call, too.
     stream.once('cancelled', over)
-    const memory = memoryOf(stream)
+    const memory = stream.memory
     memory.begun()
     try {
       const { message, error } = stream.request
       if (message === null) throw error
       const progressMs = progressOf(message)
-      watch = await open(this.options.service, message, abort.signal)
-      const sending = new Sending(stream, memory, abort.signal)
+      watch = await open(stream.principal.service, message, abort.signal)
+      const sending = new Sending(stream, abort.signal)
       if (abort.signal.aborted) return
       await new Watching(watch, sending, message.values, progressMs).run()
     } catch (cause) {
@@ -186,55 +184,28 @@ class Watching {
   }
 }
 
-/** Writes, and waits while the client does not take what was written. */
+/** Encodes and writes messages, and waits while the client does not read them. */
 class Sending {
-  private readonly stream: Stream
-  private readonly memory: CallMemory
+  private readonly writer: PacedWriter
   private readonly signal: AbortSignal
-  private unsentBytes = 0
-  private isBlocked = false
-  private wake: () => void = () => {}
 
-  constructor(stream: Stream, memory: CallMemory, signal: AbortSignal) {
-    this.stream = stream
-    this.memory = memory
+  constructor(stream: Stream, signal: AbortSignal) {
+    this.writer = new PacedWriter(stream)
     this.signal = signal
-    stream.on('drain', () => {
-      this.isBlocked = false
-      this.wake()
-    })
-    signal.addEventListener('abort', () => this.wake(), { once: true })
   }
 
   get isOver(): boolean {
     return this.signal.aborted
   }
 
-  /** Resolves when it has left: a status that follows would overtake it. */
+  /** Resolves when the message has been sent, so that a status that follows cannot overtake it. */
   async last(news: NonNullable<WatchResponse['news']>): Promise<void> {
     await this.write(news)
-    while (!this.isOver && this.unsentBytes > 0) await this.woken()
+    await this.writer.flushed()
   }
 
   async write(news: NonNullable<WatchResponse['news']>): Promise<void> {
-    const response = encodeMessage(WatchResponse, { news })
-    const bytes = response.length
-    this.unsentBytes += bytes
-    this.memory.add(bytes)
-    const isFree = this.stream.write(response, () => {
-      this.unsentBytes -= bytes
-      this.memory.add(-bytes)
-      this.wake()
-    })
-    if (!isFree) this.isBlocked = true
-    while (!this.isOver && (this.isBlocked || this.unsentBytes >= watchWireLimits.aheadBytesMax))
-      await this.woken()
-  }
-
-  private woken(): Promise<void> {
-    return new Promise(resolve => {
-      this.wake = resolve
-    })
+    await this.writer.write(encodeMessage(WatchResponse, { news }))
   }
 }
 

@@ -48,7 +48,7 @@ export function adminDataRoute(service: Service): Route {
     path: '/admin-data',
     summary: 'The nodes, as Loggerhead tells it',
     gives: ['application/json'],
-    need: 'admin',
+    need: 'status',
     async serve() {
       const { nodes } = service.status()
       const alive = nodes.filter(({ state }) => states[state] === undefined).length

@@ -7,7 +7,7 @@
  */
 import { isIP } from 'node:net'
 import { hostname } from 'node:os'
-import type { HttpAnswer, HttpRequest } from './exchange.ts'
+import type { HttpAnswer, IncomingRequest } from './exchange.ts'
 import { refusal } from './failure.ts'
 
 const ownName = hostname().toLowerCase()
@@ -20,7 +20,7 @@ export interface HostNames {
 }
 
 /** null: it may come in. */
-export function refusalOf(request: HttpRequest, names: HostNames): HttpAnswer | null {
+export function refusalOf(request: IncomingRequest, names: HostNames): HttpAnswer | null {
   const host = request.header('host') ?? ''
   if (!isOurs(nameOf(host), names))
     return refusal(
@@ -37,7 +37,7 @@ export function refusalOf(request: HttpRequest, names: HostNames): HttpAnswer | 
 }
 
 /** Somebody followed a link to the page: it shows itself and changes nothing. */
-function isLink(request: HttpRequest): boolean {
+function isLink(request: IncomingRequest): boolean {
   return (
     request.method === 'GET' &&
     request.path === '/' &&

@@ -3,11 +3,11 @@
  * would mend nothing else. Ready is a node that has joined and can serve, whatever the others do: a quorum that is lost must
  * not take all nodes out of service at once.
  */
-import type { Service } from '../../node/ports.ts'
+import type { NodeView } from '../shared/options.ts'
 import { text } from './exchange.ts'
 import type { Route } from './service.ts'
 
-export function checkRoutes(service: Service): readonly Route[] {
+export function checkRoutes(service: NodeView): readonly Route[] {
   const checks = () => {
     const { clusterId, nodes } = service.status()
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)

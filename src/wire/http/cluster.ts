@@ -1,21 +1,19 @@
 /** What operators ask, answered as the command line does for tools. */
 
 import { nodeJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
-import { requireAdmin } from '../../auth/caller.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
-import type { Service } from '../../node/ports.ts'
 import { statusMessage } from '../grpc/admin.ts'
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'
 
-export function clusterRoutes(service: Service): readonly Route[] {
+export function clusterRoutes(): readonly Route[] {
   const view = (path: string, summary: string, show: (status: StatusResponse) => unknown): Route => ({
     method: 'GET',
     path,
     summary,
     gives: ['application/json'],
-    need: 'admin',
-    serve: () => json(show(statusMessage(service.status()))),
+    need: 'status',
+    serve: ({ principal }) => json(show(statusMessage(principal.service.status()))),
   })
   return [
     view('/status', 'As `status -o json`: nodes, shards, leaders, rebalancing', statusJson),
@@ -28,10 +26,8 @@ export function clusterRoutes(service: Service): readonly Route[] {
         path: `/rebalance/${action}`,
         summary: action === 'pause' ? 'Begins no further moves' : 'Goes on with the moves',
         gives: ['application/json'],
-        // Of rules it is the node that asks: to read the cluster is not enough.
-        need: 'client',
-        async serve({ connection }) {
-          requireAdmin(connection.caller, `POST /rebalance/${action}`)
+        need: 'admin',
+        async serve({ principal: { service } }) {
           await service.rebalance(action)
           return json(rebalanceJson(statusMessage(service.status()).rebalance!))
         },

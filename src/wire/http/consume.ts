@@ -13,7 +13,7 @@ import { parseAge } from '../../lib/units.ts'
 import { isTransient } from '../../node/cluster/controller.ts'
 import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
 import { type Position, startOf } from '../grpc/consumer.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom, wantsEvents } from './events.ts'
 import type { HttpAnswer, HttpRequest } from './exchange.ts'
 import { integerOf } from './query.ts'
@@ -39,8 +39,7 @@ interface Start {
   readonly offset: number
 }
 
-export function consumeRoute(options: ServerOptions): Route {
-  const { streams } = options.service
+export function consumeRoute(options: ProtocolOptions): Route {
   return {
     method: 'GET',
     path: '/streams/:name/records',
@@ -54,6 +53,7 @@ export function consumeRoute(options: ServerOptions): Route {
     gives: ['application/x-ndjson', 'text/event-stream'],
     need: 'client',
     async serve(request, [part]) {
+      const { streams } = request.principal.service
       const starts = await startsOf(options, request, nameOf(part!))
       if (!wantsEvents(request)) return page(options, request, starts)
       const cursor = new Map(starts.map(({ place, offset }) => [place.partition, offset]))
@@ -75,10 +75,11 @@ export function consumeRoute(options: ServerOptions): Route {
 }
 
 async function page(
-  { service: { streams }, messageTimeoutMs: timeoutMs }: ServerOptions,
-  { query, path, signal }: HttpRequest,
+  { messageTimeoutMs: timeoutMs }: ProtocolOptions,
+  { query, path, signal, principal }: HttpRequest,
   starts: readonly Start[],
 ): Promise<HttpAnswer> {
+  const { streams } = principal.service
   const max = integerOf(query, 'max', consumeLimits.records, 1, consumeLimits.recordsMax)
   const lines: string[] = []
   const next = new Map<number, number>()
@@ -166,11 +167,8 @@ export function jsonOfKept(
   })
 }
 
-async function startsOf(
-  { service: { streams }, clock }: ServerOptions,
-  request: HttpRequest,
-  name: string,
-): Promise<Start[]> {
+async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: string): Promise<Start[]> {
+  const { streams } = request.principal.service
   const only = integerOf(request.query, 'partition', null, 0, 1023)
   const text = resumedFrom(request)
   const cursor = text?.includes(':') && !text.includes('T') ? parseCursor(text) : null

@@ -1,8 +1,14 @@
 /** A request of HTTP and its answer, whichever version brings them: routes know nothing else. */
+import type { Principal } from '../../auth/principal.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Connection } from '../shared/connections.ts'
 
-export interface HttpRequest {
+/** A request whose caller has been authorized for its route. */
+export interface HttpRequest extends IncomingRequest {
+  readonly principal: Principal
+}
+
+export interface IncomingRequest {
   readonly method: string
   /** As it came, percent-encoded, without the query. */
   readonly path: string

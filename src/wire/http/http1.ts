@@ -5,7 +5,7 @@ import { toLatin1 } from '../../lib/bytes.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { Session, Wire } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'
-import type { HttpAnswer, HttpRequest } from './exchange.ts'
+import type { HttpAnswer, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
 import { outletOf } from './outlet.ts'
 import type { Answering } from './service.ts'
@@ -32,6 +32,7 @@ const firstLine = /^[A-Z]+ [^ ]+ HTTP\/1\.\d\r?$/
 export class Http1Wire implements Wire {
   readonly name = 'http'
   readonly alpn = ['http/1.1']
+  readonly admitsPerRequest = true
   private readonly service: Answering
   private readonly messageTimeoutMs: number
   private readonly server: Server
@@ -120,7 +121,7 @@ class Http1Session implements Session {
   }
 }
 
-class Http1Exchange implements HttpRequest {
+class Http1Exchange implements IncomingRequest {
   readonly method: string
   readonly path: string
   readonly memory: CallMemory

@@ -9,7 +9,7 @@ import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
 import { Abandonment } from './abandonment.ts'
-import type { HttpAnswer, HttpRequest } from './exchange.ts'
+import type { HttpAnswer, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
 import { outletOf } from './outlet.ts'
 import type { Answering } from './service.ts'
@@ -48,7 +48,7 @@ export class Http2Requests implements RequestService {
   }
 }
 
-class Http2Exchange implements HttpRequest, StreamReceiver {
+class Http2Exchange implements IncomingRequest, StreamReceiver {
   readonly method: string
   readonly path: string
   readonly connection: Connection

@@ -9,7 +9,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { isBlank } from '../../lib/saved-text.ts'
 import type { Produced, StreamService } from '../../node/ports.ts'
 import { packBatch, partitionOfKey, produceLimits } from '../../node/streams/batch.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { type HttpAnswer, type HttpRequest, json } from './exchange.ts'
 import { failure } from './failure.ts'
 import { integerOf } from './query.ts'
@@ -23,7 +23,7 @@ const jsonTypes = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines|json)\b/i
 /** By partition; those without key under null. */
 type Groups = ReadonlyMap<number | null, readonly GivenRecord[]>
 
-export function produceRoute({ service: { streams }, messageTimeoutMs }: ServerOptions): Route {
+export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
   return {
     method: 'POST',
     path: '/streams/:name/records',
@@ -34,6 +34,7 @@ export function produceRoute({ service: { streams }, messageTimeoutMs }: ServerO
     gives: ['application/json'],
     need: 'client',
     async serve(request, [part]) {
+      const { streams } = request.principal.service
       const stream = nameOf(part!)
       const partition = integerOf(request.query, 'partition', null, 0, 1023)
       const session = sessionOf(request)

@@ -8,7 +8,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { decodeKept } from '../../keyspace/streams/record.ts'
 import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
 import { pageAnswer } from './page/files.ts'
 import { idempotency, sessionOf } from './run.ts'
@@ -18,7 +18,7 @@ const bodyBytesMax = 12 * 1024 * 1024
 
 /** `others`: what `GET /` tells about where it has no body. */
 export function proglogRoutes(
-  { service: { streams }, messageTimeoutMs: timeoutMs }: ServerOptions,
+  { messageTimeoutMs: timeoutMs }: ProtocolOptions,
   others: readonly Route[],
 ): readonly Route[] {
   const help = [...others]
@@ -34,6 +34,7 @@ export function proglogRoutes(
       gives: ['application/json'],
       need: 'client',
       async serve(request) {
+        const { streams } = request.principal.service
         const { record } = parse(await request.body(bodyBytesMax)) as {
           readonly record?: { readonly value?: unknown } | null
         }
@@ -53,6 +54,7 @@ export function proglogRoutes(
       gives: ['text/html', 'text/plain', 'application/json'],
       need: 'client',
       async serve(request) {
+        const { streams } = request.principal.service
         const body = await request.body(bodyBytesMax)
         if (body.length === 0) {
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')

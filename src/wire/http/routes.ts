@@ -1,8 +1,8 @@
 /** What is served by HTTP, whichever version brings it. */
 
-import type { Refusals } from '../../net/refusals.ts'
+import type { Service } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { adminDataRoute } from './admin-data.ts'
 import { checkRoutes } from './checks.ts'
 import { clusterRoutes } from './cluster.ts'
@@ -22,43 +22,51 @@ import { watchRoute } from './watch.ts'
 /** The members' names are asked for no more often: it takes a look at all shards. */
 const namesMsMax = 1_000
 
-/** `stats`: counters of the node and its connections. */
+/**
+ * `monitored` is the unrestricted node. Only the cluster-wide views get it, which all callers with the `status` or `monitor`
+ * right share. `stats` returns the counters of the node and its connections.
+ */
 export function httpRoutes(
-  options: ServerOptions,
+  options: ProtocolOptions,
+  monitored: Service,
   stats: () => Readonly<Record<string, number>>,
 ): readonly Route[] {
   const run = runner(options)
   const routes = [
     ...kvRoutes(run),
     commandRoute(run),
-    ...streamRoutes(options),
+    ...streamRoutes(),
     produceRoute(options),
     consumeRoute(options),
     watchRoute(options),
-    ...clusterRoutes(options.service),
-    adminDataRoute(options.service),
-    ...checkRoutes(options.service),
-    metricsRoute(options, stats),
+    ...clusterRoutes(),
+    adminDataRoute(monitored),
+    ...checkRoutes(options.node),
+    metricsRoute(options, monitored, stats),
   ]
   const all = [...proglogRoutes(options, routes), ...routes]
-  return [...all, openapiRoute(all), ...pageRoutes(options)]
+  return [...all, openapiRoute(all), ...pageRoutes(options, monitored)]
 }
 
 export function httpService(
-  options: ServerOptions,
+  options: ProtocolOptions,
+  monitored: Service,
   connections: Connections,
-  refusals: Refusals,
 ): HttpService {
-  const { service, clock, allowedHosts = [] } = options
+  const { node, clock, allowedHosts = [] } = options
   let names: readonly string[] = []
   let lookedMs = Number.NEGATIVE_INFINITY
   const advertised = () => {
     if (clock.now() - lookedMs >= namesMsMax) {
-      names = service.status().nodes.flatMap(({ address, clientAddress }) => [address, clientAddress])
+      names = node.status().nodes.flatMap(({ address, clientAddress }) => [address, clientAddress])
       lookedMs = clock.now()
     }
     return names
   }
-  const stats = () => ({ ...service.stats(), ...connections.stats() })
-  return new HttpService(httpRoutes(options, stats), { allowed: allowedHosts, advertised }, options, refusals)
+  const stats = () => ({ ...monitored.stats(), ...connections.stats() })
+  return new HttpService(
+    httpRoutes(options, monitored, stats),
+    { allowed: allowedHosts, advertised },
+    options,
+  )
 }

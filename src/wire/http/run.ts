@@ -2,7 +2,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
 
 export type Run = (
@@ -12,9 +12,9 @@ export type Run = (
   read?: 'linearizable' | 'stale',
 ) => Promise<CallResult>
 
-export function runner({ service, messageTimeoutMs }: ServerOptions): Run {
+export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
   return (request, command, args, read = 'linearizable') =>
-    service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
+    request.principal.service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
 }
 
 /** Its signal is made when somebody looks: most calls end without. */

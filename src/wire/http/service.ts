@@ -1,11 +1,10 @@
 /** From a request to its route, and from whatever happens there to an answer. */
-import type { Caller } from '../../auth/caller.ts'
-import { requireAdmin } from '../../auth/caller.ts'
+import type { Need } from '../../auth/principal.ts'
+import { isError } from '../../errors.ts'
 import { isExpected } from '../../net/grpc/status.ts'
-import type { Refusals } from '../../net/refusals.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, refusalOf } from './browsers.ts'
-import type { HttpAnswer, HttpRequest, Outlet } from './exchange.ts'
+import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
 import { failure, refusal } from './failure.ts'
 
 export interface Route {
@@ -19,8 +18,8 @@ export interface Route {
   /** Types of the body that it takes, and of what it answers. */
   readonly takes?: readonly string[]
   readonly gives?: readonly string[]
-  /** Who may call where callers are checked; `anyone` needs no certificate. */
-  readonly need: 'anyone' | 'client' | 'admin'
+  /** What the route requires of its caller. */
+  readonly need: Need
   /** `parts` are what stands for `:name` and `*`, percent-encoded as they came. */
   readonly serve: (request: HttpRequest, parts: readonly string[]) => Promise<HttpAnswer> | HttpAnswer
 }
@@ -33,6 +32,9 @@ const always = {
   'cache-control': 'no-store',
 }
 
+/** Makes a browser ask for a user name and password. */
+const challenge = { 'www-authenticate': 'Basic realm="Roundhouse", charset="UTF-8"' }
+
 /** What a version of HTTP needs of it. */
 export type Answering = Pick<HttpService, 'answer'>
 
@@ -40,35 +42,28 @@ export class HttpService {
   /** By the first part of their path. */
   private readonly routes = new Map<string, Route[]>()
   private readonly names: HostNames
-  private readonly options: ServerOptions
-  private readonly refusals: Refusals
+  private readonly options: ProtocolOptions
 
-  constructor(routes: readonly Route[], names: HostNames, options: ServerOptions, refusals: Refusals) {
+  constructor(routes: readonly Route[], names: HostNames, options: ProtocolOptions) {
     for (const route of routes) {
       const first = firstOf(route.path)
       this.routes.set(first, [...(this.routes.get(first) ?? []), route])
     }
     this.names = names
     this.options = options
-    this.refusals = refusals
   }
 
-  /** Of the routes of a path; a path that is none is a client's mistake. */
-  needOf(path: string): Route['need'] {
-    const found = this.routes.get(firstOf(path))?.find(route => partsOf(route.path, path) !== null)
-    return found?.need ?? 'client'
-  }
-
-  refuse(error: unknown, more: Readonly<Record<string, string>> = {}): HttpAnswer {
+  private refuse(error: unknown, { connection }: IncomingRequest): HttpAnswer {
     if (!isExpected(error)) this.options.onUnexpected(error)
     const { headers, ...rest } = failure(error)
-    return { ...rest, headers: { ...always, ...headers, ...more } }
+    const asksPassword = connection.credentials.hasUsers && isError(error, 'UNAUTHENTICATED')
+    return { ...rest, headers: { ...headers, ...(asksPassword ? challenge : {}) } }
   }
 
   /** Never rejects. */
-  async answer(request: HttpRequest): Promise<HttpAnswer> {
+  async answer(request: IncomingRequest): Promise<HttpAnswer> {
     const { status, headers, follow, ...rest } = await this.find(request).catch((error: unknown) =>
-      this.refuse(error),
+      this.refuse(error, request),
     )
     const answer = { ...rest, status, headers: { ...always, ...headers } }
     if (follow === undefined || request.method === 'HEAD') return answer
@@ -79,8 +74,8 @@ export class HttpService {
     return { ...answer, follow: settled }
   }
 
-  private async find(request: HttpRequest): Promise<HttpAnswer> {
-    const { path } = request
+  private async find(request: IncomingRequest): Promise<HttpAnswer> {
+    const { path, connection } = request
     // HEAD is a GET whose body stays here.
     const method = request.method === 'HEAD' ? 'GET' : request.method
     const there = (this.routes.get(firstOf(path)) ?? []).flatMap(route => {
@@ -91,25 +86,32 @@ export class HttpService {
     if (found?.route.need !== 'anyone') {
       const refused = refusalOf(request, this.names)
       if (refused !== null) {
-        this.refusals.report(`${method} ${path}`, request.connection.from, `HTTP ${refused.status}`)
+        connection.reportDenied(`${method} ${path}`, `HTTP ${refused.status}`)
         return refused
       }
     }
+    const { credentials } = connection
+    const need = needOf(found?.route, request)
+    const principal = await credentials.ofRequest(
+      need === 'anyone' ? undefined : request.header('authorization'),
+    )
+    connection.admit(principal, need, `${method} ${found?.route.path ?? path}`)
     if (there.length === 0) return refusal(404, 'NO_SUCH_PATH', `${path} is no path of this node`)
     if (found === undefined) {
       const allow = there.map(({ route }) => route.method).join(', ')
       return refusal(405, 'METHOD_NOT_ALLOWED', `${path} takes ${allow}`, { allow })
     }
-    this.admit(found.route, request)
-    return found.route.serve(request, found.parts)
+    // The connection may have closed while the password was checked.
+    if (connection.socket.destroyed) return refusal(400, 'CLOSED', 'the connection is closed')
+    return found.route.serve(Object.assign(request, { principal }), found.parts)
   }
+}
 
-  /** Throws UNAUTHENTICATED, DENIED. */
-  private admit({ need, method, path }: Route, { connection }: HttpRequest): void {
-    if (need === 'anyone') return
-    const caller: Caller | null = connection.caller
-    if (need === 'admin') requireAdmin(caller, `${method} ${path}`)
-  }
+function needOf(route: Route | undefined, request: IncomingRequest): Need {
+  if (route === undefined) return 'client'
+  const showsDetails =
+    route.need === 'anyone' && request.connection.credentials.hasUsers && request.query.has('verbose')
+  return showsDetails ? 'monitor' : route.need
 }
 
 function firstOf(path: string): string {

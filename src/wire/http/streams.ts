@@ -3,12 +3,11 @@
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
-import type { ServerOptions } from '../shared/options.ts'
 import { type HttpRequest, json } from './exchange.ts'
 import { integerOf } from './query.ts'
 import { bytesOfPart, type Route } from './service.ts'
 
-export function streamRoutes({ service: { streams } }: ServerOptions): readonly Route[] {
+export function streamRoutes(): readonly Route[] {
   return [
     {
       method: 'GET',
@@ -16,7 +15,7 @@ export function streamRoutes({ service: { streams } }: ServerOptions): readonly 
       summary: 'All streams',
       gives: ['application/json'],
       need: 'client',
-      serve: () => json(streams.list().map(streamJson)),
+      serve: ({ principal }) => json(principal.service.streams.list().map(streamJson)),
     },
     {
       method: 'GET',
@@ -24,8 +23,8 @@ export function streamRoutes({ service: { streams } }: ServerOptions): readonly 
       summary: 'A stream with its partitions: where they are, what they hold',
       gives: ['application/json'],
       need: 'client',
-      async serve(_, [part]) {
-        const { stream, partitions } = await streams.describe(nameOf(part!))
+      async serve({ principal }, [part]) {
+        const { stream, partitions } = await principal.service.streams.describe(nameOf(part!))
         const parts = partitions.map(({ timestampMs, ...each }) => {
           const isKnown = each.error === null
           const held = isKnown ? {} : { start: null, end: null, bytes: null, records: null }
@@ -47,9 +46,9 @@ export function streamRoutes({ service: { streams } }: ServerOptions): readonly 
       },
       gives: ['application/json'],
       need: 'client',
-      async serve({ query }, [part]) {
+      async serve({ query, principal }, [part]) {
         const compactAfterMs = amountOf(query, 'compact_after', parseAge, 'a duration such as 1m')
-        const stream = await streams.create({
+        const stream = await principal.service.streams.create({
           ...(compactAfterMs === null ? {} : { compactAfterMs }),
           name: nameOf(part!),
           partitions: integerOf(query, 'partitions', 1, 1, 1024),
@@ -66,9 +65,9 @@ export function streamRoutes({ service: { streams } }: ServerOptions): readonly 
       summary: 'Deletes a stream with all its records',
       gives: ['application/json'],
       need: 'client',
-      async serve(_, [part]) {
+      async serve({ principal }, [part]) {
         const name = nameOf(part!)
-        await streams.delete(name)
+        await principal.service.streams.delete(name)
         return json({ outcome: 'applied', name })
       },
     },

@@ -5,7 +5,7 @@ import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { isError, RoundhouseError } from '../../errors.ts'
 import { fromLatin1, fromUtf8 } from '../../lib/bytes.ts'
 import type { WatchOptions } from '../../node/watch/ports.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom } from './events.ts'
 import type { HttpRequest } from './exchange.ts'
 import type { Route } from './service.ts'
@@ -13,7 +13,7 @@ import type { Route } from './service.ts'
 const messageBytes = 256 * 1024
 const waitMsMax = 60_000
 
-export function watchRoute({ service, clock }: ServerOptions): Route {
+export function watchRoute({ clock }: ProtocolOptions): Route {
   return {
     method: 'GET',
     path: '/watch',
@@ -27,7 +27,7 @@ export function watchRoute({ service, clock }: ServerOptions): Route {
     gives: ['text/event-stream'],
     need: 'client',
     async serve(request) {
-      const watch = await service.watches.open(optionsOf(request))
+      const watch = await request.principal.service.watches.open(optionsOf(request))
       // Also where nobody is there any more to follow it.
       if (request.signal.aborted) watch.close()
       request.signal.addEventListener('abort', () => watch.close(), { once: true })

@@ -26,3 +26,7 @@ export function areaLines(
   const name = subscription === null ? namespace : Buffer.concat([subscription, comma, namespace])
   return Buffer.concat(things.flatMap(({ key, value }) => lineOf(name, key!, value!)))
 }
+
+export function errorLine(text: string): Buffer {
+  return Buffer.from(`1.0,"${text.replaceAll('"', "'").replaceAll(/[\r\n]+/g, ' ')}"\n`)
+}

@@ -1,149 +1,109 @@
 import { setMaxListeners } from 'node:events'
 import type { Sessions } from '../../api/sessions.ts'
-import { Fifo } from '../../lib/fifo.ts'
 import { factsOf, isExpected } from '../../net/grpc/status.ts'
-import { plainCall } from '../../node/ports.ts'
+import { plainCall, type Service } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
-import type { CallMemory, Connection } from '../shared/connections.ts'
-import type { Session } from '../shared/listener.ts'
-import type { ServerOptions } from '../shared/options.ts'
-import { areaLines, lineOf } from './answers.ts'
-import { LineSplitter } from './lines.ts'
+import type { Connection } from '../shared/connections.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
+import { exclusiveLane, type Lane, Pipeline, type PipelineProtocol } from '../shared/pipeline.ts'
+import { areaLines, errorLine, lineOf } from './answers.ts'
+import { LineSplitter, lineBytesMax } from './lines.ts'
 import { invalidQuery, type PortKind, type Query, readQuery } from './queries.ts'
 import { Subscriptions } from './subscriptions.ts'
 
-/** Queries that are begun, and answers that the client has not read: beyond them nothing more is read from it. */
-const pipelineMax = 1_024
-const unsentBytesMax = 1024 * 1024
-/** Things of an area that are held for a client at a time. */
+/** Objects of an area that are held for a client at a time. */
 const areaThingsMax = 10_000
-const aliveMs = 60_000
+/** The memory that a parsed query holds besides its line. */
+const queryOverheadBytes = 256
+const objectLane: Lane = { group: 'objects', returnsData: false }
 
-/**
- * A query's place among the answers. What has many lines is begun only when all before it is answered: `begin` sends them, and
- * resolves with the last one.
- */
-interface Slot {
-  answer: Buffer | null
-  begin: (() => Promise<Buffer>) | null
-}
+/** `quit`: an empty line, which ends the connection. */
+type Request = Query | { readonly kind: 'quit' }
 
-/** One connection of a Loggerhead client: queries begin as they come and are answered in their order. */
-export class Conversation implements Session {
+/** One connection of a Loggerhead client. */
+export class Conversation implements PipelineProtocol<Request> {
+  readonly pipeline: Pipeline<Request>
   private readonly connection: Connection
+  private readonly service: Service
   private readonly port: PortKind
-  private readonly options: ServerOptions
-  private readonly eofWaitMs: number
+  private readonly options: ProtocolOptions
   private readonly sessions: Sessions
-  private readonly memory: CallMemory
-  /** Under way, by thing. */
+  /** Writes in flight, by object. */
   private readonly writes = new Map<string, { readonly order: CallOrder; calls: number }>()
   private readonly abort = new AbortController()
   private readonly lines = new LineSplitter()
-  private readonly slots = new Fifo<Slot>()
   private readonly subscriptions: Subscriptions
-  private unsentBytes = 0
-  private isFlushing = false
-  private isEnding = false
-  private hasEnded = false
-  private cancelEofWait = () => {}
-  /** While an answer of many lines is sent. */
+  /** Pending while a response of many lines is being sent. */
   private streaming: Promise<void> | null = null
 
   constructor(
     connection: Connection,
     port: PortKind,
-    options: ServerOptions,
+    options: ProtocolOptions,
     eofWaitMs: number,
     sessions: Sessions,
   ) {
     this.sessions = sessions
     this.connection = connection
+    // The protocol has no login, so the certificate decides the user.
+    this.service = connection.credentials.connected().service
     this.port = port
     this.options = options
-    this.eofWaitMs = eofWaitMs
-    this.memory = connection.begin()
     setMaxListeners(0, this.abort.signal)
-    this.subscriptions = new Subscriptions(options.service.things, this.abort.signal, {
+    this.subscriptions = new Subscriptions(this.service.things, this.abort.signal, {
       push: lines => this.push(lines),
       refusalOf: error => this.refusal(error),
-      end: () => this.end(),
+      end: () => this.pipeline.drain(),
     })
-    const { socket } = connection
-    // A client whose machine is gone would keep its place for ever.
-    socket.setKeepAlive(true, aliveMs)
-    socket.on('data', (chunk: Buffer) => this.received(chunk))
-    socket.on('end', () => this.inputEnded())
-    socket.once('close', () => {
-      this.isEnding = true
-      this.cancelEofWait()
-      this.abort.abort()
-      this.memory.close()
-    })
+    this.pipeline = new Pipeline(connection, this, options.clock, eofWaitMs)
   }
 
-  drain(): void {
-    this.end()
-  }
-
-  cut(): void {
-    this.connection.socket.destroy()
-  }
-
-  /** The client has ended its input and still receives its subscriptions. */
-  private get isListening(): boolean {
-    return this.hasEnded && this.subscriptions.size > 0
-  }
-
-  /** Answers what was begun, takes nothing more, and closes. */
-  private end(): void {
-    this.isEnding = true
-    this.subscriptions.close()
-    this.flushSoon()
-  }
-
-  private inputEnded(): void {
-    // A client that died may have sent half a position: such a line is not acted on.
-    if (!this.isEnding && this.lines.pendingBytes > 0) this.begin(invalidQuery)
-    this.hasEnded = true
-    this.isEnding = true
-    this.flushSoon()
-    this.waitForReader()
-  }
-
-  /** Disconnects a client that has ended its input and reads nothing for so long. */
-  private waitForReader(): void {
-    this.cancelEofWait()
-    this.cancelEofWait = this.options.clock.after(this.eofWaitMs, () => {
-      if (this.isListening && this.unsentBytes === 0) this.waitForReader()
-      else this.cut()
-    })
-  }
-
-  private received(chunk: Buffer): void {
+  parse(chunk: Buffer): number {
     for (const line of this.lines.push(chunk)) {
-      if (this.isEnding) return
-      // It also keeps browsers out: their header ends so, before a page's own words come.
-      if (line?.length === 0) this.end()
-      else this.begin(line === null ? invalidQuery : readQuery(line, this.port))
+      if (line === null) this.pipeline.enqueue(invalidQuery, 0)
+      // This also keeps browsers out: an empty line comes before the body of every HTTP request.
+      else if (line.length === 0) this.pipeline.enqueue({ kind: 'quit' }, 0)
+      else this.pipeline.enqueue(readQuery(line, this.port), line.length + queryOverheadBytes)
     }
-    this.pace()
+    return Math.min(this.lines.pendingBytes, lineBytesMax)
   }
 
-  private begin(query: Query): void {
-    const slot: Slot = { answer: null, begin: null }
-    this.slots.push(slot)
-    if (query.kind === 'area') slot.begin = () => this.sendArea(query)
-    else if (query.kind === 'subscription') slot.begin = () => this.subscribe(query)
-    else if (query.kind === 'answer') slot.answer = Buffer.from(query.lines)
-    else {
-      void this.inTurn(query).then(answer => {
-        slot.answer = answer
-        this.flushSoon()
-      })
-      return
-    }
-    this.flushSoon()
+  parseEnd(): void {
+    // A client that died may have sent half a position, so an unfinished line is never run.
+    if (this.lines.pendingBytes > 0) this.pipeline.enqueue(invalidQuery, 0)
+  }
+
+  laneOf({ kind }: Request): Lane {
+    return kind === 'area' || kind === 'subscription' ? exclusiveLane : objectLane
+  }
+
+  start(request: Request, respond: (response: Buffer) => void): void {
+    if (request.kind === 'quit') {
+      respond(Buffer.alloc(0))
+      this.pipeline.drain()
+    } else if (request.kind === 'answer') respond(Buffer.from(request.lines))
+    else if (request.kind === 'area') this.stream(this.sendArea(request), respond)
+    else if (request.kind === 'subscription') this.stream(this.subscribe(request), respond)
+    else void this.inTurn(request).then(respond)
+  }
+
+  ending(): void {
+    this.subscriptions.close()
+  }
+
+  isListening(): boolean {
+    return this.subscriptions.size > 0
+  }
+
+  closed(): void {
+    this.abort.abort()
+  }
+
+  private stream(lastLine: Promise<Buffer>, respond: (response: Buffer) => void): void {
+    this.streaming = lastLine.then(line => {
+      this.streaming = null
+      respond(line)
+    })
   }
 
   /**
@@ -181,11 +141,12 @@ export class Conversation implements Session {
    * a session of this node's own the router does, and it is applied once.
    */
   private async execute(command: string, args: readonly Uint8Array[], order?: CallOrder) {
-    const { service, messageTimeoutMs } = this.options
+    const { service } = this
+    const { messageTimeoutMs, node } = this.options
     const call = plainCall(command, args, messageTimeoutMs)
     if (this.port === 'read') return service.execute({ ...call, signal: this.abort.signal })
     const { time } = this.sessions
-    if (time.isUnsure) time.set(service.status().timeMs)
+    if (time.isUnsure) time.set(node.status().timeMs)
     const sequence = this.sessions.take()
     try {
       const session = sequence && { ...sequence, ackedBelow: sequence.ackedBelow() }
@@ -197,10 +158,7 @@ export class Conversation implements Session {
 
   private refusal(error: unknown): Buffer {
     if (!isExpected(error)) this.options.onUnexpected(error)
-    const text = factsOf(error)
-      .text.replaceAll('"', "'")
-      .replaceAll(/[\r\n]+/g, ' ')
-    return Buffer.from(`1.0,"${text}"\n`)
+    return errorLine(factsOf(error).text)
   }
 
   /** Sends page after page, each when the client has taken the one before; answers the last line. */
@@ -210,7 +168,7 @@ export class Conversation implements Session {
       for (let cursor: Uint8Array = Buffer.from('0'); ; ) {
         const { reply } = await this.execute('GEO.WITHIN', [namespace, ...words, cursor])
         if (reply.kind !== 'list' || reply.cursor === undefined) throw new Error('an area comes in pages')
-        await this.send(areaLines(namespace, reply.items))
+        await this.pipeline.send(areaLines(namespace, reply.items))
         cursor = reply.cursor
         if (this.connection.socket.destroyed || (cursor.length === 1 && cursor[0] === 48))
           return Buffer.from('1.0,done\n')
@@ -222,7 +180,7 @@ export class Conversation implements Session {
 
   private async subscribe(query: Query & { readonly kind: 'subscription' }): Promise<Buffer> {
     try {
-      await this.subscriptions.add(query, lines => this.send(lines))
+      await this.subscriptions.add(query, lines => this.pipeline.send(lines))
       return Buffer.from('1.0,subscribed\n')
     } catch (error) {
       return this.refusal(error)
@@ -232,57 +190,6 @@ export class Conversation implements Session {
   /** Lines that answer no query: never between those of an answer. */
   private async push(lines: Buffer): Promise<void> {
     while (this.streaming !== null) await this.streaming
-    await this.send(lines)
-  }
-
-  /** Resolves when the system has taken it, or the client is gone. */
-  private send(bytes: Buffer): Promise<void> {
-    const { socket } = this.connection
-    if (bytes.length === 0 || socket.destroyed) return Promise.resolve()
-    this.unsentBytes += bytes.length
-    this.memory.add(bytes.length)
-    return new Promise(resolve => {
-      socket.write(bytes, () => {
-        this.unsentBytes -= bytes.length
-        this.memory.add(-bytes.length)
-        if (this.hasEnded && !socket.destroyed) this.waitForReader()
-        resolve()
-      })
-    })
-  }
-
-  /** Answers of one turn leave together. */
-  private flushSoon(): void {
-    if (this.isFlushing) return
-    this.isFlushing = true
-    queueMicrotask(() => {
-      this.isFlushing = false
-      this.flush()
-    })
-  }
-
-  private flush(): void {
-    const answers: Buffer[] = []
-    while (this.slots.first?.answer != null) answers.push(this.slots.shift()!.answer!)
-    if (answers.length > 0) void this.send(Buffer.concat(answers)).then(() => this.pace())
-    const next = this.slots.first
-    if (next?.begin != null) {
-      const { begin } = next
-      next.begin = null
-      this.streaming = begin().then(last => {
-        next.answer = last
-        this.streaming = null
-        this.flush()
-      })
-    }
-    if (this.isEnding && this.slots.length === 0 && !this.isListening) this.connection.socket.end()
-    this.pace()
-  }
-
-  private pace(): void {
-    const { socket } = this.connection
-    const isFull = this.slots.length > pipelineMax || this.unsentBytes > unsentBytesMax
-    if (isFull) socket.pause()
-    else if (socket.isPaused()) socket.resume()
+    await this.pipeline.send(lines)
   }
 }

@@ -54,7 +54,11 @@ const run =
       return value.kind === 'null' || value.kind === 'null-array' ? null : replyOf(name)(value)
     }
     return conversation.block(async signal => {
-      const taken = await conversation.access.service.pops.take({ type, keys, isReady, pop }, waitMs, signal)
+      const taken = await conversation.principal.service.pops.take(
+        { type, keys, isReady, pop },
+        waitMs,
+        signal,
+      )
       if (taken === null && signal.reason instanceof RedisRefusal) throw signal.reason
       return taken ?? { kind: 'null-array' }
     })

@@ -30,11 +30,10 @@ const hello: Run<RedisValue> = (conversation, args) => {
   }
   const begin = () => begun(conversation, version, name)
   if (login === null) {
-    conversation.access.authorizeKnown()
+    conversation.principal.authorize('client', 'run commands')
     return begin()
   }
-  // What stands behind it is said by whom it names.
-  return conversation.hold(login().then(begin))
+  return login().then(begin)
 }
 
 function begun(conversation: Conversation, version: 2 | 3, name: string | null): RedisValue {
@@ -55,14 +54,17 @@ function begun(conversation: Conversation, version: 2 | 3, name: string | null):
 const wrongPassword = 'WRONGPASS invalid username-password pair or user is disabled.'
 
 /** Without rules there are no passwords: the user `default` has any, as Redis's `nopass` has it, and there is no other. */
-async function logIn({ access, subscriptions }: Conversation, user: Buffer, password: Buffer): Promise<void> {
-  if (!access.hasRules) {
+async function logIn(conversation: Conversation, user: Buffer, password: Buffer): Promise<void> {
+  const { credentials } = conversation.connection
+  if (!credentials.hasUsers) {
     if (toLatin1(user) !== 'default') throw new RedisRefusal(wrongPassword)
     return
   }
   try {
-    // Its channels were somebody else's.
-    await access.login(toUtf8(user), toUtf8(password), () => subscriptions.clear())
+    const principal = await credentials.login(toUtf8(user), toUtf8(password))
+    // The subscriptions were authorized for the previous user.
+    conversation.subscriptions.clear()
+    conversation.principal = principal
   } catch (error) {
     throw isError(error, 'UNAUTHENTICATED') ? new RedisRefusal(wrongPassword) : error
   }
@@ -76,7 +78,7 @@ function nameOf(bytes: Buffer): string {
 }
 
 const client: Run<RedisValue> = (conversation, [first, ...args]) => {
-  const { access, dispatcher, library } = conversation
+  const { principal, dispatcher, library } = conversation
   switch (toLatin1(first!).toUpperCase()) {
     case 'ID':
       return integer(conversation.id)
@@ -96,10 +98,10 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
     case 'INFO':
       return text(`${lineOf(conversation)}\n`)
     case 'LIST':
-      access.authorizeCluster('read', 'list clients')
+      principal.authorize('monitor', 'list clients')
       return text([...dispatcher.conversations.values()].map(each => `${lineOf(each)}\n`).join(''))
     case 'KILL':
-      access.authorizeCluster('admin', 'end connections')
+      principal.authorize('operate', 'end connections')
       return kill(conversation, args.map(toLatin1))
     case 'REPLY': {
       const wanted = toLatin1(args[0] ?? Buffer.alloc(0)).toLowerCase()
@@ -108,7 +110,7 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
       return ok
     }
     case 'UNBLOCK':
-      access.authorizeCluster('admin', 'unblock clients')
+      principal.authorize('operate', 'unblock clients')
       return unblock(conversation, args.map(toLatin1))
     case 'NO-EVICT':
     case 'NO-TOUCH':
@@ -144,7 +146,7 @@ function lineOf(conversation: Conversation): string {
     age: Math.floor((conversation.dispatcher.options.clock.now() - conversation.sinceMs) / 1_000),
     flags: conversation.isBlocked ? 'b' : isSubscribed ? 'P' : transaction !== null ? 'x' : 'N',
     db: 0,
-    user: conversation.access.user,
+    user: conversation.user,
     resp: version,
     'lib-name': library.name,
     'lib-ver': library.version,
@@ -186,7 +188,7 @@ function kill(conversation: Conversation, args: readonly string[]): RedisValue {
     const isSpared = each === conversation && filters.get('SKIPME') !== 'no'
     const isLocal = fits('LADDR', `${socket.localAddress}:${socket.localPort}`)
     const isOfType = fits('TYPE', each.subscriptions.isEmpty ? 'normal' : 'pubsub')
-    const isNamed = fits('ID', String(each.id)) && fits('ADDR', from) && fits('USER', each.access.user)
+    const isNamed = fits('ID', String(each.id)) && fits('ADDR', from) && fits('USER', each.user)
     return !isSpared && isLocal && isOfType && isNamed
   })
   for (const each of found) each.end()
@@ -200,11 +202,11 @@ export const clientCommands: readonly OwnCommand[] = [
   { info: of(`hello -1 0 0 0 ${flags}`, 'Begins to speak RESP2 or RESP3'), run: hello },
   plain(of(`auth -2 0 0 0 ${flags}`, 'Names a user'), (conversation, args) => {
     if (args.length > 2) throw new RedisRefusal('ERR syntax error')
-    if (args.length === 1 && !conversation.access.hasRules) throw new RedisRefusal(noPassword)
+    if (args.length === 1 && !conversation.connection.credentials.hasUsers) throw new RedisRefusal(noPassword)
     // A password alone is that of the user `default`.
     const [user, password] =
       args.length === 1 ? [Buffer.from('default'), args[0]!] : (args as [Buffer, Buffer])
-    return conversation.hold(logIn(conversation, user, password).then(() => ok))
+    return logIn(conversation, user, password).then(() => ok)
   }),
   plain(of('select 2 0 0 0 loading stale fast', 'Takes a database: there is only 0'), (_, [index]) => {
     const text = toLatin1(index!)

@@ -5,7 +5,8 @@
 import { createHash } from 'node:crypto'
 import { shardOfSlot } from '../../api/slot.ts'
 import type { Clock } from '../../lib/clock.ts'
-import type { NodeStatus, Service, ShardStatus } from '../../node/ports.ts'
+import type { NodeStatus, ShardStatus } from '../../node/ports.ts'
+import type { NodeView } from '../shared/options.ts'
 
 /** After that a new leader takes its slots in the map; one whose predecessor is down does so at once. */
 const settledMs = 2_000
@@ -33,7 +34,7 @@ interface Lead {
 }
 
 export class ClusterMap {
-  private readonly service: Service
+  private readonly service: NodeView
   private readonly clock: Clock
   private readonly leads = new Map<number, Lead>()
   private nodes: readonly MapNode[] = []
@@ -42,7 +43,7 @@ export class ClusterMap {
   private readMs = Number.NEGATIVE_INFINITY
   epoch = 0
 
-  constructor(service: Service, clock: Clock) {
+  constructor(service: NodeView, clock: Clock) {
     this.service = service
     this.clock = clock
   }

@@ -1,15 +1,19 @@
-/**
- * One connection of a Redis client: commands begin as they come and are answered in their order. Calls on one shard keep
- * their order, too (node/call-order.ts), so a pipeline does what it would do one by one, and shards work concurrently.
- */
+/** The state of one Redis client's connection. The order of its commands is kept by the pipeline and by lanes.ts. */
 import { setMaxListeners } from 'node:events'
+import type { Principal } from '../../auth/principal.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
-import { Fifo } from '../../lib/fifo.ts'
+import { toName } from '../../lib/bytes.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
-import type { Session } from '../shared/listener.ts'
-import { AccessSession } from '../shared/session.ts'
+import {
+  exclusiveLane,
+  type Lane,
+  Pipeline,
+  type PipelineProtocol,
+  pipelineLimits,
+} from '../shared/pipeline.ts'
 import type { Dispatcher } from './dispatcher.ts'
+import { laneOf } from './lanes.ts'
 import type { Answer } from './own-command.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
 import { Subscriptions } from './subscriptions.ts'
@@ -17,51 +21,51 @@ import type { Transaction } from './transaction.ts'
 import { RedisRefusal } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
 
-/** Commands that are begun, and answers that the client has not read: beyond them nothing more is read from it. */
-const pipelineMax = 1_024
-const unsentBytesMax = 8 * 1024 * 1024
-
-/** How it seems to clients: one server that has all keys, or one of a cluster. */
+/** How the node appears to a client: as one server that has all keys, or as a member of a Redis Cluster. */
 export type RedisMode = 'standalone' | 'cluster'
 
-interface Slot {
-  answer: Buffer | null
+export interface RedisRequest {
+  readonly kind: 'command'
+  /** The command's name as the client wrote it, and in upper case. */
+  readonly written: string
+  readonly name: string
+  readonly args: readonly Buffer[]
   readonly bytes: number
 }
 
-export class Conversation implements Session {
+type Request =
+  | RedisRequest
+  | { readonly kind: 'too-large' }
+  | { readonly kind: 'malformed'; readonly why: string }
+
+const noResponse = Buffer.alloc(0)
+
+export class Conversation implements PipelineProtocol<Request> {
   readonly connection: Connection
+  readonly pipeline: Pipeline<Request>
   readonly id: number
   readonly order = new CallOrder()
-  /** Aborts when the client is gone. */
+  /** Aborts when the connection is closed. */
   readonly signal: AbortSignal
-  version: RespVersion = 2
-  clientName = ''
   readonly library = { name: '', version: '' }
   readonly mode: RedisMode
   readonly dispatcher: Dispatcher
   readonly sinceMs: number
   readonly subscriptions: Subscriptions
-  readonly access: AccessSession
-  /** CLIENT REPLY; skip: the next command has no answer, skipped: this one has none. */
+  principal: Principal
+  version: RespVersion = 2
+  clientName = ''
+  /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
   transaction: Transaction | null = null
   watched: ReadonlyMap<string, number> = new Map()
-  private readonly memory: CallMemory
   private readonly abort = new AbortController()
-  private readonly parser: RespParser
-  private readonly slots = new Fifo<Slot>()
-  /** Commands behind one that holds the others up. */
-  private readonly later = new Fifo<Words>()
-  private hasSpoken = false
-  private isHeld = false
-  /** Ends the wait of a command that blocks. */
+  private readonly parser = new RespParser(words => this.parsed(words))
+  /** The commands queued since MULTI, which outlive their replies. */
+  private queued: CallMemory | null = null
+  /** Ends the wait of a blocking command. */
   private blocked: AbortController | null = null
-  private unsentBytes = 0
-  /** Of messages that wait behind the answer to a command. */
-  private pushedBytes = 0
-  private isFlushing = false
-  private isEnding = false
+  private isMalformed = false
 
   constructor(connection: Connection, dispatcher: Dispatcher, mode: RedisMode) {
     this.connection = connection
@@ -69,46 +73,33 @@ export class Conversation implements Session {
     this.mode = mode
     this.id = dispatcher.nextId()
     this.sinceMs = dispatcher.options.clock.now()
-    this.access = new AccessSession(dispatcher.options, connection)
+    this.principal = connection.credentials.connected()
     this.subscriptions = new Subscriptions(this)
     dispatcher.conversations.set(this.id, this)
-    this.memory = connection.begin()
     this.signal = this.abort.signal
-    // Each command that is under way may listen.
+    // Every command in flight may listen.
     setMaxListeners(0, this.signal)
-    this.parser = new RespParser(words => this.take(words))
-    const { socket } = connection
-    socket.on('data', (chunk: Buffer) => this.received(chunk))
-    socket.on('end', () => this.end())
-    socket.once('close', () => {
-      this.isEnding = true
-      this.abort.abort()
-      this.blocked?.abort()
-      this.subscriptions.clear()
-      dispatcher.conversations.delete(this.id)
-      this.memory.close()
-    })
+    this.pipeline = new Pipeline(connection, this, dispatcher.options.clock)
   }
 
-  drain(): void {
-    this.end()
+  /** The user's name as Redis reports it. */
+  get user(): string {
+    return this.principal.user ?? 'default'
   }
 
-  cut(): void {
-    this.connection.socket.destroy()
+  get isBlocked(): boolean {
+    return this.blocked !== null
   }
 
-  /** Answers what was begun, takes nothing more, and closes. */
+  /** Replies to the commands that have started, drops all others, and closes. */
   end(): void {
-    this.isEnding = true
-    this.blocked?.abort()
-    this.flushSoon()
+    this.pipeline.drain()
   }
 
-  /** As if it had just begun. */
+  /** Returns the connection to its initial state. */
   reset(): void {
     this.subscriptions.clear()
-    this.access.forget()
+    this.principal = this.connection.credentials.connected()
     this.version = 2
     this.clientName = ''
     this.replies = 'on'
@@ -116,149 +107,144 @@ export class Conversation implements Session {
     this.watched = new Map()
   }
 
-  /** What no command asked for: messages of channels. A client that does not read them is disconnected. */
+  /** Sends a channel's message. A publisher cannot be slowed down, so a subscriber that falls behind is disconnected. */
   push(items: readonly RedisValue[]): void {
-    const answer = new RespWriter(this.version).push(items).finish()
-    this.pushedBytes += answer.length
-    if (this.unsentBytes + this.pushedBytes > unsentBytesMax) {
-      this.cut()
-      return
-    }
-    this.slots.push({ answer, bytes: 0 })
-    this.flushSoon()
+    const max = pipelineLimits.responseBytesMax
+    if (this.pipeline.bufferedBytes > max) this.connection.dropSlowSubscriber(max)
+    else this.pipeline.push(new RespWriter(this.version).push(items).finish())
   }
 
-  private received(chunk: Buffer): void {
-    if (this.isEnding) return
-    try {
-      this.parser.push(chunk)
-    } catch (error) {
-      if (!(error instanceof ProtocolError)) throw error
-      const answer = new RespWriter(this.version).error(`ERR Protocol error: ${error.message}`).finish()
-      this.slots.push({ answer, bytes: 0 })
-      this.end()
-    }
-    this.pace()
-  }
-
-  private take(words: Words): void {
-    if (this.isEnding) return
-    if (!this.hasSpoken) this.connection.spoke()
-    this.hasSpoken = true
-    if (this.isHeld) this.later.push(words)
-    else this.begin(words)
-  }
-
-  private begin(words: Words): void {
-    const bytes = words === null ? 0 : words.reduce((sum, word) => sum + word.length + 16, 64)
-    const slot: Slot = { answer: null, bytes }
-    this.slots.push(slot)
-    this.memory.add(bytes)
-    let isSilent = this.replies !== 'on'
-    const answered = (value: Answer | Error) => {
-      const writer = new RespWriter(this.version)
-      if (value instanceof Error) {
-        const text = this.dispatcher.errorText(value)
-        if (!isSilent) writer.error(text)
-      } else if (value.kind === 'pushes') for (const items of value.items) writer.push(items)
-      else if (!isSilent) writer.value(value)
-      slot.answer = writer.finish()
-      this.flushSoon()
-    }
-    if (words === null) {
-      answered(
-        new RedisRefusal(
-          `ERR an argument is too large: at most ${respLimits.bulkBytesMax} bytes are accepted`,
-        ),
-      )
-      return
-    }
-    if (this.replies === 'skip') this.replies = 'skipped'
-    let result: Answer | Error | Promise<Answer>
-    try {
-      result = this.dispatcher.run(this, words)
-    } catch (error) {
-      result = error as Error
-    }
-    // CLIENT REPLY decides on its own answer, too.
-    isSilent = this.replies !== 'on'
-    if (this.replies === 'skipped') this.replies = 'on'
-    if (result instanceof Promise) result.then(answered, answered)
-    else answered(result)
-  }
-
-  /** Until the promise is settled, what comes behind this command waits: it blocks, or changes what the others mean. */
-  hold<Result>(result: Promise<Result>): Promise<Result> {
-    this.isHeld = true
-    const goOn = () => {
-      this.isHeld = false
-      while (!this.isHeld && this.later.length > 0) this.begin(this.later.shift()!)
-      this.pace()
-    }
-    void result.then(goOn, goOn)
-    return result
-  }
-
-  /** As `hold`, and until the signal says that nobody waits any more. */
-  block<Result>(run: (signal: AbortSignal) => Promise<Result>): Promise<Result> {
+  /** Runs a command that may wait without limit. `signal` aborts when it must stop waiting and take nothing more. */
+  async block(run: (signal: AbortSignal) => Promise<RedisValue>): Promise<RedisValue> {
+    const { pipeline } = this
     const blocked = new AbortController()
+    if (pipeline.isInterrupted) blocked.abort()
     this.blocked = blocked
-    return this.hold(
-      run(blocked.signal).finally(() => {
-        this.blocked = null
-      }),
-    )
+    pipeline.setBlocked(true)
+    try {
+      const reply = await run(blocked.signal)
+      // The client left while the command waited. As in Redis, the commands behind it never run.
+      if (pipeline.isInterrupted && (reply.kind === 'null-array' || reply.kind === 'null')) this.end()
+      return reply
+    } finally {
+      this.blocked = null
+      pipeline.setBlocked(false)
+    }
   }
 
-  get isBlocked(): boolean {
-    return this.blocked !== null
-  }
-
-  /** Ends what blocks it, as if its time were over or with an error; false: nothing does. */
+  /** Ends the wait of a blocking command, as a timeout or with an error. Returns false if no command is waiting. */
   unblock(error?: RedisRefusal): boolean {
     if (this.blocked === null) return false
     this.blocked.abort(error)
     return true
   }
 
-  /** Answers of one turn leave together: a tick comes after all promises that are settled now. */
-  private flushSoon(): void {
-    if (this.isFlushing) return
-    this.isFlushing = true
-    process.nextTick(() => {
-      this.isFlushing = false
-      this.flush()
-    })
+  parse(chunk: Buffer): number {
+    if (this.isMalformed) return 0
+    try {
+      this.parser.push(chunk)
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error
+      this.isMalformed = true
+      this.pipeline.enqueue({ kind: 'malformed', why: error.message }, 0)
+    }
+    return this.parser.incompleteBytes
   }
 
-  private flush(): void {
-    const { socket } = this.connection
-    const answers: Buffer[] = []
-    let bytes = 0
-    while (this.slots.first?.answer != null) {
-      const slot = this.slots.shift()!
-      answers.push(slot.answer!)
-      bytes += slot.answer!.length
-      this.memory.add(-slot.bytes)
-    }
-    if (this.slots.length === 0) this.pushedBytes = 0
-    if (answers.length > 0 && !socket.destroyed) {
-      this.unsentBytes += bytes
-      this.memory.add(bytes)
-      socket.write(answers.length === 1 ? answers[0]! : Buffer.concat(answers, bytes), () => {
-        this.unsentBytes -= bytes
-        this.memory.add(-bytes)
-        this.pace()
-      })
-    }
-    if (this.isEnding && this.slots.length === 0) socket.end()
-    this.pace()
+  laneOf(request: Request): Lane {
+    if (request.kind !== 'command') return exclusiveLane
+    return laneOf(request.name, request.args, this.dispatcher.own.has(request.name), this.transaction)
   }
 
-  private pace(): void {
-    const { socket } = this.connection
-    const isFull = this.slots.length + this.later.length > pipelineMax || this.unsentBytes > unsentBytesMax
-    if (isFull) socket.pause()
-    else if (socket.isPaused()) socket.resume()
+  start(request: Request, respond: (response: Buffer) => void): void {
+    if (request.kind === 'malformed') {
+      respond(new RespWriter(this.version).error(`ERR Protocol error: ${request.why}`).finish())
+      this.end()
+      return
+    }
+    if (request.kind === 'command' && isHttp(request)) {
+      this.connection.reportDenied('connection', 'it sent an HTTP request to a Redis port')
+      this.pipeline.cut()
+      respond(noResponse)
+      return
+    }
+    if (this.replies === 'skip') this.replies = 'skipped'
+    const result = this.run(request)
+    // Read after the command has run, because CLIENT REPLY also applies to its own reply.
+    const isSilent = this.replies !== 'on'
+    if (this.replies === 'skipped') this.replies = 'on'
+    const reply = (value: Answer | Error) => respond(this.encode(value, isSilent))
+    if (result instanceof Promise) result.then(reply, reply)
+    else reply(result)
   }
+
+  interrupt(): void {
+    this.blocked?.abort()
+  }
+
+  closed(): void {
+    this.abort.abort()
+    this.subscriptions.clear()
+    this.queued?.close()
+    this.dispatcher.conversations.delete(this.id)
+  }
+
+  private parsed(words: Words): void {
+    if (words === null) {
+      this.pipeline.enqueue({ kind: 'too-large' }, 0)
+      return
+    }
+    const written = toName(words[0]!)
+    const bytes = words.reduce((sum, word) => sum + word.length + respLimits.argumentOverheadBytes, 64)
+    this.pipeline.enqueue(
+      { kind: 'command', written, name: written.toUpperCase(), args: words.slice(1), bytes },
+      bytes,
+    )
+  }
+
+  private run(request: Exclude<Request, { kind: 'malformed' }>): Answer | Error | Promise<Answer> {
+    try {
+      if (request.kind === 'command') return this.dispatcher.run(this, request)
+      this.transaction?.abort()
+      return new RedisRefusal(
+        `ERR an argument is too large: at most ${respLimits.bulkBytesMax} bytes are accepted`,
+      )
+    } catch (error) {
+      return error as Error
+    } finally {
+      this.countQueued(request.kind === 'command' ? request.bytes : 0)
+    }
+  }
+
+  private countQueued(bytes: number): void {
+    if (this.transaction === null) {
+      this.queued?.close()
+      this.queued = null
+      return
+    }
+    this.queued ??= this.connection.begin()
+    this.queued.add(bytes)
+  }
+
+  private encode(value: Answer | Error, isSilent: boolean): Buffer {
+    const writer = new RespWriter(this.version)
+    if (value instanceof Error) {
+      // Also for a silent command, because this reports unexpected errors.
+      const text = this.dispatcher.errorText(value)
+      if (!isSilent) writer.error(text)
+    } else if (value.kind === 'pushes') for (const items of value.items) writer.push(items)
+    else if (!isSilent) writer.value(value)
+    return writer.finish()
+  }
+}
+
+const httpMethods: ReadonlySet<string> = new Set(['POST', 'PUT', 'PATCH', 'DELETE', 'HEAD', 'OPTIONS', 'PRI'])
+
+/**
+ * A web page can make a browser send an HTTP request to any port, and each line of its body would run as a command. Every
+ * such request has a request line and a Host header before its body.
+ */
+function isHttp({ name, args }: RedisRequest): boolean {
+  if (name === 'POST' || name.startsWith('HOST:')) return true
+  return args.length === 2 && httpMethods.has(name) && toName(args[1]!).startsWith('HTTP/')
 }

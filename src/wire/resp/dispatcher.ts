@@ -8,14 +8,15 @@ import { redisError, unknownCommandError } from '../../commands/redis/error.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { hasCode, isError } from '../../errors.ts'
-import { type Bytes, toName } from '../../lib/bytes.ts'
-import type { ServerOptions } from '../shared/options.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import type { ProtocolOptions } from '../shared/options.ts'
 import { blockingCommands } from './blocking-commands.ts'
 import { clientCommands } from './client-commands.ts'
 import { clusterCommands, hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
-import type { Conversation } from './conversation.ts'
+import type { Conversation, RedisRequest } from './conversation.ts'
 import { Cursors } from './cursors.ts'
+import { neverQueued } from './lanes.ts'
 import { type Answer, checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
 import { serverCommands } from './server-commands.ts'
@@ -26,11 +27,9 @@ import { RedisRefusal } from './values.ts'
 const whileSubscribed = /^(P|S)?(UN)?SUBSCRIBE$|^PING$|^QUIT$|^RESET$/
 /** Where there are rules, a client may send only these before it has authenticated. */
 const beforeLogin = ['AUTH', 'HELLO', 'QUIT', 'RESET']
-/** Inside of MULTI these are run at once. */
-const neverQueued = ['MULTI', 'EXEC', 'DISCARD', 'WATCH', 'QUIT', 'RESET']
 
 export class Dispatcher {
-  readonly options: ServerOptions
+  readonly options: ProtocolOptions
   readonly map: ClusterMap
   /** By their ids. */
   readonly conversations = new Map<number, Conversation>()
@@ -39,9 +38,9 @@ export class Dispatcher {
   private readonly sessions = new Sessions()
   private lastId = 0
 
-  constructor(options: ServerOptions) {
+  constructor(options: ProtocolOptions) {
     this.options = options
-    this.map = new ClusterMap(options.service, options.clock)
+    this.map = new ClusterMap(options.node, options.clock)
     const all = [
       ...[clientCommands, serverCommands, clusterCommands],
       ...[transactionCommands, blockingCommands, pubsubCommands],
@@ -55,21 +54,19 @@ export class Dispatcher {
   }
 
   /** Throws, or rejects with, what `errorText` knows. */
-  run(conversation: Conversation, words: readonly Buffer[]): Answer | Promise<Answer> {
-    const written = toName(words[0]!)
-    const name = written.toUpperCase()
-    const args = words.slice(1)
-    // A browser that was sent here to speak Redis with the words of a page.
-    if (name === 'POST' || name === 'HOST:') conversation.cut()
-    if (!beforeLogin.includes(name)) conversation.access.authorizeKnown()
-    const { transaction, version, subscriptions } = conversation
+  run(conversation: Conversation, { name, written, args }: RedisRequest): Answer | Promise<Answer> {
+    const { transaction, version, subscriptions, principal } = conversation
+    if (!beforeLogin.includes(name)) {
+      if (transaction === null) principal.authorize('client', 'run commands')
+      else transaction.checked(() => principal.authorize('client', 'run commands'))
+    }
     const isListening = version === 2 && !subscriptions.isEmpty
     if (isListening && !whileSubscribed.test(name))
       throw new RedisRefusal(
         `ERR Can't execute '${name.toLowerCase()}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
       )
     const own = this.own.get(name)
-    if (transaction !== null && !neverQueued.includes(name)) return transaction.queue(name, args, own)
+    if (transaction !== null && !neverQueued.has(name)) return transaction.queue(name, args, own)
     if (own !== undefined) {
       if (transaction === null) checkArity(own.info, args)
       else transaction.checked(() => checkArity(own.info, args))
@@ -104,7 +101,7 @@ export class Dispatcher {
     const { messageTimeoutMs } = this.options
     const sequence = access === 'read' ? null : this.takeSequence()
     try {
-      const { reply } = await conversation.access.service.execute({
+      const { reply } = await conversation.principal.service.execute({
         command: name,
         args,
         session: sequence && {
@@ -129,7 +126,7 @@ export class Dispatcher {
   /** null: too many writes hang; this one is tried once. */
   private takeSequence(): SequenceNumber | null {
     const { time } = this.sessions
-    if (time.isUnsure) time.set(this.options.service.status().timeMs)
+    if (time.isUnsure) time.set(this.options.node.status().timeMs)
     return this.sessions.take()
   }
 

@@ -7,16 +7,16 @@ import { redisVersion } from './values.ts'
 const keysMsMax = 200
 
 export async function infoText(
-  { dispatcher, access, mode }: Conversation,
+  { dispatcher, principal, mode }: Conversation,
   wanted: readonly string[],
 ): Promise<string> {
   const names = wanted.map(name => name.toLowerCase())
   const isAll = names.length === 0 || names.some(name => ['all', 'default', 'everything'].includes(name))
   const isWanted = (name: string) => isAll || names.includes(name.toLowerCase())
-  const { service } = access
+  const { service } = principal
   const { clock } = dispatcher.options
   const stats = service.stats()
-  const mayRead = access.mayOfCluster('read')
+  const mayRead = principal.may('monitor')
   const clients = [...dispatcher.conversations.values()]
   const { user, system } = process.cpuUsage()
   const ofCluster = ['Clients', 'Memory', 'Stats', 'CPU']

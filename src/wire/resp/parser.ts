@@ -12,6 +12,8 @@ export const respLimits = {
   /** Redis's proto-max-bulk-len: nobody sends that much to be told that it was too much. */
   skippedBytesMax: 512 * 1024 * 1024,
   argumentsMax: 1024 * 1024,
+  /** The memory that an argument holds besides its bytes. */
+  argumentOverheadBytes: 96,
 } as const
 
 /** What the client says is no RESP: there is no telling where the next command begins. */
@@ -32,11 +34,17 @@ export class RespParser extends PieceReader {
   private words: Buffer[] = []
   /** Arguments of the command that are to come. */
   private missing = 0
+  private wordsBytes = 0
   private isTooLarge = false
 
   constructor(onCommand: (words: Words) => void) {
     super()
     this.onCommand = onCommand
+  }
+
+  /** The memory held by the command that has not arrived completely. */
+  get incompleteBytes(): number {
+    return this.held + this.wordsBytes
   }
 
   protected read(bytes: Buffer, at: number): number {
@@ -57,7 +65,6 @@ export class RespParser extends PieceReader {
     const count = numberOf(bytes, at + 1, lineEnd)
     if (count === null || count > respLimits.argumentsMax) throw new ProtocolError('invalid multibulk length')
     this.missing = Math.max(0, count)
-    this.words = []
     this.isTooLarge = false
     return end + 1
   }
@@ -89,8 +96,12 @@ export class RespParser extends PieceReader {
 
   private add(word: Buffer): void {
     this.words.push(word)
-    this.missing--
-    if (this.missing === 0) this.onCommand(this.isTooLarge ? null : this.words)
+    this.wordsBytes += word.length + respLimits.argumentOverheadBytes
+    if (--this.missing > 0) return
+    const { words } = this
+    this.words = []
+    this.wordsBytes = 0
+    this.onCommand(this.isTooLarge ? null : words)
   }
 }
 

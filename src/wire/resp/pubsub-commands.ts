@@ -25,10 +25,10 @@ const subscribe =
       }),
     })
     if (kind === 'sharded' || !names.some(name => isKeyspaceChannel(toLatin1(name)))) return add()
-    const { access, signal } = conversation
+    const { principal, signal } = conversation
     // A connection that closed in the meantime would never unsubscribe.
     const join = () => (signal.aborted ? { kind: 'pushes' as const, items: [] } : add())
-    return conversation.hold(access.service.keyNotifications.join(join))
+    return principal.service.keyNotifications.join(join)
   }
 
 const unsubscribe =
@@ -54,13 +54,13 @@ const unsubscribe =
 
 const publish =
   (isSharded: boolean): Run<ReturnType<typeof integer>> =>
-  async ({ access }, [channel, message]) =>
-    integer(await access.service.channels.publish(channel!, message!, isSharded))
+  async ({ principal }, [channel, message]) =>
+    integer(await principal.service.channels.publish(channel!, message!, isSharded))
 
-const pubsub: Run<RedisValue> = async ({ access, mode }, [first, ...args]) => {
+const pubsub: Run<RedisValue> = async ({ principal, mode }, [first, ...args]) => {
   // As in Redis Cluster, the cluster port reports one node: cluster clients add up the replies of all nodes.
   const count = (query: ChannelQuery) =>
-    access.service.channels.count(query, mode === 'cluster' ? 'node' : 'cluster')
+    principal.service.channels.count(query, mode === 'cluster' ? 'node' : 'cluster')
   const names = args.map(toLatin1)
   const subcommand = toLatin1(first!).toLowerCase()
   const kind = subcommand.startsWith('shard') ? 'sharded' : 'channel'

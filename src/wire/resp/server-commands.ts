@@ -88,20 +88,20 @@ function docsOf({ summary, since, group }: RedisCommandInfo): RedisValue {
 }
 
 const wait: Run<RedisValue> = ({ dispatcher }) => {
-  const { shards } = dispatcher.options.service.status()
+  const { shards } = dispatcher.options.node.status()
   return integer(Math.max(0, (shards[0]?.voters.length ?? 1) - 1))
 }
 
-const acl: Run<RedisValue> = ({ access }, [first]) => {
+const acl: Run<RedisValue> = ({ principal, connection, user }, [first]) => {
   switch (toLatin1(first!).toUpperCase()) {
     case 'WHOAMI':
-      return text(access.user)
+      return text(user)
     case 'USERS':
-      access.authorizeCluster('read', 'list users')
-      if (access.hasRules) break
+      principal.authorize('monitor', 'list users')
+      if (connection.credentials.hasUsers) break
       return array([text('default')])
     case 'LIST':
-      if (access.hasRules) break
+      if (connection.credentials.hasUsers) break
       return array([text('user default on nopass ~* &* +@all')])
   }
   return unknownSubcommand('ACL', first)

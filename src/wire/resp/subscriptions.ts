@@ -20,7 +20,7 @@ export class Subscriptions {
   }
 
   private get channels(): ChannelService {
-    return this.conversation.access.service.channels
+    return this.conversation.principal.service.channels
   }
 
   get isEmpty(): boolean {

@@ -45,7 +45,7 @@ export const transactionCommands: readonly OwnCommand[] = [
         conversation.watched = new Map([...revisions, ...conversation.watched])
         return ok
       }
-      return conversation.hold(noted())
+      return noted()
     },
   },
   plain(of('unwatch 1 0 0 0', 'Forgets the keys of WATCH'), conversation => {

@@ -52,12 +52,22 @@ export class Transaction {
     return queued
   }
 
+  /** Whether EXEC consists of one entry on one shard and nothing else. */
+  get isOneEntry(): boolean {
+    return this.commands.length > 0 && this.commands.every(({ kind }) => kind === 'keyed')
+  }
+
+  /** Makes EXEC fail. Any error while commands are being queued does this. */
+  abort(): void {
+    this.isBroken = true
+  }
+
   /** What `check` throws breaks the transaction. */
   checked(check: () => void): void {
     try {
       check()
     } catch (error) {
-      this.isBroken = true
+      this.abort()
       throw error
     }
   }

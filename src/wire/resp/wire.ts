@@ -1,36 +1,42 @@
-/** The wire of Redis's clients: whatever begins with a whole line that no other wire has taken. */
+/** The Redis protocol. On a shared port it takes every connection whose first line no other protocol has claimed. */
+import { redisError } from '../../commands/redis/error.ts'
+import type { RoundhouseError } from '../../errors.ts'
 import type { Connection } from '../shared/connections.ts'
 import type { Session, Wire } from '../shared/listener.ts'
 import { Conversation, type RedisMode } from './conversation.ts'
 import type { Dispatcher } from './dispatcher.ts'
+import { RespWriter } from './writer.ts'
 
 export class RespWire implements Wire {
   readonly name: string
   readonly alpn = []
+  /** Connection pools open connections long before they use them. */
+  readonly allowsSilence = true
   private readonly dispatcher: Dispatcher
   private readonly mode: RedisMode
 
-  /** cluster: it sends clients to the node of a key, and has a port of its own. */
+  /** In `cluster` mode it redirects clients to the node of a key, which needs a port of its own. */
   constructor(dispatcher: Dispatcher, mode: RedisMode) {
     this.name = mode === 'cluster' ? 'redis-cluster' : 'redis'
     this.dispatcher = dispatcher
     this.mode = mode
   }
 
-  recognizes(head: Buffer): boolean | null {
-    // A command begins with a sign or a letter: other bytes are recognised at once, such as a client that speaks TLS.
-    if (!/^[\s!-~]/.test(String.fromCharCode(head[0]!))) return false
-    return head.includes(10) || null
+  readonly recognizes = recognizesResp
+
+  rejection(error: RoundhouseError): Buffer {
+    // Clients match on Redis's text for this error.
+    const text = error.code === 'OVERLOADED' ? 'ERR max number of clients reached' : redisError(error)
+    return new RespWriter(2).error(text).finish()
   }
 
   accept(connection: Connection): Session {
-    try {
-      void connection.caller
-    } catch (error) {
-      const { socket } = connection
-      socket.end(`-NOAUTH ${(error as Error).message}\r\n`)
-      return { drain: () => socket.end(), cut: () => socket.destroy() }
-    }
-    return new Conversation(connection, this.dispatcher, this.mode)
+    return new Conversation(connection, this.dispatcher, this.mode).pipeline
   }
+}
+
+export function recognizesResp(head: Buffer): boolean | null {
+  // A command starts with a printable character, so other protocols such as TLS are ruled out by their first byte.
+  if (!/^[\s!-~]/.test(String.fromCharCode(head[0]!))) return false
+  return head.includes(10) || null
 }

@@ -1,6 +1,5 @@
 /**
- * What connections may take of this node, whatever they speak: how many there are, how long one may take to say what it is,
- * and how many bytes it may make this node hold.
+ * A connection of any protocol: who is at its other end, and how many bytes it may make this node hold.
  *
  * Each call is counted from its first to its last moment: what it costs by being open, the bytes of its request as they
  * come, and its answer until the caller's side has taken it. Counting is all that happens while a connection keeps within
@@ -17,13 +16,13 @@
  * of peers too, whose receiver takes them at once. So a stream that is never finished counts, even one that says that it is a
  * node's.
  */
-import type { Server, Socket } from 'node:net'
-import type { Proved } from '../../auth/access.ts'
-import type { Caller } from '../../auth/caller.ts'
-import { type Authentication, authenticate } from '../../auth/certificate.ts'
+import type { Socket } from 'node:net'
+import type { Credentials } from '../../auth/authenticator.ts'
+import type { Need, Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Refusals } from '../../net/refusals.ts'
+import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 
 /** What an open call takes by itself, about: stream, headers, timers. */
@@ -58,44 +57,50 @@ export class Connection {
   readonly waiting = new Set<Waiting>()
   isServing = false
   isCut = false
-  /** Of access control; null: no password was shown. */
-  proved: Proved | null = null
+  readonly credentials: Credentials
+  readonly accepted: AcceptedSocket
   private readonly connections: Connections
-  private cachedAuthentication: Authentication | null = null
 
-  constructor(socket: Socket, connections: Connections) {
+  constructor(socket: Socket, accepted: AcceptedSocket, credentials: Credentials, connections: Connections) {
     this.socket = socket
-    this.from = remoteAddressOf(socket)
+    this.accepted = accepted
+    this.from = accepted.from
+    this.credentials = credentials
     this.connections = connections
   }
 
-  /**
-   * The caller by its certificate; null: callers are not checked. Throws UNAUTHENTICATED without a valid one. With rules it
-   * tells of nodes alone: a certificate is optional then, and what others may do is for the rules (access/).
-   */
-  get caller(): Caller | null {
-    const { areCallersChecked, haveRules } = this.connections
-    if (!areCallersChecked) return null
-    const { caller, error } = this.authentication
-    if (haveRules) return caller?.node != null ? caller : null
+  /** Checks that the caller may make this request and that this connection may carry it. Throws the reason if not. */
+  admit(principal: Principal, need: Need, what: string): void {
+    principal.authorize(need, what)
+    if (need === 'node') this.accepted.isNode = true
+    const error = need === 'client' ? this.capacityError() : null
     if (error !== null) throw error
-    return caller
   }
 
-  /** By a valid certificate; null: there is none. */
-  get certified(): Caller | null {
-    return this.connections.areCallersChecked ? this.authentication.caller : null
+  /** Returns OVERLOADED if this connection is in the reserve, which clients may not use. */
+  capacityError(): RoundhouseError | null {
+    const { table, limits } = this.connections
+    if (table.admitClient(this.accepted)) return null
+    return new RoundhouseError('OVERLOADED', { what: 'client connections', max: limits.connectionsMax })
   }
 
-  private get authentication(): Authentication {
-    // Once a connection: connections outlive certificates that expire or are replaced.
-    this.cachedAuthentication ??= authenticate(this.socket, this.connections.clock.wall())
-    return this.cachedAuthentication
+  reportDenied(method: string, why: string): void {
+    this.connections.refusals.report(method, this.from, why)
   }
 
-  /** It has shown that it speaks its protocol: until then its time is running. */
+  /** Closes the connection of a subscriber that has more than `bytesMax` of unread messages. */
+  dropSlowSubscriber(bytesMax: number): void {
+    if (this.isCut) return
+    this.connections.slowSubscribers++
+    this.connections.cut(
+      this,
+      `a slow subscriber was disconnected with more than ${bytesMax} bytes of unread messages`,
+    )
+  }
+
+  /** Its first request is complete, which ends the deadline for it. */
   spoke(): void {
-    this.connections.spoke(this)
+    this.accepted.stopDeadline()
   }
 
   /** So many bytes more are held that belong to no call; fewer, where it is negative. */
@@ -217,91 +222,47 @@ export class CallMemory {
   }
 }
 
-interface Accepted {
-  /** Under TLS the one below it. */
-  readonly socket: Socket
-  readonly cancelDeadline: () => void
-  isIdentified: boolean
-}
-
+/** All connections of a node, and the memory that they hold together. */
 export class Connections {
-  readonly areCallersChecked: boolean
-  readonly haveRules: boolean
   readonly clock: Clock
-  private readonly limits: ConnectionLimits
-  private readonly refusals: Refusals
-  /** Those with a known protocol, and what ends them. */
+  readonly limits: ConnectionLimits
+  readonly refusals: Refusals
+  readonly table: ConnectionTable
+  slowSubscribers = 0
+  /** The connections that a protocol serves, each with the function that closes it. */
   private readonly open = new Map<Connection, () => void>()
-  /** By address and port of the other side, which are one connection's while it is open. */
-  private readonly sockets = new Map<string, Accepted>()
   private bytes = 0
-  private refused = 0
-  private tooSlow = 0
   private cuts = 0
   private waits = 0
 
-  constructor(
-    limits: ConnectionLimits,
-    clock: Clock,
-    refusals: Refusals,
-    areCallersChecked = false,
-    haveRules = false,
-  ) {
-    this.areCallersChecked = areCallersChecked
-    this.haveRules = haveRules
+  constructor(limits: ConnectionLimits, clock: Clock, refusals: Refusals) {
     this.limits = limits
     this.clock = clock
     this.refusals = refusals
+    this.table = new ConnectionTable(limits, clock, refusals)
   }
 
-  /** `connections` and `calls_bytes` are now, `connections_max` is their limit, the rest since the start. */
+  /** `connections`, `connections_max` and `calls_bytes` are current values. The others count from the start. */
   stats(): Readonly<Record<string, number>> {
     return {
-      connections: this.sockets.size,
+      connections: this.table.size,
       connections_max: this.limits.connectionsMax,
-      connections_refused: this.refused,
-      connections_too_slow: this.tooSlow,
+      connections_refused: this.table.refused,
+      connections_too_slow: this.table.tooSlow,
       connections_cut: this.cuts,
+      slow_subscribers: this.slowSubscribers,
       calls_waited: this.waits,
       calls_bytes: this.bytes,
     }
   }
 
-  /** Counts connections before any other listener sees them. */
-  guard(server: Server): void {
-    server.maxConnections = this.limits.connectionsMax
-    server.on('drop', dropped => this.tooMany(`${dropped?.remoteAddress}:${dropped?.remotePort}`))
-    server.prependListener('connection', (socket: Socket) => this.connected(socket))
-  }
-
-  /** A protocol serves it now; `cut` ends it. */
+  /** A protocol now serves the connection. `cut` closes it. */
   opened(connection: Connection, cut: () => void): void {
     this.open.set(connection, cut)
   }
 
-  spoke(connection: Connection): void {
-    this.sockets.get(connection.from)?.cancelDeadline()
-  }
-
   closed(connection: Connection): void {
     this.open.delete(connection)
-  }
-
-  /** Its first bytes came. */
-  said({ from }: Connection): void {
-    const accepted = this.sockets.get(from)
-    if (accepted !== undefined) accepted.isIdentified = true
-  }
-
-  /** Its first bytes are of no protocol that is served there. */
-  unknown({ socket, from }: Connection): void {
-    this.refusals.report('connection', from, 'it speaks no protocol that is served here')
-    socket.destroy()
-  }
-
-  /** Ends all that is open. */
-  close(): void {
-    for (const { socket } of [...this.sockets.values()]) socket.destroy()
   }
 
   add(connection: Connection, bytes: number): void {
@@ -359,45 +320,13 @@ export class Connections {
     return held === 0 || held + answerBytes <= this.limits.unreadBytesMax
   }
 
-  private tooMany(from: string): void {
-    this.refused++
-    const why = `${this.limits.connectionsMax} connections are open: no more are accepted`
-    this.refusals.report('connection', from, why)
-  }
-
-  private connected(socket: Socket): void {
-    const from = remoteAddressOf(socket)
-    // Each address that is listened on counts its own.
-    if (this.sockets.size >= this.limits.connectionsMax) {
-      this.tooMany(from)
-      // Not before the server's own listeners have seen it: they expect one that is open.
-      setImmediate(() => socket.destroy())
-      return
-    }
-    const cancelDeadline = this.clock.after(this.limits.handshakeMsMax, () => {
-      this.tooSlow++
-      // Load balancers look whether the port is open, and browsers keep connections in reserve: they say nothing.
-      if (accepted.isIdentified) {
-        const why = `it did not begin to speak within ${this.limits.handshakeMsMax} ms`
-        this.refusals.report('connection', from, why)
-      }
-      socket.destroy()
-    })
-    const accepted: Accepted = { socket, cancelDeadline, isIdentified: false }
-    this.sockets.set(from, accepted)
-    socket.once('close', () => {
-      cancelDeadline()
-      if (this.sockets.get(from) === accepted) this.sockets.delete(from)
-    })
-  }
-
   private largest(): Connection {
     let most: Connection | null = null
     for (const each of this.open.keys()) if (most === null || each.bytes > most.bytes) most = each
     return most!
   }
 
-  private cut(connection: Connection, why: string): void {
+  cut(connection: Connection, why: string): void {
     if (connection.isCut) return
     connection.isCut = true
     this.cuts++
@@ -406,11 +335,7 @@ export class Connections {
     setImmediate(() => {
       this.open.get(connection)?.()
       // Under TLS the socket below it: its own waits for a write that is stuck.
-      this.sockets.get(connection.from)?.socket.destroy()
+      connection.accepted.socket.destroy()
     })
   }
-}
-
-export function remoteAddressOf(socket: Socket): string {
-  return `${socket.remoteAddress}:${socket.remotePort}`
 }

@@ -23,6 +23,7 @@ const unsupported = encodeHeaders([':status', '415'])
 export class Http2Wire implements Wire {
   readonly name = 'http2'
   readonly alpn = ['h2']
+  readonly admitsPerRequest = true
   private readonly services: readonly RequestService[]
 
   constructor(services: readonly RequestService[]) {

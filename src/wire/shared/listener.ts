@@ -1,42 +1,56 @@
 /**
- * The node's ports. Clients of all kinds and peers connect here; the protocol of a connection is recognised by its first
- * bytes, and nothing is sent before, for in most protocols the client speaks first.
+ * The node's ports. Clients of every protocol and other nodes connect here. The listener authenticates each connection,
+ * recognizes its protocol by the first bytes, and only then hands it over. It sends nothing before that, because in all of
+ * these protocols the client speaks first.
  *
- * How a new wire joins: a folder beside this file with a `Wire`, and a line in the list of server.ts.
- * - `recognizes` sees the first bytes, all of them each time, and says whether they are its own, or null while it can't tell.
- *   Wires are asked in the order of the list; the first that is sure takes the connection, once those before it have refused.
- * - `accept` gets the `Connection` (connections.ts): its socket, which gives those first bytes once more; `caller`, who calls
- *   by his certificate; `begin()`, which counts what a call holds; and `spoke()`, due once a first request is whole: a
- *   connection has 10 s for that. It attaches its listeners at once, and ends its side itself when the client ends its own.
- * - It returns a `Session`, by which the node stops: `drain` answers what was begun and then ends the socket; `cut` ends it now.
- * - The rest comes by the wire's constructor: the node's services, limits, and where errors are reported (options.ts).
+ * To add a protocol, implement `Wire`, list it in server.ts, and add it to the conformance suite in test/wire/conformance.
  */
+
 import { lookup } from 'node:dns/promises'
 import { createServer as createTcpServer, isIP, type Server, type Socket } from 'node:net'
 import { createServer as createTlsServer, type SecureContextOptions, type TLSSocket } from 'node:tls'
+import type { Authenticate } from '../../auth/authenticator.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import { Connection, type Connections } from './connections.ts'
 
+/** A protocol. */
 export interface Wire {
   readonly name: string
-  /** Its names in TLS's negotiation (ALPN). A client that names none is recognised by its first bytes alone. */
+  /** Its ALPN names. A TLS client that offers none is recognized by its first bytes alone. */
   readonly alpn: readonly string[]
+  /**
+   * Whether these first bytes are of this protocol; null if more are needed. The protocols of a port are asked in order,
+   * and the first that says yes gets the connection.
+   */
   recognizes(head: Buffer): boolean | null
-  /** On a port of its own it takes connections at once: their clients may be silent for as long as they like. */
+  /** It needs a port of its own, where it gets each connection at once. */
   readonly isAlone?: true
+  /** Its clients may wait for any length of time before they send their first byte. */
+  readonly allowsSilence?: true
+  /**
+   * It has requests that need no authentication or that may use the reserved connections, and it passes every request to
+   * `Connection.admit`. Any other protocol never sees a connection that failed authentication or is over the limit.
+   */
+  readonly admitsPerRequest?: true
+  /** What the listener sends before it closes such a connection. */
+  rejection?(error: RoundhouseError): Buffer
+  /**
+   * Serves the connection. Its socket delivers the first bytes again. The protocol must attach its listeners at once, call
+   * `spoke` after the first complete request, and end its side when the client does.
+   */
   accept(connection: Connection): Session
 }
 
-/** A connection that a wire serves. */
+/** A connection that a protocol serves. */
 export interface Session {
-  /** Answers what was begun, tells the client to go elsewhere, and ends. */
+  /** Responds to the requests in flight, tells the client to go elsewhere if the protocol can, and closes. */
   drain(): void
-  /** Ends it now: it holds too much, or its time to drain is over. */
+  /** Closes it now: it holds too much memory, or its time to drain is over. */
   cut(why: 'overload' | 'stopping'): void
-  /** Every `aliveMs`, for those who ask silent clients whether they are there. */
+  /** Called every `aliveMs`, for protocols that ping idle clients. */
   tick?(): void
 }
 
@@ -52,6 +66,7 @@ const noBytes: Buffer = Buffer.alloc(0)
 
 export class Listener {
   private readonly connections: Connections
+  private readonly authenticate: Authenticate
   private readonly clock: Clock
   private readonly certificates: CertificateWatch<NodeCertificates> | null
   private readonly servers = new Set<Server>()
@@ -63,10 +78,12 @@ export class Listener {
   /** Without certificates there is no TLS. */
   constructor(
     connections: Connections,
+    authenticate: Authenticate,
     clock: Clock,
     certificates: CertificateWatch<NodeCertificates> | null,
   ) {
     this.connections = connections
+    this.authenticate = authenticate
     this.clock = clock
     this.certificates = certificates
     this.cancelTick = this.tickLater()
@@ -111,7 +128,7 @@ export class Listener {
     this.cancelTick()
     this.stopListening()
     for (const session of [...this.sessions.keys()]) session.cut('stopping')
-    this.connections.close()
+    this.connections.table.close()
   }
 
   private stopListening(): void {
@@ -137,7 +154,7 @@ export class Listener {
     const { certificates } = this
     if (certificates === null) {
       const server = createTcpServer({ allowHalfOpen: true, noDelay: true })
-      this.connections.guard(server)
+      this.connections.table.guard(server)
       return server.on('connection', socket => this.connected(socket, wires))
     }
     const server = createTlsServer({
@@ -150,7 +167,7 @@ export class Listener {
       rejectUnauthorized: false,
     })
     certificates.onChange(changed => server.setSecureContext(contextOf(changed)))
-    this.connections.guard(server)
+    this.connections.table.guard(server)
     return server.on('secureConnection', (socket: TLSSocket) => {
       const { alpnProtocol } = socket
       const named = wires.filter(({ alpn }) => alpn.includes(alpnProtocol || ''))
@@ -158,20 +175,29 @@ export class Listener {
     })
   }
 
-  /** Reads until a wire is sure that it is its own. */
+  /** Authenticates the connection and reads until a protocol recognizes it. */
   private connected(socket: Socket, wires: readonly Wire[]): void {
-    const connection = new Connection(socket, this.connections)
+    socket.on('error', () => {})
+    const { table } = this.connections
+    const accepted = table.find(socket)
+    if (accepted === null) return
+    const connection = new Connection(
+      socket,
+      accepted,
+      this.authenticate(socket, accepted.from),
+      this.connections,
+    )
     const [only] = wires
     if (wires.length === 1 && only!.isAlone === true) {
-      socket.on('error', () => {})
-      this.connections.said(connection)
-      this.serve(connection, only!.accept(connection))
+      this.serve(connection, only!)
       return
     }
+    if (wires.some(wire => wire.allowsSilence)) accepted.stopDeadline()
     let head: Buffer = noBytes
     const end = () => socket.destroy()
     const take = (chunk: Buffer) => {
-      if (head.length === 0) this.connections.said(connection)
+      accepted.hasSentBytes = true
+      table.startDeadline(accepted)
       head = head.length === 0 ? chunk : Buffer.concat([head, chunk])
       const wire = wireOf(head, wires)
       if (wire === null && head.length < listenerLimits.headBytesMax) return
@@ -179,21 +205,29 @@ export class Listener {
       socket.removeListener('end', end)
       if (wire === null || wire === undefined) {
         // TLS where there is none fails at the caller's side; peers and clients try whether it is there.
-        if (head[0] === tlsHandshake) socket.destroy()
-        else this.connections.unknown(connection)
+        if (head[0] !== tlsHandshake)
+          connection.reportDenied('connection', 'it speaks no protocol that is served here')
+        socket.destroy()
         return
       }
       socket.pause()
       socket.unshift(head)
-      this.serve(connection, wire.accept(connection))
+      this.serve(connection, wire)
       socket.resume()
     }
-    socket.on('error', () => {})
     socket.on('end', end)
     socket.on('data', take)
   }
 
-  private serve(connection: Connection, session: Session): void {
+  private serve(connection: Connection, wire: Wire): void {
+    const { rejection } = connection.credentials
+    const error = wire.admitsPerRequest ? null : (rejection ?? connection.capacityError())
+    if (error !== null) {
+      if (error === rejection) connection.reportDenied('connection', error.message)
+      reject(connection, wire.rejection?.(error) ?? noBytes)
+      return
+    }
+    const session = wire.accept(connection)
     this.sessions.set(session, connection)
     if (this.isDraining) session.drain()
     this.connections.opened(connection, () => session.cut('overload'))
@@ -215,6 +249,16 @@ export class Listener {
       this.cancelTick = this.tickLater()
     })
   }
+}
+
+/**
+ * Sends a last message and discards the client's input, so that no reset overtakes the message. The deadline for the first
+ * request is still running, and closes a client that stays.
+ */
+export function reject({ socket, accepted }: Connection, message: Buffer): void {
+  accepted.hasSentBytes = false
+  socket.end(message)
+  socket.resume()
 }
 
 /** Whose these first bytes are; null: more of them are needed; undefined: no protocol's. */

@@ -6,9 +6,28 @@ import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import type { PeerService, Service } from '../../node/ports.ts'
 
-export interface ServerOptions {
+/** What `createServer` takes. It keeps the unrestricted node and the security settings from the protocols. */
+export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly service: Service
   readonly peerService: PeerService
+  /** Enables TLS. If they include a CA, callers are identified by their certificates. */
+  readonly certificates?: CertificateWatch<NodeCertificates>
+  /** The users and rules. Without them, every caller that the certificates admit may do everything. */
+  readonly access?: AccessControl
+  /** Called for rejected calls and connections, with a rate limit. */
+  readonly onRefused?: (refusal: Refusal) => void
+  /** The process's limit of open files and sockets, if it has one. */
+  readonly openFilesMax?: number | null
+  /** Overrides of `connectionLimits`. */
+  readonly limits?: Partial<ConnectionLimits>
+}
+
+/** What a protocol may know about the node without a caller: no user data, and nothing that changes state. */
+export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isWell' | 'isServing'>
+
+/** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */
+export interface ProtocolOptions {
+  readonly node: NodeView
   /** Whether the command has keys: then an empty key reaches it, and it says so by name. */
   readonly isKeyed: (command: string) => boolean
   /** `message_timeout`: no call waits longer. */
@@ -16,22 +35,12 @@ export interface ServerOptions {
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void
-  /** Without them there is no TLS. With a CA callers need a certificate of it, and what they may do is judged by that. */
-  readonly certificates?: CertificateWatch<NodeCertificates>
-  /** Who may do what; absent: every caller that the certificates let in may do everything. */
-  readonly access?: AccessControl
   /** Names by which browsers may call this node, beside its own and those of all members; `.example.com` for all under it. */
   readonly allowedHosts?: readonly string[]
-  /** Called with calls and connections that were refused for who made them or what they hold: the first ones of a flood. */
-  readonly onRefused?: (refusal: Refusal) => void
   /** What `/metrics` has beside the node's own counters. */
   readonly measured?: Measured
   /** Of Loggerhead's ports; those of `loggerheadLimits` where left out. */
   readonly loggerhead?: LoggerheadLimits
-  /** Files and sockets that the process may have open; null, or left out: nobody knows a limit. */
-  readonly openFilesMax?: number | null
-  /** Those of `connectionLimits` that are to be others. */
-  readonly limits?: Partial<ConnectionLimits>
 }
 
 /** Of each of Loggerhead's ports. */
@@ -62,7 +71,7 @@ export interface Measured {
 
 /** What all that connects may take of this node; see connections.ts. */
 export interface ConnectionLimits {
-  /** Open at a time, on all addresses together. Each that goes beyond it is closed at once. */
+  /** Client connections on all ports together. See also `reservedConnections`. */
   readonly connectionsMax: number
   /** From a connection's first packet to the end of its TLS handshake and HTTP/2's first frame. */
   readonly handshakeMsMax: number
@@ -89,4 +98,9 @@ export const connectionLimits: ConnectionLimits = {
 export function connectionsWithin(openFilesMax: number | null): number {
   const { connectionsMax } = connectionLimits
   return openFilesMax === null ? connectionsMax : Math.min(connectionsMax, Math.floor(openFilesMax / 2))
+}
+
+/** Connections beyond `connectionsMax` that only other nodes, probes and administration may use. */
+export function reservedConnections(connectionsMax: number): number {
+  return Math.min(512, Math.floor(connectionsMax / 8))
 }

@@ -5,6 +5,8 @@
  * It opens late. Peers take a refused connection as proof that the process is down, and elect at once; a port that answers
  * would make them wait for a time-out after each quick restart.
  */
+
+import type { Credentials } from '../../auth/authenticator.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { statusOf } from '../../net/grpc/status.ts'
@@ -18,9 +20,10 @@ import { failure } from '../http/failure.ts'
 import { Http1Wire } from '../http/http1.ts'
 import { Http2Requests } from '../http/http2.ts'
 import type { Answering } from '../http/service.ts'
+import { recognizesResp } from '../resp/wire.ts'
 import { Connections } from './connections.ts'
 import { Http2Wire, type RequestService } from './http2.ts'
-import { Listener } from './listener.ts'
+import { Listener, type Wire } from './listener.ts'
 import { connectionLimits } from './options.ts'
 
 /** Since the start. */
@@ -39,9 +42,9 @@ interface StartupPortOptions {
 export function openStartupPort(options: StartupPortOptions): () => Promise<void> {
   const { host, port, clock, certificates, afterMs = quietMs } = options
   const connections = new Connections(connectionLimits, clock, new Refusals(clock, () => {}))
-  const listener = new Listener(connections, clock, certificates)
+  const listener = new Listener(connections, () => noCredentials, clock, certificates)
   const http1 = new Http1Wire(answers, answerMsMax)
-  const wires = [new Http2Wire([grpc, new Http2Requests(answers, answerMsMax)]), http1]
+  const wires = [new Http2Wire([grpc, new Http2Requests(answers, answerMsMax)]), http1, loadingRedis]
   let listening: Promise<unknown> = Promise.resolve()
   const cancel = clock.after(afterMs, () => {
     // A port that is in use is reported when the node itself opens it.
@@ -57,6 +60,19 @@ export function openStartupPort(options: StartupPortOptions): () => Promise<void
 
 const notReady = () => new RoundhouseError('NOT_READY', { why: 'it is opening its data' })
 
+const rejectCaller = (): never => {
+  throw notReady()
+}
+
+/** There is no node yet, so no caller gets a principal. */
+const noCredentials: Credentials = {
+  rejection: notReady(),
+  hasUsers: false,
+  connected: rejectCaller,
+  ofRequest: rejectCaller,
+  login: rejectCaller,
+}
+
 const answers: Answering = {
   async answer({ path }) {
     if (path === '/livez') return text('ok\n')
@@ -71,4 +87,13 @@ const grpc: RequestService = {
     stream.respond(statusAlone(statusOf(notReady())), true)
     return { data: () => {}, complete: () => {}, closed: () => {} }
   },
+}
+
+/** Redis clients know this error and retry. */
+const loadingRedis: Wire = {
+  name: 'redis',
+  alpn: [],
+  recognizes: recognizesResp,
+  rejection: () => Buffer.from('-LOADING this node is opening its data\r\n'),
+  accept: rejectCaller,
 }

@@ -126,7 +126,7 @@ describe('connections', () => {
       const { connections, connections_refused: refused } = await h.counters()
       assert.deepEqual([connections, refused], [5, 1])
       assert.match(h.refusals[0]!.from, /^127\.0\.0\.1:\d+$/)
-      assert.match(h.refusals[0]!.why, /^5 connections are open/)
+      assert.match(h.refusals[0]!.why, /limit of 5 client connections/)
       sockets[0]!.destroy()
       await until('there is room', async () => (await h.counters()).connections === 4)
       const again = session(h)
@@ -162,20 +162,22 @@ describe('connections', () => {
     assert.equal(connectionsWithin(null), connectionLimits.connectionsMax)
   })
 
-  it('that do not begin to speak HTTP/2 in time are closed; those that have may be silent', async () => {
+  it('are closed if their first request is slow, but may be silent before and after it', async () => {
     await withServer({ handshakeMsMax: 150 }, async h => {
       const [mute, partly, nearly, complete] = [open(h), open(h), open(h), open(h)]
       partly.write(preface.subarray(0, 10))
       nearly.write(preface)
       complete.write(Buffer.concat([preface, emptySettings]))
-      await until('they are closed', () => [mute, partly, nearly].every(socket => socket.isClosed))
+      await until('they are closed', () => [partly, nearly].every(socket => socket.isClosed))
       // The deadline of those that came later has gone by, so that of `complete` has.
       const last = open(h)
+      last.write('P')
       await until('the last is closed', () => last.isClosed)
-      assert.equal(complete.isClosed, false)
-      assert.equal((await h.counters()).connections_too_slow, 4)
-      assert.match(h.refusals[0]!.why, /did not begin to speak within 150 ms/)
+      assert.deepEqual([complete.isClosed, mute.isClosed], [false, false])
+      assert.equal((await h.counters()).connections_too_slow, 3)
+      assert.match(h.refusals[0]!.why, /sent no complete request within 150 ms/)
       complete.destroy()
+      mute.destroy()
     })
   })
 })

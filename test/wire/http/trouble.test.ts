@@ -1,4 +1,5 @@
 /** Clients that are slow, silent or no clients at all: each costs a bounded time, and nobody else pays. */
+
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
@@ -9,16 +10,19 @@ import { Http1Wire } from '../../../src/wire/http/http1.ts'
 import { HttpService } from '../../../src/wire/http/service.ts'
 import { Connections } from '../../../src/wire/shared/connections.ts'
 import { Listener } from '../../../src/wire/shared/listener.ts'
-import { connectionLimits, type ServerOptions } from '../../../src/wire/shared/options.ts'
+import { connectionLimits, type ProtocolOptions } from '../../../src/wire/shared/options.ts'
 import { until } from '../grpc/harness.ts'
+import { openCredentials } from '../unauthenticated.ts'
 
 const limits = { headersMsMax: 150, requestMsMax: 300, idleMsMax: 200, checkMs: 20 }
 
 describe('the port of HTTP/1.1', () => {
   const refusals = new Refusals(systemClock, () => {})
   const connections = new Connections({ ...connectionLimits, handshakeMsMax: 200 }, systemClock, refusals)
-  const listener = new Listener(connections, systemClock, null)
-  const options = { onUnexpected: (error: unknown) => assert.fail(String(error)) } as unknown as ServerOptions
+  const listener = new Listener(connections, () => openCredentials(), systemClock, null)
+  const options = {
+    onUnexpected: (error: unknown) => assert.fail(String(error)),
+  } as unknown as ProtocolOptions
   const names = { allowed: [], advertised: () => [] }
   const service = new HttpService(
     [
@@ -27,7 +31,8 @@ describe('the port of HTTP/1.1', () => {
         serve: async request => text((await request.body(1_000)).toString()),
       },
     ],
-    ...([names, options, refusals] as const),
+    names,
+    options,
   )
   const wire = new Http1Wire(service, 1_000, limits)
   let port: number
@@ -92,7 +97,7 @@ describe('the port of HTTP/1.1', () => {
   })
 
   it('answers the next request of an open connection while it drains, and says that it closes', async () => {
-    const last = new Listener(connections, systemClock, null)
+    const last = new Listener(connections, () => openCredentials(), systemClock, null)
     const client = open(whole, await last.listen('127.0.0.1', 0, [wire]))
     await until('the first answer', () => client.heard.endsWith('hi'))
     assert.match(client.heard, /connection: keep-alive/i)

@@ -11,6 +11,7 @@ import { connectionLimits } from '../../../src/wire/shared/options.ts'
 import { CertificateDirectory } from '../../tls/certificates.ts'
 import { startTlsServer } from '../../tls/tls-server.ts'
 import { startServer, until } from '../grpc/harness.ts'
+import { openCredentials } from '../unauthenticated.ts'
 
 /** Answers lines that begin with its name by themselves. */
 class LineWire implements Wire {
@@ -51,7 +52,7 @@ describe('a port of several wires', () => {
     systemClock,
     new Refusals(systemClock, each => refusals.push(each)),
   )
-  const listener = new Listener(connections, systemClock, null)
+  const listener = new Listener(connections, () => openCredentials(), systemClock, null)
   const [apple, apricot] = [new LineWire('apple'), new LineWire('apricot')]
   let port: number
   before(async () => {
@@ -89,7 +90,7 @@ describe('a port of several wires', () => {
     assert.deepEqual([silent.heard, unsure.heard], ['', ''])
     assert.deepEqual(
       refusals.map(({ why }) => why),
-      ['it did not begin to speak within 300 ms'],
+      ['it sent no complete request within 300 ms'],
     )
   })
 
@@ -110,7 +111,7 @@ describe('a port of several wires', () => {
   })
 
   it('lets each connection end in its own way when it drains, and accepts no other', async () => {
-    const last = new Listener(connections, systemClock, null)
+    const last = new Listener(connections, () => openCredentials(), systemClock, null)
     const at = await last.listen('localhost', 0, [apple])
     const client = open(at)
     client.socket.write('apple\n')
@@ -125,14 +126,14 @@ describe('a port of several wires', () => {
 })
 
 describe('the node’s port', () => {
-  it('says nothing to a client that has said nothing, over TLS neither', async () => {
+  it('sends nothing to a client whose protocol is not known yet, with or without TLS', async () => {
     const home = new CertificateDirectory('node1')
     const servers = [
       await startServer(5_000, { handshakeMsMax: 200 }),
       await startTlsServer('node1', home.of('node1'), { handshakeMsMax: 200 }),
     ] as const
-    const sockets = [
-      connect(servers[0].port, '127.0.0.1'),
+    const sockets: Socket[] = [
+      connect(servers[0].port, '127.0.0.1', () => sockets[0]!.write('P')),
       connectTls({
         port: servers[1].port,
         host: '127.0.0.1',

@@ -199,6 +199,11 @@ export const families: readonly Family[] = [
   counter('connections_refused_total', 'Connections beyond that limit.', 'connections_refused'),
   counter('connections_cut_total', 'Connections cut for what they made this node hold.', 'connections_cut'),
   counter(
+    'slow_subscribers_total',
+    'Subscribers that were disconnected because they did not read their messages.',
+    'slow_subscribers',
+  ),
+  counter(
     'connections_slow_total',
     'Connections that did not begin to speak in time.',
     'connections_too_slow',

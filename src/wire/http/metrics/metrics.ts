@@ -1,6 +1,8 @@
 /** `/metrics`: prom-client writes what the node has counted, and what it knows of the process. Nothing is done between scrapes. */
+
 import type { Metric, Registry } from 'prom-client'
-import type { ServerOptions } from '../../shared/options.ts'
+import type { Service } from '../../../node/ports.ts'
+import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { families, type Scrape } from './families.ts'
 import { GroupLags } from './group-lag.ts'
@@ -12,14 +14,18 @@ const misnamed = [
   'nodejs_active_resources_total',
 ]
 
-export function metricsRoute(options: ServerOptions, stats: () => Scrape['stats']): Route {
-  const metrics = new Metrics(options, stats)
+export function metricsRoute(
+  options: ProtocolOptions,
+  service: Service,
+  stats: () => Scrape['stats'],
+): Route {
+  const metrics = new Metrics(options, service, stats)
   return {
     method: 'GET',
     path: '/metrics',
     summary: 'Metrics for Prometheus',
     gives: ['text/plain'],
-    need: 'client',
+    need: 'monitor',
     async serve() {
       const { text, contentType } = await metrics.scrape()
       return { status: 200, headers: { 'content-type': contentType }, body: Buffer.from(text) }
@@ -28,7 +34,7 @@ export function metricsRoute(options: ServerOptions, stats: () => Scrape['stats'
 }
 
 class Metrics {
-  private readonly options: ServerOptions
+  private readonly options: ProtocolOptions
   private readonly stats: () => Scrape['stats']
   private readonly lags: GroupLags
   private registry: Promise<Registry> | null = null
@@ -37,10 +43,10 @@ class Metrics {
   private readonly terms = new Map<number, number>()
   private leaderChanges = 0
 
-  constructor(options: ServerOptions, stats: () => Scrape['stats']) {
+  constructor(options: ProtocolOptions, service: Service, stats: () => Scrape['stats']) {
     this.options = options
     this.stats = stats
-    this.lags = new GroupLags(options.service, options.clock)
+    this.lags = new GroupLags(service, options.clock)
     this.current = null!
   }
 
@@ -69,7 +75,7 @@ class Metrics {
   }
 
   private look(): Scrape {
-    const { service, clock, measured = null } = this.options
+    const { node: service, clock, measured = null } = this.options
     const status = service.status()
     const { nodeId } = service
     for (const { shardId, leader, term } of [status.meta, ...status.shards]) {

@@ -1,21 +1,23 @@
 /** The routes of the web UI. They are private to it and may change in any release. */
-import type { ServerOptions } from '../../shared/options.ts'
+import { RoundhouseError } from '../../../errors.ts'
+import type { Service } from '../../../node/ports.ts'
+import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
 import { assetAnswer } from './files.ts'
 import { streamPageRoutes } from './streams.ts'
 
 /** Prompts for credentials. No other route does so if anonymous callers have some rights. */
-export const loginPath = '/login'
+const loginPath = '/login'
 
-export function pageRoutes(options: ServerOptions): readonly Route[] {
-  const feed = new Feed(options.service, options.clock)
+export function pageRoutes(options: ProtocolOptions, monitored: Service): readonly Route[] {
+  const feed = new Feed(monitored, options.clock)
   return [
     {
       method: 'GET',
       path: '/page/events',
       summary: 'The state of the cluster, once per second',
-      need: 'admin',
+      need: 'status',
       serve: () => feed.answer(),
     },
     {
@@ -24,7 +26,11 @@ export function pageRoutes(options: ServerOptions): readonly Route[] {
       path: loginPath,
       summary: 'Prompts for a user and password, then redirects to the web UI',
       need: 'client',
-      serve: () => ({ status: 303, headers: { location: '/' } }),
+      serve({ connection, principal }) {
+        if (connection.credentials.hasUsers && principal.user === null)
+          throw new RoundhouseError('UNAUTHENTICATED', { why: 'give a user and a password' })
+        return { status: 303, headers: { location: '/' } }
+      },
     },
     {
       method: 'GET',

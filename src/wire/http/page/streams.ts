@@ -5,8 +5,8 @@ import type { DescribedGroup } from '../../../commands/groups/group-describe.ts'
 import { toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { StreamRecord } from '../../../metadata/metadata.ts'
-import { plainCall, type StreamDescription } from '../../../node/ports.ts'
-import type { ServerOptions } from '../../shared/options.ts'
+import { plainCall, type Service, type StreamDescription } from '../../../node/ports.ts'
+import type { ProtocolOptions } from '../../shared/options.ts'
 import { json } from '../exchange.ts'
 import type { Route } from '../service.ts'
 import { nameOf } from '../streams.ts'
@@ -16,11 +16,10 @@ const sharedMs = 900
 const partitionsMax = 256
 const groupsMax = 50
 
-export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOptions): readonly Route[] {
-  const { streams } = service
+export function streamPageRoutes({ clock, messageTimeoutMs }: ProtocolOptions): readonly Route[] {
   const shared = new Shared(clock)
 
-  const list = async (): Promise<StreamSummary[]> => {
+  const list = async ({ streams }: Service): Promise<StreamSummary[]> => {
     let asked = 0
     return Promise.all(
       streams.list().map(async stream => {
@@ -32,18 +31,21 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
     )
   }
 
-  const ask = async (command: string, arg: string) => {
+  const ask = async (service: Service, command: string, arg: string) => {
     const call = plainCall(command, [Buffer.from(arg)], messageTimeoutMs)
     return (await service.execute(call)).reply
   }
 
-  const groupsOf = async ({ stream, partitions }: StreamDescription): Promise<GroupView[]> => {
-    const listed = await ask('GROUP.LIST', String(stream.id))
+  const groupsOf = async (
+    service: Service,
+    { stream, partitions }: StreamDescription,
+  ): Promise<GroupView[]> => {
+    const listed = await ask(service, 'GROUP.LIST', String(stream.id))
     const names = listed.kind === 'list' ? listed.items.map(({ key }) => toUtf8(key!)) : []
     const groups = await Promise.all(
       names.slice(0, groupsMax).map(async name => {
         // The group may have been deleted since it was listed.
-        const reply = await ask('GROUP.DESCRIBE', name).catch(() => null)
+        const reply = await ask(service, 'GROUP.DESCRIBE', name).catch(() => null)
         if (reply?.kind !== 'value') return []
         return [groupView(name, JSON.parse(toUtf8(reply.value)) as DescribedGroup, stream.id, partitions)]
       }),
@@ -51,8 +53,8 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
     return groups.flat()
   }
 
-  const view = async (name: string): Promise<StreamView> => {
-    const description = await streams.describe(name)
+  const view = async (service: Service, name: string): Promise<StreamView> => {
+    const description = await service.streams.describe(name)
     return {
       ...summaryOf(description.stream, description),
       parts: description.partitions.map(({ partition, shard, leader, start, end, bytes, ...each }) => ({
@@ -62,7 +64,7 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
         error: each.error,
       })),
       // Reading a stream does not imply the right to see its groups, and their shard may have no leader.
-      groups: await groupsOf(description).catch(() => null),
+      groups: await groupsOf(service, description).catch(() => null),
     }
   }
 
@@ -72,16 +74,17 @@ export function streamPageRoutes({ service, clock, messageTimeoutMs }: ServerOpt
       path: '/page/streams',
       summary: 'All streams, for the web UI',
       need: 'client',
-      serve: async () => json(await shared.get('', list)),
+      serve: async ({ principal: { key, service } }) =>
+        json(await shared.get(JSON.stringify([key]), () => list(service))),
     },
     {
       method: 'GET',
       path: '/page/streams/:name',
       summary: 'A stream with its partitions and groups, for the web UI',
       need: 'client',
-      serve: async (_, [part]) => {
+      serve: async ({ principal: { key, service } }, [part]) => {
         const name = nameOf(part!)
-        return json(await shared.get(name, () => view(name)))
+        return json(await shared.get(JSON.stringify([key, name]), () => view(service, name)))
       },
     },
   ]

@@ -1,0 +1,163 @@
+/**
+ * Turns what a connection presents into a principal. The listener calls `authenticate` once per connection, before any
+ * protocol reads from it.
+ *
+ *   no CA, no users, no rules   everyone may do everything
+ *   a CA alone                  a valid certificate is required
+ *   users or rules              a password, else a valid certificate's common name, else the user `anonymous`;
+ *                               a wrong password is rejected even if it comes with a valid certificate
+ */
+import type { Socket } from 'node:net'
+import { LRUCache } from 'lru-cache'
+import { RoundhouseError } from '../errors.ts'
+import type { Clock } from '../lib/clock.ts'
+import type { AccessControl, AccessFiles, Identity, Origin } from './access.ts'
+import type { Caller } from './caller.ts'
+import { checkCertificate } from './certificate.ts'
+import {
+  guardedPrincipal,
+  type NodePorts,
+  type Principal,
+  rejectedPrincipal,
+  trustedPrincipal,
+} from './principal.ts'
+
+/** What one connection has proved. */
+export interface Credentials {
+  /** Why this connection can never be authenticated; null if it is, or still may be. */
+  readonly rejection: RoundhouseError | null
+  /** Whether callers can log in with a password. */
+  readonly hasUsers: boolean
+  /** The principal by the connection alone. */
+  connected(): Principal
+  /** The principal of one HTTP or gRPC request, by its headers. Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
+  ofRequest(authorization: string | undefined, peerProof?: string): Principal | Promise<Principal>
+  /** Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
+  login(user: string, password: string): Principal | Promise<Principal>
+}
+
+export type Authenticate = (socket: Socket, from: string) => Credentials
+
+export interface AuthenticatorOptions extends NodePorts {
+  readonly clock: Clock
+  /** Whether the node has a CA for client certificates. */
+  readonly checksCertificates: boolean
+  readonly access: AccessControl | null
+}
+
+/** Principals that are cached between connections. An evicted one keeps working for the connections that have it. */
+const principalsMax = 1_000
+
+export function authenticator(options: AuthenticatorOptions): Authenticate {
+  const { clock, checksCertificates, access } = options
+  // A certificate is checked once: a connection outlives the expiry or replacement of its certificate.
+  const certificateOf = (socket: Socket) => checkCertificate(socket, clock.wall())
+  if (access === null) {
+    if (!checksCertificates) {
+      const open = fixedCredentials(trustedPrincipal(options))
+      return () => open
+    }
+    return socket => {
+      const { caller, error } = certificateOf(socket)
+      return error === null
+        ? fixedCredentials(trustedPrincipal(options, caller))
+        : fixedCredentials(rejectedPrincipal(options, error), error)
+    }
+  }
+  const principals = new LRUCache<string, Principal>({ max: principalsMax })
+  const principalOf = (identity: Identity): Principal => {
+    let principal = principals.get(identity.key)
+    if (principal === undefined) {
+      const user = identity.by === 'nothing' ? null : identity.user
+      principal = guardedPrincipal(options.service, access.guardOf(identity), user, identity.key)
+      principals.set(identity.key, principal)
+    }
+    return principal
+  }
+  return (socket, from) => {
+    const certificate = checksCertificates ? certificateOf(socket).caller : null
+    const origin = { from, address: socket.remoteAddress ?? '' }
+    return new UserCredentials(options, access, principalOf, origin, certificate)
+  }
+}
+
+/** The credentials of a connection on a node without users or rules: nothing that the caller sends changes them. */
+export function fixedCredentials(
+  principal: Principal,
+  rejection: RoundhouseError | null = null,
+): Credentials {
+  return {
+    rejection,
+    hasUsers: false,
+    connected: () => principal,
+    ofRequest: () => principal,
+    login: () => {
+      throw new RoundhouseError('UNAUTHENTICATED', { why: 'this node has no users' })
+    },
+  }
+}
+
+const basic = /^Basic +([A-Za-z0-9+/]+={0,2}) *$/i
+
+class UserCredentials implements Credentials {
+  readonly rejection = null
+  readonly hasUsers = true
+  private readonly node: NodePorts
+  private readonly access: AccessControl
+  private readonly principalOf: (identity: Identity) => Principal
+  private readonly origin: Origin
+  private readonly certificate: Caller | null
+  private byConnection: Principal | null = null
+  private asPeer: Principal | null = null
+  /** The last password that was accepted. Clients send the same header with each request. */
+  private accepted: { header: string; files: AccessFiles; principal: Principal } | null = null
+
+  constructor(
+    node: NodePorts,
+    access: AccessControl,
+    principalOf: (identity: Identity) => Principal,
+    origin: Origin,
+    certificate: Caller | null,
+  ) {
+    this.node = node
+    this.access = access
+    this.principalOf = principalOf
+    this.origin = origin
+    this.certificate = certificate
+  }
+
+  connected(): Principal {
+    // Created on first use, so that connections between nodes do not appear as logins in the audit stream.
+    this.byConnection ??= this.principalOf(this.access.connected(this.origin, this.certificate))
+    return this.byConnection
+  }
+
+  ofRequest(header: string | undefined, peerProof?: string): Principal | Promise<Principal> {
+    const { access, certificate, accepted } = this
+    if (peerProof !== undefined && access.isPeer(certificate, peerProof)) {
+      this.asPeer ??= trustedPrincipal(this.node, certificate?.node == null ? null : certificate)
+      return this.asPeer
+    }
+    if (header === undefined) return this.connected()
+    // Read before the password is checked: if the files change meanwhile, the next request is checked again.
+    const { files } = access
+    if (accepted?.header === header && accepted.files === files) return accepted.principal
+    const text = Buffer.from(basic.exec(header)?.[1] ?? '', 'base64').toString()
+    const colon = text.indexOf(':')
+    if (colon < 0)
+      throw new RoundhouseError('UNAUTHENTICATED', {
+        why: 'the authorization header must use the Basic scheme',
+      })
+    const remember = (principal: Principal) => {
+      this.accepted = { header, files, principal }
+      return principal
+    }
+    const principal = this.login(text.slice(0, colon), text.slice(colon + 1))
+    return principal instanceof Promise ? principal.then(remember) : remember(principal)
+  }
+
+  login(user: string, password: string): Principal | Promise<Principal> {
+    const identity = this.access.login(this.origin, user, password)
+    return identity instanceof Promise ? identity.then(this.principalOf) : this.principalOf(identity)
+  }
+}

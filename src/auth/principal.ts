@@ -1,0 +1,126 @@
+/**
+ * The caller of a request. Every request of every protocol carries one, and a protocol reaches the node only through
+ * `service`. A protocol that ignores authentication therefore gets a node that rejects its calls.
+ */
+import { RoundhouseError } from '../errors.ts'
+import type { PeerService, Service } from '../node/ports.ts'
+import { type Caller, requireAdmin, requireNode } from './caller.ts'
+import { type Guard, guardedService, noPeerService } from './guarded-service.ts'
+
+/**
+ * What a request requires before its handler runs. Rights on keys, streams and channels are checked by `service`.
+ *
+ * | need      | mutual TLS alone  | with users or rules |
+ * |-----------|-------------------|---------------------|
+ * | `anyone`  | nothing           | nothing             |
+ * | `health`  | any certificate   | nothing             |
+ * | `client`  | any certificate   | a known user        |
+ * | `monitor` | any certificate   | `read` on cluster   |
+ * | `operate` | any certificate   | `admin` on cluster  |
+ * | `status`  | admin certificate | `read` on cluster   |
+ * | `admin`   | admin certificate | `admin` on cluster  |
+ * | `node`    | node certificate  | a node's proof      |
+ */
+export type Need = 'anyone' | 'health' | 'client' | 'monitor' | 'operate' | 'status' | 'admin' | 'node'
+
+export interface Principal {
+  /** The user's name; null if the caller has not identified itself. */
+  readonly user: string | null
+  /** Equal for principals that have the same rights. A cache of responses must include it in its keys. */
+  readonly key: string
+  /** The certificate that limits which node the caller may claim to be; null if no certificate limits that. */
+  readonly caller: Caller | null
+  /** The node, restricted to what this caller may do. */
+  readonly service: Service
+  readonly peerService: PeerService
+  /** Throws UNAUTHENTICATED, DENIED or NOT_A_PEER. `what` completes the sentence "NAME may not …". */
+  authorize(need: Need, what: string): void
+  /** Whether `authorize` would pass. Does not report a rejection. */
+  may(need: Need): boolean
+}
+
+/** The unrestricted node. */
+export interface NodePorts {
+  readonly service: Service
+  readonly peerService: PeerService
+}
+
+/** A caller to whom no rules apply: the holder of a certificate or, with `caller` null, anyone. */
+export function trustedPrincipal(
+  { service, peerService }: NodePorts,
+  caller: Caller | null = null,
+): Principal {
+  const needsAdmin = (need: Need) => need === 'status' || need === 'admin'
+  return {
+    user: null,
+    key: 'trusted',
+    caller,
+    service,
+    peerService,
+    authorize(need, what) {
+      if (need === 'node') requireNode(caller, 'speak as a peer')
+      else if (needsAdmin(need)) requireAdmin(caller, what)
+    },
+    may: need =>
+      caller === null || (need === 'node' ? caller.node !== null : !needsAdmin(need) || caller.isAdmin),
+  }
+}
+
+/** A caller that failed authentication: everything but a public request throws `error`. */
+export function rejectedPrincipal({ service }: NodePorts, error: RoundhouseError): Principal {
+  const reject = (): never => {
+    throw error
+  }
+  const guard: Guard = {
+    who: anonymous,
+    rights: reject,
+    changed: reject,
+    auditStream: null,
+    onDenied: reject,
+    onAdministered: reject,
+  }
+  return {
+    ...guardedPrincipal(service, guard, null, 'rejected'),
+    authorize(need) {
+      if (need !== 'anyone') reject()
+    },
+    may: need => need === 'anyone',
+  }
+}
+
+/** How error messages name a caller that has not identified itself. */
+export const anonymous = 'a caller without a name'
+
+/** A caller whose rights come from the users file and the rules, as they are at the time of each call. */
+export function guardedPrincipal(node: Service, guard: Guard, user: string | null, key: string): Principal {
+  const may = (need: Need): boolean => {
+    if (need === 'anyone' || need === 'health') return true
+    if (need === 'node') return false
+    const rights = guard.rights()
+    if (need === 'client' || rights.may('admin', 'cluster')) return true
+    return clusterActionOf(need) === 'read' && rights.may('read', 'cluster')
+  }
+  return {
+    user,
+    key,
+    caller: null,
+    service: guardedService(node, guard),
+    peerService: noPeerService(guard),
+    authorize(need, what) {
+      if (may(need)) return
+      const { who } = guard
+      const needed = `the rules do not allow ${clusterActionOf(need)} on cluster`
+      const error =
+        need === 'node'
+          ? new RoundhouseError('NOT_A_PEER', { who, what: 'speak as a peer' })
+          : new RoundhouseError('DENIED', { who, what, needed })
+      guard.onDenied(error)
+      throw error
+    },
+    may,
+  }
+}
+
+function clusterActionOf(need: Need): 'read' | 'admin' {
+  return need === 'monitor' || need === 'status' ? 'read' : 'admin'
+}

@@ -1,0 +1,34 @@
+/** The server's side of a gRPC call, as its handler sees it. */
+import type { GrpcStatus } from './status.ts'
+
+export interface ServerCall<Request> {
+  /** The request of a method that takes exactly one. */
+  readonly request: Request
+  /** Wall-clock time in ms; Infinity if the caller set no deadline. */
+  readonly deadlineMs: number
+  /** True once the call is over for any reason, including a normal end. */
+  readonly isCancelled: boolean
+  /** Sends the response headers ahead of the first message. */
+  sendHeaders(): void
+  /** Never blocks. `onSent` runs when the operating system has the message: a writer limits its memory by that. */
+  write(message: Buffer, onSent?: () => void): void
+  end(): void
+  /** Ends the call with an error status, after the messages that were already written. */
+  fail(status: GrpcStatus): void
+  /** Stops `data` events. The flow-control window then pushes back on the client. */
+  pause(): void
+  resume(): void
+  on(event: 'data', listener: (request: Request) => void): unknown
+  /** `end`: the client has sent its last request. `cancelled`: see `isCancelled`. `close`: the stream is gone. */
+  once(event: 'end' | 'cancelled' | 'close', listener: () => void): unknown
+}
+
+/** Ends a call that has one response: with an error status, or with null and the encoded response. */
+export type Respond = (error: GrpcStatus | null, message?: Buffer) => void
+
+/** A method as a server needs it. Handlers encode their responses themselves. */
+export interface ServerMethod<Request> {
+  readonly path: string
+  readonly requestStream: boolean
+  readonly requestDeserialize: (bytes: Buffer) => Request
+}

@@ -1,0 +1,31 @@
+/**
+ * What each gRPC method requires of its caller. It is checked when the call's headers arrive, before any message is read.
+ * What depends on the message, such as the node that a peer claims to be, is checked by the handler.
+ */
+import type { Need } from '../../auth/principal.ts'
+
+const needOfService: ReadonlyMap<string, Need> = new Map([
+  ['clusterpb.ClusterNode', 'client'],
+  ['log.v1.Log', 'client'],
+  // It reveals only the leaders, which NOT_LEADER errors also name.
+  ['roundhouse.v1.Shards', 'client'],
+  ['roundhouse.v1.Streams', 'client'],
+  ['roundhouse.v1.Watch', 'client'],
+  ['grpc.health.v1.Health', 'health'],
+  ['grpc.reflection.v1.ServerReflection', 'client'],
+  ['grpc.reflection.v1alpha.ServerReflection', 'client'],
+  ['roundhouse.v1.Peer', 'node'],
+  ['roundhouse.v1.Admin', 'admin'],
+])
+
+const needOfMethod: ReadonlyMap<string, Need> = new Map([
+  ['/clusterpb.ClusterNode/Heartbeat', 'node'],
+  ['/roundhouse.v1.Admin/Status', 'status'],
+  ['/roundhouse.v1.Admin/Map', 'status'],
+  ['/roundhouse.v1.Admin/Stats', 'status'],
+])
+
+/** The need of `/package.Service/Method`; undefined if the service is not listed, in which case it cannot be served. */
+export function needOf(path: string): Need | undefined {
+  return needOfMethod.get(path) ?? needOfService.get(path.split('/')[1] ?? '')
+}

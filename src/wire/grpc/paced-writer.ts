@@ -1,0 +1,42 @@
+import type { Call } from './call.ts'
+
+/** Bytes that one call may have written but not yet sent. It allows the next message to be read while one is in transit. */
+export const aheadBytesMax = 768 * 1024
+
+/** Writes the responses of a streaming call no faster than its client reads them. One task at a time may wait on it. */
+export class PacedWriter {
+  private readonly call: Call<unknown>
+  private unsentBytes = 0
+  private wake: () => void = () => {}
+
+  constructor(call: Call<unknown>) {
+    this.call = call
+    call.once('cancelled', () => this.wake())
+  }
+
+  /** Returns null if more may be written at once, and otherwise a promise to wait for first. */
+  write(message: Buffer): Promise<void> | null {
+    const { call } = this
+    const bytes = message.length
+    this.unsentBytes += bytes
+    call.memory.add(bytes)
+    call.write(message, () => {
+      this.unsentBytes -= bytes
+      call.memory.add(-bytes)
+      this.wake()
+    })
+    return this.unsentBytes < aheadBytesMax ? null : this.below(aheadBytesMax)
+  }
+
+  /** Resolves when everything has been sent or the call is over. */
+  flushed(): Promise<void> {
+    return this.below(1)
+  }
+
+  private async below(bytes: number): Promise<void> {
+    while (this.unsentBytes >= bytes && !this.call.isCancelled)
+      await new Promise<void>(resolve => {
+        this.wake = resolve
+      })
+  }
+}

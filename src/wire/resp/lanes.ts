@@ -1,0 +1,68 @@
+/**
+ * Which commands of a pipeline may overlap. Commands on keys overlap with each other, because the router keeps their order on
+ * each shard (node/routing/call-order.ts). It can do that only for a command that reaches all of its shards at once. Every
+ * other command waits for the commands before it and holds up those behind it.
+ */
+import { slotOf } from '../../api/slot.ts'
+import type { Command } from '../../commands/command.ts'
+import { keysOf } from '../../commands/shared/scatter.ts'
+import { commands } from '../../commands/table.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { exclusiveLane, type Lane, localLane } from '../shared/pipeline.ts'
+import type { Transaction } from './transaction.ts'
+
+const readLane: Lane = { group: 'keys', returnsData: true }
+const writeLane: Lane = { group: 'keys', returnsData: false }
+/** A node delivers the messages of one publisher in order. */
+const publishLane: Lane = { group: 'publish', returnsData: false }
+
+/** Inside MULTI these run at once instead of being queued. */
+export const neverQueued: ReadonlySet<string> = new Set([
+  'MULTI',
+  'EXEC',
+  'DISCARD',
+  'WATCH',
+  'QUIT',
+  'RESET',
+])
+
+const fixedLanes: ReadonlyMap<string, Lane> = new Map([
+  ...['MULTI', 'DISCARD', 'UNWATCH', 'SELECT'].map(name => [name, localLane] as const),
+  ...['PUBLISH', 'SPUBLISH'].map(name => [name, publishLane] as const),
+  // Their cursor may have to be looked up at another node before they reach their shard.
+  ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveLane] as const),
+])
+
+/** `name` is in upper case. `isOwn`: the command is implemented by this protocol instead of a shard. */
+export function laneOf(
+  name: string,
+  args: readonly Bytes[],
+  isOwn: boolean,
+  transaction: Transaction | null,
+): Lane {
+  if (transaction !== null) {
+    if (!neverQueued.has(name)) return localLane
+    if (name === 'EXEC' && transaction.isOneEntry) return readLane
+  }
+  const fixed = fixedLanes.get(name)
+  if (fixed !== undefined) return fixed
+  if (isOwn) return exclusiveLane
+  const command = commands.get(name)
+  if (command === undefined || command.keys === 'none') return localLane
+  if (!reachesShardsAtOnce(command, args)) return exclusiveLane
+  return command.access === 'read' || command.takes === true || command.isReplyLong === true
+    ? readLane
+    : writeLane
+}
+
+function reachesShardsAtOnce(command: Command, args: readonly Bytes[]): boolean {
+  if (command.plan !== undefined || command.keys === 'catalogue' || command.keys === 'every-shard')
+    return false
+  if (command.across === undefined) return true
+  try {
+    return new Set(keysOf(command, args).map(key => slotOf(key))).size === 1
+  } catch {
+    // The command is malformed, which it reports when it runs.
+    return false
+  }
+}

@@ -1,0 +1,358 @@
+/**
+ * A connection whose client sends requests without waiting and expects the responses in the same order: RESP and
+ * Loggerhead. It owns the socket, so ordering, back-pressure and teardown are the same for both.
+ *
+ *   socket → input (unparsed) → backlog (parsed) → slots (started, in order) → socket
+ *
+ * Everything in these queues counts toward the memory limit of the connection (connections.ts), which closes it.
+ */
+import type { Clock } from '../../lib/clock.ts'
+import { Fifo } from '../../lib/fifo.ts'
+import type { CallMemory, Connection } from './connections.ts'
+import type { Session } from './listener.ts'
+
+export const pipelineLimits = {
+  /** Started requests whose responses are not written yet. Beyond it, no further input is parsed. */
+  requestsMax: 1_024,
+  /** Responses that are buffered or expected. Beyond it, no further request starts. */
+  responseBytesMax: 8 * 1024 * 1024,
+  /** The assumed size of a response that returns data, until real ones have been seen. */
+  firstResponseBytes: 64 * 1024,
+  /** A client that takes no response for this long is assumed to be still sending its pipeline. */
+  stalledMs: 200,
+  /** A connection that is ending is closed if its client takes no response for this long. */
+  lingerMs: 30_000,
+} as const
+
+/** What an input chunk costs besides its bytes. */
+const chunkOverheadBytes = 128
+/** The factor by which each smaller response reduces the expected size. */
+const fading = 7 / 8
+
+/** Which requests may run at the same time. */
+export interface Lane {
+  /**
+   * Requests of one group overlap. Any other request waits until they have finished. An `exclusive` request overlaps with
+   * nothing. A `local` one touches only its connection, so it waits only for an exclusive one.
+   */
+  readonly group: string
+  /** Whether the response can be large. */
+  readonly returnsData: boolean
+}
+
+export const exclusiveLane: Lane = { group: 'exclusive', returnsData: false }
+export const localLane: Lane = { group: 'local', returnsData: false }
+
+export interface PipelineProtocol<Request> {
+  /** Passes each complete request to `Pipeline.enqueue`. Returns the bytes that it holds of an incomplete one. */
+  parse(chunk: Buffer): number
+  /** Called after the last chunk of a client that has ended its input. */
+  parseEnd?(): void
+  /** Called when the request is next in line, possibly more than once. */
+  laneOf(request: Request): Lane
+  /** Calls `respond` exactly once, at once or later. Never throws. */
+  start(request: Request, respond: (response: Buffer) => void): void
+  /** The client has ended its input, or the connection is ending: a request that waits without limit must return. */
+  interrupt?(): void
+  /** Whether the connection stays open for pushed messages after the client has ended its input. */
+  isListening?(): boolean
+  /** No further request starts, and nothing more may be pushed. */
+  ending?(): void
+  closed(): void
+}
+
+interface Queued<Request> {
+  readonly request: Request
+  readonly bytes: number
+}
+
+interface Slot {
+  response: Buffer | null
+  readonly requestBytes: number
+}
+
+export class Pipeline<Request> implements Session {
+  /** True once the client has ended its input or the connection is ending. */
+  isInterrupted = false
+  private readonly connection: Connection
+  private readonly protocol: PipelineProtocol<Request>
+  private readonly clock: Clock
+  private readonly lingerMs: number
+  private readonly memory: CallMemory
+  private readonly input = new Fifo<Buffer>()
+  private readonly backlog = new Fifo<Queued<Request>>()
+  private readonly slots = new Fifo<Slot>()
+  private incompleteBytes = 0
+  /** The group of the running requests. Meaningless while `running` is 0. */
+  private group = ''
+  private running = 0
+  private runningReads = 0
+  private expectedBytes: number = pipelineLimits.firstResponseBytes
+  /** Responses that wait in `slots` for their turn. */
+  private waitingBytes = 0
+  /** Written to the socket and not yet taken by the operating system. */
+  private unsentBytes = 0
+  /** `open`: requests start. `ending`: started ones are answered. `closed`: nothing happens any more. */
+  private state: 'open' | 'ending' | 'closed' = 'open'
+  private inputState: 'open' | 'ended' | 'parsed' = 'open'
+  private isAdvancing = false
+  private isFlushDue = false
+  private isBlocked = false
+  private isStalled = false
+  private cancelStall: (() => void) | null = null
+  private cancelLinger: (() => void) | null = null
+
+  constructor(
+    connection: Connection,
+    protocol: PipelineProtocol<Request>,
+    clock: Clock,
+    lingerMs: number = pipelineLimits.lingerMs,
+  ) {
+    this.connection = connection
+    this.protocol = protocol
+    this.clock = clock
+    this.lingerMs = lingerMs
+    this.memory = connection.begin()
+    const { socket } = connection
+    socket.on('data', (chunk: Buffer) => this.received(chunk))
+    socket.on('end', () => {
+      this.inputState = 'ended'
+      this.interrupt()
+      this.advance()
+    })
+    socket.once('close', () => this.closed())
+  }
+
+  /** Responses and pushed messages that the client has not taken. */
+  get bufferedBytes(): number {
+    return this.waitingBytes + this.unsentBytes
+  }
+
+  /** Called by the protocol's parser. `bytes` is the memory that the request holds. */
+  enqueue(request: Request, bytes: number): void {
+    if (this.state !== 'open') return
+    this.connection.spoke()
+    this.backlog.push({ request, bytes })
+    this.memory.add(bytes)
+  }
+
+  /** Queues a message that no request asked for, behind the responses of all requests that have started. */
+  push(message: Buffer): void {
+    if (this.state !== 'open') return
+    const slot: Slot = { response: null, requestBytes: 0 }
+    this.slots.push(slot)
+    this.fill(slot, message)
+  }
+
+  /**
+   * Writes ahead of the responses that are still missing, as an exclusive request does that responds in parts. Resolves when
+   * the operating system has the bytes or the connection is closed.
+   */
+  send(bytes: Buffer): Promise<void> {
+    this.flush()
+    const sent = new Promise<void>(resolve => this.write(bytes, resolve))
+    this.pace()
+    this.endIfDone()
+    return sent
+  }
+
+  /** Set while a request waits without limit. The socket is then read on, or a client that closes would go unnoticed. */
+  setBlocked(isBlocked: boolean): void {
+    this.isBlocked = isBlocked
+    this.pace()
+  }
+
+  /** Responds to the requests that have started, drops all others, and closes. */
+  drain(): void {
+    if (this.state !== 'open') return
+    this.state = 'ending'
+    this.dropInput()
+    this.interrupt()
+    this.protocol.ending?.()
+    this.flushSoon()
+  }
+
+  cut(): void {
+    this.connection.socket.destroy()
+    // The socket reports its close a turn later. No request may start until then.
+    this.closed()
+  }
+
+  private get isOpen(): boolean {
+    return this.state === 'open' && !this.connection.isCut && !this.connection.socket.destroyed
+  }
+
+  private received(chunk: Buffer): void {
+    // Input is still read, and discarded: closing a socket that has unread input would reset it and lose responses.
+    if (this.state !== 'open') return
+    this.input.push(chunk)
+    this.memory.add(chunk.length + chunkOverheadBytes)
+    this.advance()
+  }
+
+  /** Starts every request that may start, and parses more input when none is left. */
+  private advance(): void {
+    if (this.isAdvancing) return
+    this.isAdvancing = true
+    while (this.isOpen && (this.backlog.length > 0 ? this.startNext() : this.parseNext()));
+    this.isAdvancing = false
+    this.pace()
+    this.endIfDone()
+  }
+
+  private parseNext(): boolean {
+    if (this.slots.length > pipelineLimits.requestsMax) return false
+    const chunk = this.input.shift()
+    if (chunk === undefined) {
+      if (this.inputState !== 'ended') return false
+      this.inputState = 'parsed'
+      this.protocol.parseEnd?.()
+      return true
+    }
+    this.memory.add(-chunk.length - chunkOverheadBytes - this.incompleteBytes)
+    this.incompleteBytes = this.protocol.parse(chunk)
+    this.memory.add(this.incompleteBytes)
+    return true
+  }
+
+  private startNext(): boolean {
+    const { request, bytes } = this.backlog.first!
+    const { group, returnsData } = this.protocol.laneOf(request)
+    const isLocal = group === localLane.group
+    if (this.running > 0 && (this.group === exclusiveLane.group || (!isLocal && group !== this.group)))
+      return false
+    if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
+      return false
+    this.backlog.shift()
+    const slot: Slot = { response: null, requestBytes: bytes }
+    this.slots.push(slot)
+    if (!isLocal) {
+      this.group = group
+      this.running++
+    }
+    if (returnsData) this.runningReads++
+    this.protocol.start(request, response => {
+      if (!isLocal) this.running--
+      if (returnsData) {
+        this.runningReads--
+        this.expectedBytes = Math.max(response.length, this.expectedBytes * fading)
+      }
+      this.fill(slot, response)
+    })
+    return true
+  }
+
+  private fill(slot: Slot, response: Buffer): void {
+    if (this.state === 'closed') return
+    slot.response = response
+    this.waitingBytes += response.length
+    this.memory.add(response.length)
+    this.flushSoon()
+  }
+
+  /** The responses of one turn leave in one write: a tick runs after all promises that are settled now. */
+  private flushSoon(): void {
+    if (this.isFlushDue) return
+    this.isFlushDue = true
+    process.nextTick(() => {
+      this.isFlushDue = false
+      this.flush()
+      this.advance()
+    })
+  }
+
+  private flush(): void {
+    const responses: Buffer[] = []
+    let bytes = 0
+    let requestBytes = 0
+    while (this.slots.first?.response != null) {
+      const slot = this.slots.shift()!
+      responses.push(slot.response!)
+      bytes += slot.response!.length
+      requestBytes += slot.requestBytes
+    }
+    if (responses.length === 0) return
+    this.waitingBytes -= bytes
+    this.memory.add(-bytes - requestBytes)
+    this.write(responses.length === 1 ? responses[0]! : Buffer.concat(responses, bytes), null)
+  }
+
+  private write(bytes: Buffer, onSent: (() => void) | null): void {
+    const { socket } = this.connection
+    if (bytes.length === 0 || !socket.writable) {
+      onSent?.()
+      return
+    }
+    this.unsentBytes += bytes.length
+    this.memory.add(bytes.length)
+    socket.write(bytes, () => {
+      this.unsentBytes -= bytes.length
+      this.memory.add(-bytes.length)
+      this.cancelTimers()
+      this.isStalled = false
+      onSent?.()
+      this.advance()
+    })
+  }
+
+  /**
+   * Input that cannot be parsed yet pauses the socket, which slows the client down. But a blocking client sends its whole
+   * pipeline before it reads anything, and pausing it would deadlock. So once it has stalled, its input is buffered.
+   */
+  private pace(): void {
+    if (this.state === 'closed') return
+    const { socket } = this.connection
+    if (this.input.length === 0 || this.isBlocked || this.isStalled) {
+      if (socket.isPaused()) socket.resume()
+      return
+    }
+    socket.pause()
+    if (this.unsentBytes === 0) return
+    this.cancelStall ??= this.clock.after(pipelineLimits.stalledMs, () => {
+      this.isStalled = true
+      this.pace()
+    })
+  }
+
+  private endIfDone(): void {
+    if (this.state === 'closed' || !this.isInterrupted) return
+    const { socket } = this.connection
+    const hasStartedAll =
+      this.state === 'ending' || (this.inputState === 'parsed' && this.backlog.length === 0)
+    const isListening = this.state === 'open' && this.protocol.isListening?.() === true
+    if (hasStartedAll && this.slots.length === 0 && !isListening && socket.writable) socket.end()
+    // The client neither reads what is left nor closes its side.
+    if (this.unsentBytes > 0 || !socket.writable)
+      this.cancelLinger ??= this.clock.after(this.lingerMs, () => this.cut())
+  }
+
+  private interrupt(): void {
+    this.isInterrupted = true
+    this.protocol.interrupt?.()
+  }
+
+  private dropInput(): void {
+    for (const chunk of this.input) this.memory.add(-chunk.length - chunkOverheadBytes)
+    for (const { bytes } of this.backlog) this.memory.add(-bytes)
+    this.input.clear()
+    this.backlog.clear()
+  }
+
+  private cancelTimers(): void {
+    this.cancelStall?.()
+    this.cancelLinger?.()
+    this.cancelStall = null
+    this.cancelLinger = null
+  }
+
+  private closed(): void {
+    if (this.state === 'closed') return
+    this.state = 'closed'
+    this.dropInput()
+    this.slots.clear()
+    this.cancelTimers()
+    this.memory.close()
+    this.interrupt()
+    this.protocol.closed()
+  }
+}

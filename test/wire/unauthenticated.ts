@@ -1,0 +1,22 @@
+/** Authentication for tests of the protocols that are not about authentication. */
+import type { Socket } from 'node:net'
+import { type Credentials, fixedCredentials } from '../../src/auth/authenticator.ts'
+import { trustedPrincipal } from '../../src/auth/principal.ts'
+import type { Service } from '../../src/node/ports.ts'
+import { AcceptedSocket } from '../../src/wire/shared/connection-table.ts'
+import { Connection, type Connections } from '../../src/wire/shared/connections.ts'
+import { FakePeerService, FakeService } from './grpc/fake-service.ts'
+
+export function openCredentials(service: Service = new FakeService()): Credentials {
+  return fixedCredentials(trustedPrincipal({ service, peerService: new FakePeerService() }))
+}
+
+/** A connection that no listener accepted. `socket` needs only what the test makes the protocol use. */
+export function openConnection(socket: object, service: Service, connections: Connections): Connection {
+  return new Connection(
+    socket as Socket,
+    new AcceptedSocket(socket as Socket),
+    openCredentials(service),
+    connections,
+  )
+}
