@@ -372,6 +372,16 @@ export function isErrorCode(text: string): text is ErrorCode {
   return Object.hasOwn(definitions, text)
 }
 
+/**
+ * True if the same request may succeed later or through another node. It applies to every error that has one of these
+ * codes, including the client's CallError. The outcome of a write may be unknown, so repeat only what is safe to repeat.
+ */
+export function isTransient(error: unknown): boolean {
+  const code = error instanceof Error && 'code' in error ? String(error.code) : ''
+  if (!isErrorCode(code)) return false
+  return code === 'OVERLOADED' || kindOf(code) === 'unavailable' || kindOf(code) === 'outcome_unknown'
+}
+
 /** An error that arrived over a wire: its code and text survive, its facts don't. */
 export class RemoteError extends Error {
   override readonly name = 'RemoteError'

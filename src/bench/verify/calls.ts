@@ -108,8 +108,8 @@ export class Caller {
         if (error.kind === 'outcome_unknown' || error.kind === 'data_loss') mayHaveRun = true
       }
       if (response !== null) return { kind: 'reply', response }
-      const final = errors.find(({ kind }) => !isTransient(kind)) ?? errors[0]!
-      if (!isTransient(final.kind)) return { kind: 'refused', code: final.code, text: final.message }
+      const final = errors.find(({ kind }) => !isInconclusive(kind)) ?? errors[0]!
+      if (!isInconclusive(final.kind)) return { kind: 'refused', code: final.code, text: final.message }
       if (now() > untilMs)
         return { kind: mayHaveRun && isWrite ? 'unknown' : 'refused', code: final.code, text: final.message }
       await after(pauseMs.min + random.below(pauseMs.max - pauseMs.min))
@@ -122,7 +122,7 @@ export class Caller {
   }
 }
 
-const isTransient = (kind: ErrorKind): boolean =>
+const isInconclusive = (kind: ErrorKind): boolean =>
   kind === 'unavailable' || kind === 'exhausted' || kind === 'outcome_unknown' || kind === 'data_loss'
 
 /** The first reply, and the errors before it. Later replies to the same request are ignored. */

@@ -7,7 +7,7 @@ import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/du
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
 import { bytesOf, finishedManifest, type Manifest, type StreamEntry } from '../../backup/format/manifest.ts'
 import { endOfArchive, packFile, unpack } from '../../backup/format/tar.ts'
-import { isError, RoundhouseError } from '../../errors.ts'
+import { isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
@@ -16,7 +16,7 @@ import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { bytesText, countText, printJson } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
-import { isTransient, shellError } from '../core/remote-error.ts'
+import { shellError } from '../core/remote-error.ts'
 import {
   exitCodes,
   type Input,

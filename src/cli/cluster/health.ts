@@ -1,4 +1,4 @@
-import { hasCode } from '../../errors.ts'
+import { hasCode, isTransient } from '../../errors.ts'
 import { HealthCheckResponse_ServingStatus, HealthClient } from '../../gen/grpc/health/v1/health.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
 import { pause } from '../../lib/clock.ts'
@@ -6,7 +6,6 @@ import { amount } from '../../lib/plural.ts'
 import { formatDuration } from '../../lib/units.ts'
 import { connectionOptions, Nodes, outputOption } from '../core/connection.ts'
 import { isJson, printJson } from '../core/print.ts'
-import { isTransient } from '../core/remote-error.ts'
 import {
   exitCodes,
   type Input,

@@ -5,7 +5,7 @@
 import { CallError } from '../../client/core/call-error.ts'
 import type { Failure } from '../../client/core/failure.ts'
 import type { Trouble } from '../../client/core/probe.ts'
-import { hasCode, isErrorCode, kindOf, RemoteError, RoundhouseError } from '../../errors.ts'
+import { isErrorCode, kindOf, RemoteError, RoundhouseError } from '../../errors.ts'
 import { splitAddress } from '../../net/address.ts'
 import { interrupted } from './shell.ts'
 
@@ -46,10 +46,4 @@ function unreachable(troubles: readonly Trouble[]): RoundhouseError {
     address: troubles.length === 1 ? at(troubles) : 'any node',
     why: `no node answers at ${at(troubles)}; ${advice}`,
   })
-}
-
-/** It may go better through another node, or later. */
-export function isTransient(error: unknown): boolean {
-  if (!hasCode(error)) return false
-  return error.kind === 'unavailable' || error.kind === 'outcome_unknown'
 }

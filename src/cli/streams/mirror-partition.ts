@@ -1,13 +1,13 @@
 import type { ServiceError } from '@grpc/grpc-js'
 import { statusFailure } from '../../client/core/failure.ts'
 import { bytesOf } from '../../client/streams/record.ts'
-import { isError, RemoteError, RoundhouseError } from '../../errors.ts'
+import { isError, isTransient, RemoteError, RoundhouseError } from '../../errors.ts'
 import { ConsumeRequest, type ConsumeResponse, LogClient, type Record } from '../../gen/log/v1/log.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import { pause } from '../../lib/clock.ts'
 import type { Nodes } from '../core/connection.ts'
 import { gathered } from '../core/gathered.ts'
-import { errorOf, isTransient } from '../core/remote-error.ts'
+import { errorOf } from '../core/remote-error.ts'
 import type { StreamRanges } from './stream-ranges.ts'
 
 /**

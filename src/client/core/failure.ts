@@ -6,7 +6,7 @@ import { type ServiceError, status } from '@grpc/grpc-js'
 import { isErrorCode, kindOf } from '../../errors.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { errorInfoOf } from '../../net/grpc/error-info.ts'
-import { CallError, type CallErrorCode } from './call-error.ts'
+import type { CallErrorCode } from './call-error.ts'
 
 export interface Failure {
   readonly code: CallErrorCode
@@ -79,13 +79,6 @@ export function statusFailure(error: ServiceError, address: string): Failure {
 /** Refused for its session alone: nothing was applied by this attempt. */
 export function isOfSession({ code }: Pick<Failure, 'code'>): boolean {
   return code === 'SESSION_FULL' || code === 'SESSION_STALE'
-}
-
-/** It may go better through another node, or later. */
-export function isTransient(error: unknown): boolean {
-  if (!(error instanceof CallError) || !isErrorCode(error.code)) return false
-  const kind = kindOf(error.code)
-  return kind === 'unavailable' || kind === 'outcome_unknown'
 }
 
 function final(code: CallErrorCode, text: string): Failure {

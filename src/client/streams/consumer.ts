@@ -7,11 +7,11 @@
  * commit, so no two members process the same record at the same time.
  */
 
+import { isTransient } from '../../errors.ts'
 import type { Decode } from '../commands/reply.ts'
 import { aborted, refused } from '../core/call.ts'
 import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
-import { isTransient } from '../core/failure.ts'
 import { any, flag, integer, oneOf, optionsOf, text } from '../core/options.ts'
 import type { Deadline } from '../core/pending-call.ts'
 import { type Committable, offsetsToCommit } from '../groups/commit.ts'

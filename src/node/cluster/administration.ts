@@ -1,11 +1,11 @@
-import { RoundhouseError } from '../../errors.ts'
+import { isTransient, RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { ReplaceRequest } from '../../metadata/commands.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
 import type { VerifyResult } from '../ports.ts'
 import { requireJoined } from '../require.ts'
-import { type Controller, isTransient } from './controller.ts'
+import type { Controller } from './controller.ts'
 import type { NodeTable } from './node-table.ts'
 import type { Verifier } from './verifier.ts'
 

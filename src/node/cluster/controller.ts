@@ -462,10 +462,3 @@ function currentConfiguration({ group, configuration }: Replica): Omit<CloseRequ
 function mayAskAnother(error: unknown): boolean {
   return hasCode(error) && error.kind === 'unavailable'
 }
-
-/** Errors after which another try, perhaps at another node, makes sense. */
-export function isTransient(error: unknown): boolean {
-  if (!hasCode(error)) return false
-  // A full meta shard has room again in a moment: no start or move should fail because of that.
-  return error.kind === 'unavailable' || error.kind === 'outcome_unknown' || error.code === 'OVERLOADED'
-}

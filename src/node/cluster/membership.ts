@@ -1,5 +1,5 @@
 import { thisRelease } from '../../commands/machine/release.ts'
-import { hasCode, RoundhouseError } from '../../errors.ts'
+import { hasCode, isTransient, RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { FoundRequest, JoinRequest, UnfitAnswer } from '../../metadata/commands.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
@@ -7,7 +7,7 @@ import { differencesOf, metaGroup, type RegisteredNode } from '../../metadata/me
 import type { Host } from '../../shard/host.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { callPeer } from '../peer-methods.ts'
-import { type Controller, isTransient } from './controller.ts'
+import type { Controller } from './controller.ts'
 
 /**
  * How a node comes into a cluster: it founds one, joins one, or is a member already; and how it learns of its removal. Which

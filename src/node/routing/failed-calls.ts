@@ -26,8 +26,8 @@ const refusals = [
   ...(['NOT_READY', 'SHUTTING_DOWN', 'QUARANTINED'] as const),
 ]
 
-/** Worth another try. */
-export function isTransient(error: Error, isRepeatable: boolean): boolean {
+/** True if the router may send the call again. OVERLOADED is not included: it is passed on, so that clients back off. */
+export function mayResend(error: Error, isRepeatable: boolean): boolean {
   const mayBeDone = hasCode(error, 'OUTCOME_UNKNOWN', 'DEADLINE', 'STORAGE_FAILED')
   return hasCode(error, ...refusals) || (mayBeDone && isRepeatable)
 }

@@ -16,7 +16,7 @@ import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import type { Turn } from './call-order.ts'
 import type { ShardContext } from './context.ts'
-import { isRefusedEarly, isTransient, isUnknown, isWithoutLeader } from './failed-calls.ts'
+import { isRefusedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
 import { ForwardedCalls } from './forwarded-calls.ts'
 import { type LocatedCall, locate } from './located-call.ts'
 import type { Part } from './parts.ts'
@@ -133,7 +133,7 @@ export class ShardCalls {
           // An earlier try may have been applied: that a later one was refused before it began does not undo that.
           const isBehind = this.isBehind(error, located)
           const reported = unknown !== null && isRefusedEarly(error) ? unknown : error
-          if (!isTransient(error, isRead || call.session !== null) && !isBehind) throw reported
+          if (!mayResend(error, isRead || call.session !== null) && !isBehind) throw reported
           if (!call.forward && !this.leadsHere(shard)) throw reported
           if (this.isCutOff(shard))
             throw isWithoutLeader(reported) ? new RoundhouseError('NO_LEADER', { shard }) : reported
@@ -341,7 +341,7 @@ interface Leader {
 function shareOut(batch: readonly LocatedCall[], outcomes: readonly Outcome[]): CallResult {
   for (let i = 1; i < batch.length; i++) {
     const outcome = outcomes[i]!
-    if (!(outcome instanceof Error && isTransient(outcome, true))) batch[i]!.outcome = outcome
+    if (!(outcome instanceof Error && mayResend(outcome, true))) batch[i]!.outcome = outcome
     else if (isUnknown(outcome)) batch[i]!.unknown ??= outcome
   }
   if (outcomes[0] instanceof Error) throw outcomes[0]

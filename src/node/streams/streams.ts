@@ -1,7 +1,7 @@
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { streamBatch } from '../../commands/streams/stream-batch.ts'
-import { hasCode, isError, RoundhouseError } from '../../errors.ts'
+import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
@@ -28,7 +28,6 @@ import {
   placedLevel,
 } from '../../metadata/streams.ts'
 import type { Replica } from '../../shard/replica.ts'
-import { isTransient } from '../cluster/controller.ts'
 import type { WaitRequest } from '../peer-methods.ts'
 import {
   type Batch,

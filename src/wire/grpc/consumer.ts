@@ -2,10 +2,9 @@
  * One ConsumeStream call: reads from an offset and waits at the end of the partition. It reads only as fast as the client
  * does, so a consumer that stops reading costs the memory of one read and no CPU time.
  */
-import { isError } from '../../errors.ts'
+import { isError, isTransient } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
-import { isTransient } from '../../node/cluster/controller.ts'
 import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
 import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'
