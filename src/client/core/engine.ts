@@ -39,11 +39,10 @@ import { type Attempt, type Failure, failureOf, isOfSession, unreachable } from 
 import type { Listener } from './lane.ts'
 import { Line } from './line.ts'
 import type { NodeLink } from './node-link.ts'
+import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 
 /** Hints followed without a pause: after so many, nodes contradict each other. */
 const redirectsMax = 3
-/** Nothing is sent that has less than this until its deadline. */
-const attemptMsMin = 5
 /** A node gets a slightly shorter timeout than the caller's, so that its error still arrives. */
 const answerMsMax = 100
 /** All sessions have writes that hang: when to look again. */
@@ -333,16 +332,15 @@ export class Engine {
   // --- After a failure ----------------------------------------------------------------------------------------------
 
   private failed(call: Call, address: string, failure: Failure): void {
-    call.last = failure
+    recordFailure(call, call.access, failure)
     call.isSent = false
-    if (call.access === 'write' && failure.outcome === 'unknown') call.undecided ??= failure
     // Refused for its session alone, and by one shard: nothing of it was done. It may go once without.
     const goesWithout =
       isOfSession(failure) && call.sequence !== null && call.undecided === null && call.place !== null
     if (goesWithout) {
       call.sequence!.settle()
       call.sequence = null
-    } else if (failure.retry === 'never' || (isOnce(call) && call.undecided !== null)) {
+    } else if (!mayRetry(call, !isOnce(call))) {
       this.giveUp(call)
       return
     }
@@ -353,22 +351,13 @@ export class Engine {
       call.mustForward = !isHint
     }
     if (failure.code !== 'NOT_LEADER' || !isHint) this.nodes.refreshSoon()
-    const now = performance.now()
-    let pause = 0
-    if (isHint) call.redirects++
-    else {
-      call.redirects = 0
-      const { attemptsMax, pauseMs } = this.options.retry
-      const tries = ++call.tries
-      // A first try elsewhere needs no pause.
-      if (tries > 1 || failure.code === 'OVERLOADED')
-        pause = Math.min(pauseMs.max, pauseMs.min * 2 ** Math.max(0, tries - 2))
-      if (tries >= attemptsMax || now + pause + attemptMsMin >= call.deadlineMs) {
-        this.giveUp(call)
-        return
-      }
+    call.redirects = isHint ? call.redirects + 1 : 0
+    const pauseMs = isHint ? 0 : retryPauseMs(this.options.retry, ++call.tries, failure, call.deadlineMs)
+    if (pauseMs === null) {
+      this.giveUp(call)
+      return
     }
-    call.notBeforeMs = now + pause
+    call.notBeforeMs = performance.now() + pauseMs
     const { line } = call
     if (line === null) {
       call.isUnderWay = false

@@ -11,6 +11,7 @@ import { CallError } from './call-error.ts'
 import type { Engine } from './engine.ts'
 import { type Attempt, type Failure, isOfSession, unreachable } from './failure.ts'
 import type { NodeLink } from './node-link.ts'
+import { hasTimeForAttempt, mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 import type { Stub, UnaryMethod } from './wire.ts'
 
 type Send<Answer> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) => Promise<Attempt<Answer>>
@@ -29,9 +30,6 @@ export interface PendingCall<Answer> {
   readonly send: Send<Answer>
 }
 
-/** Nothing is sent that has less than this until its deadline. */
-const attemptMsMin = 5
-
 /** How a call came out, for those who decide what that means. */
 export type Outcome<Answer> =
   | { readonly ok: true; readonly answer: Answer }
@@ -42,7 +40,6 @@ export async function deliver<Answer>(
   engine: Engine,
   { name, key, access, isRepeatable, deadlineMs, signal, send, ...options }: PendingCall<Answer>,
 ): Promise<Outcome<Answer>> {
-  const { attemptsMax, pauseMs } = engine.retry
   const { attemptMs = engine.retry.attemptMs } = options
   const tried = {
     command: name,
@@ -56,7 +53,7 @@ export async function deliver<Answer>(
     const link = await engine.nodes.nodeFor(key, address)
     const askedMs = performance.now()
     const leftMs = deadlineMs - askedMs
-    if (signal.aborted || (tries > 1 && leftMs < attemptMsMin)) return { ok: false, tried }
+    if (signal.aborted || (tries > 1 && !hasTimeForAttempt(deadlineMs))) return { ok: false, tried }
     let failure = unreachable('any node', 'no connection')
     if (link !== null) {
       address = link.address
@@ -76,16 +73,10 @@ export async function deliver<Answer>(
       }
       engine.nodes.doubt(key, address)
     }
-    tried.last = failure
-    const isUndecided = access === 'write' && failure.outcome === 'unknown'
-    if (isUndecided) tried.undecided ??= failure
-    const isOver = failure.retry === 'never' || (isUndecided && !isRepeatable)
-    // A first try elsewhere needs no pause.
-    const isPausing = tries > 1 || failure.code === 'OVERLOADED' || link === null
-    const pause = isPausing ? Math.min(pauseMs.max, pauseMs.min * 2 ** Math.max(0, tries - 2)) : 0
-    if (isOver || tries >= attemptsMax || performance.now() + pause + attemptMsMin >= deadlineMs)
-      return { ok: false, tried }
-    if (pause > 0) await new Promise(resolve => setTimeout(resolve, pause))
+    recordFailure(tried, access, failure)
+    const pauseMs = retryPauseMs(engine.retry, tries, failure, deadlineMs)
+    if (pauseMs === null || !mayRetry(tried, isRepeatable)) return { ok: false, tried }
+    if (pauseMs > 0) await new Promise(resolve => setTimeout(resolve, pauseMs))
   }
 }
 
