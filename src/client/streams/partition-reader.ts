@@ -1,4 +1,5 @@
 /** The records of one partition: one call at a time, to one node after another, each taken up behind the last record. */
+
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
 import {
   type ConsumeRequest,
@@ -13,6 +14,7 @@ import type { CallError } from '../core/call-error.ts'
 import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
+import { resumeAttempts } from '../core/resume.ts'
 
 export type Start =
   | { readonly kind: 'earliest' }
@@ -43,8 +45,6 @@ const limits = {
   messageBytes: 128 * 1024,
   /** A node that sends nothing for so long, although it should, counts as down. */
   silenceMs: 15_000,
-  /** Between two attempts, at most. */
-  pauseMs: 1_000,
 } as const
 
 export class PartitionReader {
@@ -118,38 +118,33 @@ export class PartitionReader {
   /** Never rejects. */
   private async run(): Promise<void> {
     const { engine, key, isFollowing, timeoutMs, wake } = this.options
-    let address: string | null = null
+    const attempts = resumeAttempts(engine.nodes, {
+      key,
+      isClosed: () => this.isClosed,
+      pause: ms => this.pause(ms),
+      progressAtMs: () => this.lastSuccessMs,
+    })
     let isWell = false
-    for (let attempt = 0; !this.isClosed; attempt++) {
-      const link = await engine.nodes.nodeFor(key, address)
+    for await (const { link, wasHealthy } of attempts) {
       if (this.isClosed) return
-      let failure: Failure | null = unreachable('any node', 'no connection')
-      if (link !== null) {
-        const beganMs = performance.now()
-        address = link.address
-        failure = await this.attempt(link)
-        if (this.isClosed) return
-        if (failure === null) {
-          this.isDone = true
-          wake()
-          return
-        }
-        if (!failure.isHeard) {
-          if (this.waitsSinceMs > 0) link.timedOut(this.waitsSinceMs)
-          link.suspect()
-        }
-        if (this.lastSuccessMs > beganMs || performance.now() - beganMs > limits.pauseMs) {
-          isWell = true
-          attempt = 0
-        }
+      const failure = link === null ? unreachable('any node', 'no connection') : await this.attempt(link)
+      if (this.isClosed) return
+      if (failure === null) {
+        this.isDone = true
+        wake()
+        return
       }
+      if (link !== null && !failure.isHeard) {
+        if (this.waitsSinceMs > 0) link.timedOut(this.waitsSinceMs)
+        link.suspect()
+      }
+      isWell ||= wasHealthy()
       const isLate = performance.now() - this.lastSuccessMs >= timeoutMs
       if (failure.retry === 'never' || (isLate && !(isFollowing && isWell))) {
         this.error = refused('CONSUME', failure.code, failure.text)
         wake()
         return
       }
-      await this.pause(Math.min(limits.pauseMs, 10 * 2 ** Math.min(attempt, 10)))
     }
   }
 

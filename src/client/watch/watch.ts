@@ -7,6 +7,7 @@
  * once and drops the messages that nobody had room for yet, the last one among them for a consumer that is slow. Then the
  * cursor is that of a watch begun anew: the consumer reads all keys again, after it got that one.
  */
+
 import type { ServiceError } from '@grpc/grpc-js'
 import { parseCursor, type WatchCursor } from '../../api/watch-cursor.ts'
 import { WatchClient, WatchRequest, type WatchResponse } from '../../gen/roundhouse/v1/watch.ts'
@@ -18,6 +19,7 @@ import type { Engine } from '../core/engine.ts'
 import { brokenOff, type Failure, statusFailure, unreachable } from '../core/failure.ts'
 import type { NodeLink } from '../core/node-link.ts'
 import { any, flag } from '../core/options.ts'
+import { resumeAttempts } from '../core/resume.ts'
 import { type ChangeKind, compactedText, type ReceivedChange, WatchState } from './state.ts'
 
 export interface WatchOptions {
@@ -72,8 +74,6 @@ export class CompactedError extends CallError {
 /** Requested from the node; one that sends nothing for three times as long counts as down. */
 const progressMs = 5_000
 const silenceMsMax = 3 * progressMs
-/** Between two attempts, at most. */
-const pauseMsMax = 1_000
 
 export interface WatcherOptions<Data> {
   readonly engine: Engine
@@ -174,23 +174,17 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     const isOpen = engine.watching(this)
     if (!isOpen) throw refused('WATCH', 'CLOSED', 'the client is closed')
     signal?.addEventListener('abort', this.onAbort)
-    let last: string | null = null
+    const isClosed = () => this.isClosed || signal?.aborted === true
     try {
-      for (let attempt = 0; ; attempt++) {
-        this.check()
-        const link: NodeLink | null = await engine.nodes.nodeFor(key, last)
-        this.check()
-        if (this.isClosed) return
-        let failure: Failure = unreachable('any node', 'no connection')
-        if (link !== null) {
-          last = link.address
-          const beganMs = performance.now()
-          failure = yield* this.attempt(link)
-          this.isReady ||= this.state.isCreated
-          if (performance.now() - beganMs > pauseMsMax) attempt = 0
-        }
-        this.check()
-        if (this.isClosed) return
+      for await (const { link } of resumeAttempts(engine.nodes, {
+        key,
+        isClosed,
+        pause: ms => this.until(ms),
+      })) {
+        if (isClosed()) break
+        const failure = link === null ? unreachable('any node', 'no connection') : yield* this.attempt(link)
+        this.isReady ||= this.state.isCreated
+        if (isClosed()) break
         // Also where the call broke off between the message and its status: from the new cursor on there is a gap.
         if (this.state.isCompacted || failure === this.overtaken) {
           this.places = this.state.cursor
@@ -203,18 +197,13 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
           const isLate = !this.isReady && performance.now() >= deadlineMs
           if (failure.retry === 'never' || isLate) throw refused('WATCH', failure.code, failure.text)
         }
-        await this.until(Math.min(pauseMsMax, 10 * 2 ** Math.min(attempt, 10)))
       }
+      if (signal?.aborted) throw aborted('WATCH', signal)
     } finally {
       this.isOver = true
       signal?.removeEventListener('abort', this.onAbort)
       engine.unwatch(this)
     }
-  }
-
-  private check(): void {
-    const { signal } = this.options
-    if (signal?.aborted) throw aborted('WATCH', signal)
   }
 
   /** One call to one node; answers why it is over. */
