@@ -3,9 +3,11 @@
  * are the nodes that `serve` runs (same disk format, same wire, real sockets), on free ports of 127.0.0.1 and in a
  * temporary directory, with shorter timers. Only what ends a process can't be had here: a node stops, it is not killed.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { whyNotReady } from './api/cluster-readiness.ts'
 import type { RunningNode } from './cli/server/serve.ts'
 import { NodeLink } from './client/core/node-link.ts'
 import { type Security, securityOf } from './client/core/tls.ts'
@@ -114,7 +116,7 @@ export class Cluster {
       const trouble = await this.trouble()
       if (trouble === null) return
       if (performance.now() > deadline)
-        throw new Error(`the cluster is not in place after ${timeoutMs} ms: ${trouble}`)
+        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${trouble}`)
       await new Promise(resolve => setTimeout(resolve, pollMs))
     }
   }
@@ -139,7 +141,16 @@ export class Cluster {
     const running = this.members.filter(member => member.isRunning)
     try {
       const all = await Promise.all(running.map(({ address }) => this.status(address)))
-      return all.map(status => missingIn(status, running)).find(each => each !== null) ?? null
+      return (
+        all
+          .map(status =>
+            whyNotReady(
+              status,
+              running.map(({ id }) => id),
+            ),
+          )
+          .find(each => each !== null) ?? null
+      )
     } catch (error) {
       return (error as Error).message
     }
@@ -215,21 +226,4 @@ class Member implements ClusterNode {
       clearInterval(alive)
     }
   }
-}
-
-function missingIn({ nodes, shards, meta }: StatusResponse, running: readonly Member[]): string | null {
-  const alive = nodes.filter(node => node.state === 'alive').map(node => node.nodeId)
-  const absent = running.find(({ id }) => !alive.includes(id))
-  if (absent !== undefined) return `${absent.id} has not joined`
-  const replicas = Math.min(3, nodes.length)
-  const voters = replicas % 2 === 1 ? replicas : replicas - 1
-  for (const shard of [...(meta === undefined ? [] : [meta]), ...shards]) {
-    if (!running.some(({ id }) => id === shard.leader)) return `shard ${shard.shardId} has no leader`
-    if (
-      shard !== meta &&
-      (shard.voters.length < voters || shard.voters.length + shard.learners.length < replicas)
-    )
-      return `shard ${shard.shardId} has ${shard.voters.length} voters and ${shard.learners.length} learners`
-  }
-  return shards.length === 0 ? 'the cluster has no shards yet' : null
 }

@@ -75,7 +75,7 @@ const floors: Record<string, readonly string[]> = {
     'config.ts',
     ...base,
   ],
-  'testing.ts': ['server', 'cli', 'client', 'net', 'config.ts', 'gen', ...base],
+  'testing.ts': ['server', 'cli', 'client', 'api', 'net', 'config.ts', 'gen', ...base],
   'main.ts': ['server', 'cli', 'bench', 'storage', ...base],
 }
 const pure = ['raft/', 'ring/', 'gossip/', 'commands/', 'keyspace/', 'geometry/', 'metadata/', 'auth/rules/']

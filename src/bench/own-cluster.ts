@@ -3,7 +3,9 @@
  * and the defaults of the product whatever the environment says. Its nodes can be killed and started again one by one,
  * which those of `dev start` can't. Everything is gone when it is stopped.
  */
+
 import { join } from 'node:path'
+import { expectedReplicas, whyNotSettled } from '../api/cluster-readiness.ts'
 import { NodeLink } from '../client/core/node-link.ts'
 import { securityWith } from '../client/core/tls.ts'
 import type { Stub, UnaryMethod } from '../client/core/wire.ts'
@@ -126,7 +128,7 @@ export class OwnCluster {
       const ended = this.members.find(({ process }) => !process.isRunning)
       if (ended !== undefined) throw new Error(`${ended.id} has ended:\n${ended.process.lastLines()}`)
       if (performance.now() > untilMs)
-        throw new Error(`the cluster is not in place after ${msMax / 1_000} s: ${trouble}`)
+        throw new Error(`the cluster is not ready after ${msMax / 1_000} s: ${trouble}`)
       await new Promise(resolve => setTimeout(resolve, pollMs))
     }
   }
@@ -173,7 +175,7 @@ export class OwnCluster {
     return new OwnProcess({
       name: id,
       command: [...program, 'serve', ...own, ...settings, ...place],
-      env: { PATH: process.env.PATH ?? '', ROUNDHOUSE_SUPERVISED: '1' },
+      env: { PATH: process.env.PATH ?? '' },
       // Not the .env of the directory where the bench runs.
       directory: this.directory,
       isSupervised: true,
@@ -215,27 +217,10 @@ export class OwnCluster {
   }
 }
 
-/** What is not in place; null: nothing. */
-function missingIn(
-  { nodes, shards, meta, rebalance }: StatusResponse,
-  running: readonly OwnNode[],
-): string | null {
-  const alive = nodes.filter(node => node.state === 'alive').map(node => node.nodeId)
-  const absent = running.find(({ id }) => !alive.includes(id))
-  if (absent !== undefined) return `${absent.id} is no member yet`
-  // A node that has just joined has its share still to come.
-  const waiting = nodes.find(({ nodeId, replicas }) => alive.includes(nodeId) && replicas === 0)
-  const replicas = Math.min(3, running.length)
-  const voters = replicas % 2 === 1 ? replicas : replicas - 1
-  for (const shard of [...(meta === undefined ? [] : [meta]), ...shards]) {
-    if (!alive.includes(shard.leader)) return `shard ${shard.shardId} has no leader`
-    if (shard !== meta && shard.voters.length < voters)
-      return `shard ${shard.shardId} has ${shard.voters.length} of ${voters} voters`
-    if (shard !== meta && shard.voters.length + shard.learners.length !== replicas)
-      return `shard ${shard.shardId} has ${shard.learners.length} learners`
-  }
-  if (shards.length === 0) return 'the cluster has no shards yet'
-  if (waiting !== undefined && shards.length * replicas >= running.length)
-    return `${waiting.nodeId} has no replica yet`
-  return rebalance === undefined || rebalance.state === 'idle' ? null : `the rebalance is ${rebalance.state}`
+function missingIn(status: StatusResponse, running: readonly OwnNode[]): string | null {
+  const ids = running.map(({ id }) => id)
+  // Rebalancing still looks idle just after a node has joined, before its first replica is assigned.
+  const waiting = status.nodes.find(({ nodeId, replicas }) => ids.includes(nodeId) && replicas === 0)
+  const hasEnough = status.shards.length * expectedReplicas(ids.length).replicas >= ids.length
+  return whyNotSettled(status, ids) ?? (waiting && hasEnough ? `${waiting.nodeId} has no replica yet` : null)
 }

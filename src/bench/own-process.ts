@@ -3,46 +3,55 @@
  * kills it, and if the bench is killed itself, our nodes stop when the pipe to their standard input closes, and others get a
  * signal from the kernel (`setpriv --pdeathsig`, where it exists). Directories are removed in the same way.
  */
-import { type ChildProcess, spawn } from 'node:child_process'
+
 import { accessSync, constants, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
+import { ManagedProcess, type ProcessOptions } from '../lib/managed-process.ts'
 import { freePort } from '../net/free-port.ts'
 
 /** The end of what it printed is kept, to explain why it ended. */
-const outputCharsMax = 8_000
+const outputCharsDefault = 8_000
 const linesShown = 12
 /** In which /proc counts processor time, on every Linux. */
 const ticksPerSecond = 100
-const stopMsMax = 10_000
+const removalMsMax = 10_000
 /** Below those that systems give to outgoing connections: it stays free while its node is down. */
 const ports = { from: 10_000, to: 30_000 } as const
 
-const running = new Set<ChildProcess>()
+const running = new Set<OwnProcess>()
 const directories = new Set<string>()
 
 process.on('exit', endAll)
 
 /** Kills the processes and removes the directories that still exist. */
 export function endAll(): void {
-  for (const child of running) child.kill('SIGKILL')
+  for (const child of running) void child.kill()
   for (const path of directories) removeDirectory(path)
 }
 
-export function temporaryDirectory(): string {
-  const path = mkdtempSync(join(tmpdir(), `roundhouse-bench-${process.pid}-`))
+export function temporaryDirectory(prefix = `roundhouse-bench-${process.pid}-`): string {
+  const path = mkdtempSync(join(tmpdir(), prefix))
   directories.add(path)
   return path
 }
 
+/**
+ * A scrub process outlives its killed node by a moment, and LMDB creates the directories that it opens, so an entry can
+ * reappear during the removal. The retries of `rmSync` do not look for new entries, so it is called again instead.
+ */
 export function removeDirectory(path: string): void {
-  remove(path)
-  directories.delete(path)
-}
-
-function remove(path: string): void {
-  // What a killed node had begun in processes of its own ends a moment after it, and may leave a file meanwhile.
-  rmSync(path, { recursive: true, force: true, maxRetries: 10, retryDelay: 100 })
+  const deadline = Date.now() + removalMsMax
+  for (;;) {
+    try {
+      rmSync(path, { recursive: true, force: true })
+      directories.delete(path)
+      return
+    } catch (error) {
+      if (Date.now() > deadline) throw error
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+    }
+  }
 }
 
 /** Where PATH has a program of this name; null: nowhere. */
@@ -71,68 +80,33 @@ export async function ownPort(): Promise<number> {
   }
 }
 
-export interface OwnCommand {
+export interface OwnCommand extends ProcessOptions {
   readonly name: string
-  readonly command: readonly string[]
-  readonly env: Readonly<Record<string, string>>
-  readonly directory: string
-  /** It ends when its standard input does. */
-  readonly isSupervised: boolean
+  readonly outputCharsMax?: number
 }
 
-export class OwnProcess {
+export class OwnProcess extends ManagedProcess {
   readonly name: string
-  private readonly child: ChildProcess
-  private readonly isSupervised: boolean
-  private readonly end: Promise<void>
-  private hasEnded = false
   private text = ''
 
-  constructor({ name, command, env, directory, isSupervised }: OwnCommand) {
-    this.name = name
-    this.isSupervised = isSupervised
-    const keeper = isSupervised ? null : inPath('setpriv')
-    const whole = keeper === null ? command : [keeper, '--pdeathsig', 'KILL', '--', ...command]
-    // A group of its own: Ctrl-C reaches the bench alone, which then ends it.
-    const child = spawn(whole[0]!, whole.slice(1), {
-      ...{ cwd: directory, env, detached: true },
-      stdio: [isSupervised ? 'pipe' : 'ignore', 'pipe', 'pipe'],
+  constructor({ name, command, outputCharsMax = outputCharsDefault, ...options }: OwnCommand) {
+    const keeper = options.isSupervised ? null : inPath('setpriv')
+    super({
+      ...options,
+      command: keeper === null ? command : [keeper, '--pdeathsig', 'KILL', '--', ...command],
     })
-    this.child = child
-    running.add(child)
-    child.stdin?.on('error', () => {})
-    for (const stream of [child.stdout!, child.stderr!]) {
+    this.name = name
+    running.add(this)
+    for (const stream of this.outputs) {
       stream.setEncoding('utf8')
       stream.on('data', (chunk: string) => {
         this.text = (this.text + chunk).slice(-outputCharsMax)
       })
     }
-    this.end = new Promise(resolve => {
-      const ended = () => {
-        running.delete(child)
-        this.hasEnded = true
-        resolve()
-      }
-      child.once('error', error => {
-        this.text += `${error.message}\n`
-        if (child.pid === undefined) ended()
-      })
-      child.once('close', ended)
+    void this.ended.then(({ error }) => {
+      running.delete(this)
+      if (error !== undefined) this.text += `${error.message}\n`
     })
-  }
-
-  get isRunning(): boolean {
-    return !this.hasEnded
-  }
-
-  get ended(): Promise<void> {
-    return this.end
-  }
-
-  get pid(): number {
-    if (this.child.pid === undefined)
-      throw new Error(`${this.name} could not be started: ${this.lastLines()}`)
-    return this.child.pid
   }
 
   /** The end of what it printed. */
@@ -144,30 +118,9 @@ export class OwnProcess {
     return this.text.trimEnd().split('\n').slice(-linesShown).join('\n')
   }
 
-  /** kill -9: no chance to write anything more. */
-  kill(): Promise<void> {
-    this.child.kill('SIGKILL')
-    return this.end
-  }
-
-  /** Asks it to end, and kills it when it does not. Whether it ended by itself. */
-  async stop(msMax = stopMsMax): Promise<boolean> {
-    if (this.hasEnded) return true
-    if (this.isSupervised) this.child.stdin?.end()
-    else this.child.kill('SIGTERM')
-    let isKilled = false
-    const timer = setTimeout(() => {
-      isKilled = true
-      this.child.kill('SIGKILL')
-    }, msMax)
-    await this.end
-    clearTimeout(timer)
-    return !isKilled
-  }
-
   /** Processor time since its start, s; null: the system does not say (it is not Linux), or it has ended. */
   cpuS(): number | null {
-    return this.hasEnded || this.child.pid === undefined ? null : cpuOf(this.child.pid)
+    return !this.isRunning || this.child.pid === undefined ? null : cpuOf(this.child.pid)
   }
 }
 

@@ -2,8 +2,10 @@
  * A cluster of real processes on this machine, for the tests in test/cluster: made, grown, damaged, waited for, and taken
  * away with everything it left behind.
  */
+
 import { join } from 'node:path'
 import { after, before, type TestContext } from 'node:test'
+import { whyNotSettled } from '../../src/api/cluster-readiness.ts'
 import type { StatusResponse } from '../../src/gen/roundhouse/v1/admin.ts'
 import { Client } from './cluster-client.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from './cluster-node.ts'
@@ -137,12 +139,15 @@ export class Cluster {
    * say so the others are not asked: a status of many shards is work, for the nodes as for who reads it.
    */
   async settled(withinMs = 40_000): Promise<StatusResponse> {
-    const members = this.awake.length
+    const members = this.awake.map(({ id }) => id)
     return await eventually('the cluster is in place', withinMs, async () => {
       let first: StatusResponse | null = null
       for (const node of this.awake) {
         const status = await this.status(node)
-        const trouble = unsettled(status, members)
+        const trouble =
+          status.nodes.length === members.length
+            ? whyNotSettled(status, members)
+            : `the cluster has ${status.nodes.length} members, expected ${members.length}`
         if (trouble !== null) throw new Error(`${node.id}: ${trouble}`)
         first ??= status
       }
@@ -169,25 +174,6 @@ export class Cluster {
     await Promise.all(this.nodes.map(node => node.kill()))
     removeDirectory(this.directory)
   }
-}
-
-/** What is not in place yet; null when nothing is missing. */
-function unsettled(status: StatusResponse, members: number): string | null {
-  const alive = status.nodes.filter(node => node.state === 'alive')
-  if (alive.length !== members || status.nodes.length !== members)
-    return `${alive.length} of ${status.nodes.length} members are alive, ${members} should be`
-  const replicas = Math.min(3, members)
-  const voters = replicas % 2 === 1 ? replicas : replicas - 1
-  for (const shard of [status.meta!, ...status.shards]) {
-    if (shard.leader === '') return `shard ${shard.shardId} has no leader`
-    if (!alive.some(node => node.nodeId === shard.leader))
-      return `shard ${shard.shardId} is led by ${shard.leader}`
-  }
-  for (const { shardId, voters: has, learners } of status.shards)
-    if (has.length !== voters || has.length + learners.length !== replicas)
-      return `shard ${shardId} has the voters ${has.join(' ')} and the learners ${learners.join(' ')}`
-  const { state, blockedBy } = status.rebalance!
-  return state === 'idle' ? null : `the rebalance is ${state} ${blockedBy}`
 }
 
 /** Asks again until `condition` neither throws nor answers false or null. Rejects with the last trouble at the deadline. */

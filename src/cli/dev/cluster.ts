@@ -3,14 +3,16 @@
  * the pipe to its standard input is open: closing it is the order to stop, and the kernel gives that order too when this
  * process is killed. Nodes are in process groups of their own, so that a Ctrl-C reaches them in this way only.
  */
-import { type ChildProcess, spawn } from 'node:child_process'
+
 import { mkdirSync, readdirSync, renameSync } from 'node:fs'
 import { createConnection } from 'node:net'
 import { join, relative } from 'node:path'
+import { expectedReplicas } from '../../api/cluster-readiness.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { pause } from '../../lib/clock.ts'
 import { deferred } from '../../lib/deferred.ts'
+import { ManagedProcess } from '../../lib/managed-process.ts'
 import { freePort } from '../../net/free-port.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { Nodes } from '../core/connection.ts'
@@ -20,8 +22,6 @@ import { echoOf } from './echo.ts'
 import { checkCertificates, type DevTls } from './tls.ts'
 
 const host = '127.0.0.1'
-/** A node stops within 8 s; after this it is killed. */
-const stopMsMax = 10_000
 const pollMs = 250
 /** Interval between checks whether a node that ended was started by hand. */
 const returnPollMs = 500
@@ -67,7 +67,7 @@ export interface DevOptions {
 interface Child {
   readonly id: string
   readonly address: string
-  readonly process: ChildProcess
+  readonly process: ManagedProcess
   /** Resolves when the process has ended and its output is read. */
   readonly ended: Promise<void>
 }
@@ -200,9 +200,10 @@ export class DevCluster {
 
   private judge(status: StatusResponse): { text: string; isReady: boolean; isQuiet: boolean } {
     const alive = status.nodes.filter(node => node.state === 'alive')
-    const factor = Number(this.options.env.REPLICATION_FACTOR ?? '') || 3
-    const replicas = Math.min(factor, alive.length)
-    const voters = replicas % 2 === 1 ? replicas : Math.max(0, replicas - 1)
+    const { voters } = expectedReplicas(
+      alive.length,
+      Number(this.options.env.REPLICATION_FACTOR) || undefined,
+    )
     const led = status.shards.filter(shard => shard.leader !== '')
     const full = led.filter(shard => shard.voters.length >= voters)
     const isWhole = [...this.children.keys()].every(id => alive.some(node => node.nodeId === id))
@@ -229,17 +230,14 @@ export class DevCluster {
       this.say(`${[...this.byHand].join(', ')} goes on where it was started by hand`)
     this.isStopping = true
     this.returning.abort()
-    const running = [...this.children.values()]
-    for (const child of running) child.process.stdin?.end()
-    const timer = setTimeout(() => {
-      for (const child of this.children.values()) {
+    const stops = [...this.children.values()].map(async ({ id, process, ended }) => {
+      if (!(await process.stop(this.options.stopMsMax))) {
         this.hadToKill = true
-        this.say(`${child.id} does not stop: killed`)
-        child.process.kill('SIGKILL')
+        this.say(`${id} does not stop: killed`)
       }
-    }, this.options.stopMsMax ?? stopMsMax)
-    await Promise.all(running.map(child => child.ended))
-    clearTimeout(timer)
+      await ended
+    })
+    await Promise.all(stops)
     await Promise.all(this.settling)
     return !this.hadToKill
   }
@@ -252,18 +250,13 @@ export class DevCluster {
     mkdirSync(dir, { recursive: true })
     const args = this.serveArguments(number, seeds)
     if (isBootstrap) args.push('--bootstrap')
-    const [command, ...programArguments] = this.options.program
-    const env: Record<string, string | undefined> = { ...this.options.env, ROUNDHOUSE_SUPERVISED: '1' }
+    const env: Record<string, string | undefined> = { ...this.options.env }
     // An empty variable is none, and hides the line of .env.
     for (const name of ownVariables) env[name] = ''
-    const child = spawn(command!, [...programArguments, ...args], {
-      stdio: ['pipe', 'pipe', 'pipe'],
-      detached: true,
-      env: env as NodeJS.ProcessEnv,
-    })
+    const child = new ManagedProcess({ command: [...this.options.program, ...args], env, isSupervised: true })
     const log = new LogFile(this.logOf(id))
     const echo = echoOf(id, this.logOf(id), this.options, text => this.say(text))
-    for (const stream of [child.stdout, child.stderr]) {
+    for (const stream of child.outputs) {
       const lines = new Lines(line => {
         log.writeLine(line)
         if (!this.isStopping) echo(line)
@@ -271,31 +264,23 @@ export class DevCluster {
       stream.on('data', (chunk: Uint8Array) => lines.push(chunk))
       stream.on('end', () => lines.end())
     }
-    // 'close' reports the end of the process; a pipe that breaks before that is ignored.
-    child.stdin.on('error', () => {})
-    const ended = new Promise<void>(resolve => {
-      child.on('error', error => {
-        this.say(`${id} can't be started: ${error.message}`)
-        if (child.pid === undefined) this.forget(id, log, resolve)
-      })
-      child.on('close', (code, signal) => {
-        const restart = this.serveArguments(number, this.seedsFor(id))
-        if (isBootstrap) restart.push('--bootstrap')
-        this.forget(id, log, resolve)
-        if (this.isStopping) return
+    const ended = child.ended.then(({ code, signal, error }) => {
+      this.children.delete(id)
+      if (this.children.size === 0) this.nothingRuns.resolve()
+      if (error !== undefined) this.say(`${id} can't be started: ${error.message}`)
+      else if (!this.isStopping) {
+        const restart = [
+          ...this.serveArguments(number, this.addresses),
+          ...(isBootstrap ? ['--bootstrap'] : []),
+        ]
         const work = this.explain(id, dir, code, signal, restart).finally(() => this.settling.delete(work))
         this.settling.add(work)
-      })
+      }
+      return log.close()
     })
     const started = { id, address: this.addressOf(number), process: child, ended }
     this.children.set(id, started)
     return started
-  }
-
-  private forget(id: string, log: LogFile, resolve: () => void): void {
-    if (!this.children.delete(id)) return
-    void log.close().then(resolve)
-    if (this.children.size === 0) this.nothingRuns.resolve()
   }
 
   /** An unexpected end: says what happened and how to undo it. */
@@ -380,10 +365,6 @@ export class DevCluster {
     const files = this.options.tls?.filesOf(id)
     if (files === undefined) return []
     return ['--tls-cert-path', files.cert, '--tls-key-path', files.key, '--tls-ca-path', files.ca]
-  }
-
-  private seedsFor(id: string): string[] {
-    return [...this.children.values()].filter(each => each.id !== id).map(each => each.address)
   }
 
   // --- Small parts --------------------------------------------------------------------------------------------------
