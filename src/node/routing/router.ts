@@ -11,7 +11,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
-import { isTransient } from './failed-calls.ts'
+import { mayResend } from './failed-calls.ts'
 import { answerParts, encodePart, type Part, partsCommand, readParts } from './parts.ts'
 import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
 
@@ -82,7 +82,7 @@ export class Router {
   private countFailure(command: Command, call: Call, error: unknown): void {
     // A client that forbids forwarding routes by itself: it takes a transient error as a redirect and tries again.
     const isRepeatable = command.access === 'read' || call.session !== null
-    if (!call.forward && error instanceof Error && isTransient(error, isRepeatable)) return
+    if (!call.forward && error instanceof Error && mayResend(error, isRepeatable)) return
     this.failuresByCommand.set(command.name, (this.failuresByCommand.get(command.name) ?? 0) + 1)
     const kind = hasCode(error) ? error.kind : 'internal'
     this.failures.set(kind, (this.failures.get(kind) ?? 0) + 1)
