@@ -1,0 +1,80 @@
+/** Data and backups that a release wrote must open completely in every later one. write-sample.ts creates the samples. */
+import assert from 'node:assert/strict'
+import { execFile } from 'node:child_process'
+import { readdirSync, readFileSync } from 'node:fs'
+import { basename, join } from 'node:path'
+import { after, before, describe, it } from 'node:test'
+import { promisify } from 'node:util'
+import { type Client, connect } from '../../src/client/entry.ts'
+import { extractArchive } from '../lib/archive.ts'
+import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
+import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
+import { programPath } from '../lib/cluster-program.ts'
+import { contentsOf } from './contents.ts'
+
+const samples = join(import.meta.dirname, 'samples')
+
+async function withClient(node: NodeProcess, use: (client: Client) => Promise<void>): Promise<void> {
+  const options = { addresses: [node.address], timeout: 30_000 }
+  const client = await eventually(`${node.id} serves`, 60_000, () => connect(options))
+  try {
+    await use(client)
+  } finally {
+    await client.destroy()
+  }
+}
+
+/** The counter and the fence of the sample continue from their stored state. */
+async function assertWritable(client: Client): Promise<void> {
+  assert.equal(Number(await client.run('INCR', 'counter')), 43)
+  await client.geo.save('fleet', 'truck2', { latitude: 34, longitude: -112 })
+  const events: string[] = []
+  for await (const { key, value } of client.consume('depot-events'))
+    if (key === 'truck2') events.push((JSON.parse(value) as { event: string }).event)
+  // After a restore, the two events may be in different partitions.
+  assert.deepEqual(events.sort(), ['enter', 'exit'])
+}
+
+for (const file of readdirSync(samples))
+  describe(`the sample of release ${basename(file, '.tgz')}`, () => {
+    let home: string
+    let expected: unknown
+    before(async () => {
+      home = temporaryDirectory()
+      await extractArchive(join(samples, file), home)
+      expected = JSON.parse(readFileSync(join(home, 'contents.json'), 'utf8'))
+    })
+    after(() => removeDirectory(home))
+
+    it('has a data directory that opens with all its contents, also after another kill -9', async () => {
+      const flags = ['--bootstrap', '--shard-count', '4', ...fastFlags]
+      const node = new NodeProcess('node1', await freePort(), join(home, 'data'), flags)
+      try {
+        await withClient(node.start(), async client => assert.deepEqual(await contentsOf(client), expected))
+        await node.kill()
+        await withClient(node.start(), async client => {
+          assert.deepEqual(await contentsOf(client), expected)
+          await assertWritable(client)
+        })
+      } catch (error) {
+        throw new Error(`the output of the node:\n${node.output}`, { cause: error })
+      } finally {
+        await node.kill()
+      }
+    })
+
+    it('has a backup that is restored with all its contents', () =>
+      Cluster.with({ nodes: 1, shardCount: 4 }, async cluster => {
+        const node = cluster.node(1)
+        const roundhouse = (...args: string[]) =>
+          promisify(execFile)(process.execPath, [programPath(), ...args, '--node', node.address])
+        const { stdout } = await roundhouse('restore', join(home, 'backup'))
+        // A restore leaves retention off and prints the commands that turn it on again.
+        for (const [command] of stdout.matchAll(/stream change \S+ --retention \S+/g))
+          await roundhouse(...command.split(' '))
+        await withClient(node, async client => {
+          assert.deepEqual(await contentsOf(client), expected)
+          await assertWritable(client)
+        })
+      }))
+  })
