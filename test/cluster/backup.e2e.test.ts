@@ -1,7 +1,7 @@
 /**
- * The night it is needed: a cluster is backed up while people write, is destroyed, and is restored into clusters of other sizes,
- * where every value is compared. `npm run test:full` takes a million keys and 1 GiB of records; BACKUP_PART=0.1 a tenth of them.
- * With BACKUP_HOME, a directory, the backup stays there, and the next run begins with the restores; BACKUP_NODES=5 makes only that one.
+ * A cluster is backed up under writes, destroyed, and restored into clusters of other sizes, where every value is compared.
+ * The full size is a million keys and 1 GiB of records; BACKUP_PART=0.1 takes a tenth of that. If BACKUP_HOME names a
+ * directory, the backup stays there and the next run starts with the restores. BACKUP_NODES=5 runs only that restore.
  */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
@@ -16,9 +16,9 @@ import { Prng } from '../../src/lib/prng.ts'
 import { Cluster } from '../lib/cluster-harness.ts'
 import { removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
-import { isFull } from '../lib/scale.ts'
+import { isFull, scale } from '../lib/scale.ts'
 
-const part = Number(process.env.BACKUP_PART ?? 1)
+const part = Number(process.env.BACKUP_PART ?? scale(0.004, 1))
 const keyCount = Math.round(1_000_000 * part)
 const partitions = 8
 const recordBytes = 4_096
@@ -26,12 +26,19 @@ const recordsEach = Math.round((2 ** 30 * part) / recordBytes / partitions)
 const keysAtOnce = 5_000
 const recordsAtOnce = 250
 const atOnce = 4
-const writers = 16
+const writers = scale(3, 16)
 const writeEveryMs = 50
 /** Far from now: a backup is restored long before. */
 const expiresAtMs = 4_000_000_000_000
-/** Nodes as they are by default, and not as small ones for quick tests. */
-const options = { flags: [], env: { JOURNAL_BUDGET: '1GiB' } }
+/** At full size, nodes have the default timers. */
+const options = isFull ? { flags: [], env: { JOURNAL_BUDGET: '1GiB' } } : {}
+const targets = isFull
+  ? [
+      { nodes: 2, shardCount: 16 },
+      { nodes: 3, shardCount: 128 },
+      { nodes: 5, shardCount: 32 },
+    ]
+  : [{ nodes: 2, shardCount: 8 }]
 
 const chance = Buffer.from(new Prng(1).bytes(2 ** 20)).toString('base64')
 /** Others for each, and hardly to be compressed. */
@@ -173,7 +180,7 @@ async function roundhouse(t: TestContext, ...args: string[]): Promise<void> {
   t.diagnostic(`${((performance.now() - beganMs) / 1_000).toFixed(1)} s: ${out.split('\n')[0]}`)
 }
 
-describe('a cluster that was destroyed', { skip: isFull ? false : 'npm run test:full' }, () => {
+describe('a cluster that was destroyed', () => {
   const kept = process.env.BACKUP_HOME
   let home: string
   let directory: string
@@ -198,7 +205,7 @@ describe('a cluster that was destroyed', { skip: isFull ? false : 'npm run test:
 
   it('was backed up while people wrote', async t => {
     if (existsSync(bounds)) return t.skip('it was by an earlier run')
-    await Cluster.with({ ...options, nodes: 3, shardCount: 64 }, cluster =>
+    await Cluster.with({ ...options, nodes: 3, shardCount: scale(4, 64) }, cluster =>
       withClient(cluster, async client => {
         const beganMs = performance.now()
         await fill(client)
@@ -208,7 +215,9 @@ describe('a cluster that was destroyed', { skip: isFull ? false : 'npm run test:
         const writing = new Writing(client)
         await writing.start()
         const earliest = [...writing.acknowledged]
-        await roundhouse(t, 'backup', directory, '--node', cluster.node(1).address)
+        // By default a backup pauses while the machine is busy, as it is when another test runs beside this one.
+        const pace = isFull ? [] : ['--full-speed']
+        await roundhouse(t, 'backup', directory, ...pace, '--node', cluster.node(1).address)
         await writing.stop()
         writeFileSync(bounds, JSON.stringify({ earliest, latest: writing.acknowledged }))
         const times = writing.times.sort((one, other) => one - other)
@@ -217,11 +226,9 @@ describe('a cluster that was destroyed', { skip: isFull ? false : 'npm run test:
     )
   })
 
-  for (const { nodes, shardCount } of [
-    { nodes: 2, shardCount: 16 },
-    { nodes: 3, shardCount: 128 },
-    { nodes: 5, shardCount: 32 },
-  ].filter(each => [undefined, String(each.nodes)].includes(process.env.BACKUP_NODES)))
+  for (const { nodes, shardCount } of targets.filter(each =>
+    [undefined, String(each.nodes)].includes(process.env.BACKUP_NODES),
+  ))
     it(`is restored into ${nodes} nodes with ${shardCount} shards, value by value`, async t => {
       await Cluster.with({ ...options, nodes, shardCount }, async cluster => {
         await roundhouse(t, 'restore', directory, '--node', cluster.node(1).address)

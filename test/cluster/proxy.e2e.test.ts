@@ -1,22 +1,22 @@
 import assert from 'node:assert/strict'
 import { spawn, spawnSync } from 'node:child_process'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { freePort } from '../lib/cluster-node.ts'
-import { isFull } from '../lib/scale.ts'
+import { scale } from '../lib/scale.ts'
 
-const reason = !isFull
-  ? 'only with ROUNDHOUSE_FULL=1'
-  : spawnSync('nginx', ['-v']).status === 0
-    ? false
-    : 'there is no nginx'
-const callers = 16
+const skip = spawnSync('nginx', ['-v']).status === 0 ? false : 'nginx is not installed'
+const callsPerStep = scale(100, 500)
+const callers = scale(8, 16)
 
-/** Without `keepalive_requests` nginx itself ends a client's connection after 1,000 calls, and refuses those on their way. */
+/**
+ * Without `keepalive_requests`, nginx closes a connection after 1,000 calls and rejects those in flight. Without
+ * `max_fails=0`, it avoids a restarted node for 10 s, so a quick rolling restart leaves it with no node at all.
+ */
 function configuration(port: number, nodes: readonly string[]): string {
-  const servers = nodes.map(address => `server ${address};`).join(' ')
+  const servers = nodes.map(address => `server ${address} max_fails=0;`).join(' ')
   return `
     worker_processes 1;
     pid nginx.pid;
@@ -26,7 +26,7 @@ function configuration(port: number, nodes: readonly string[]): string {
       access_log off;
       client_body_temp_path body; proxy_temp_path proxy; fastcgi_temp_path fastcgi;
       uwsgi_temp_path uwsgi; scgi_temp_path scgi;
-      upstream roundhouse { ${servers} keepalive 32; }
+      upstream roundhouse { ${servers} keepalive 256; keepalive_requests 1000000000; }
       server {
         listen 127.0.0.1:${port} http2;
         keepalive_requests 1000000000;
@@ -35,9 +35,9 @@ function configuration(port: number, nodes: readonly string[]): string {
     }`
 }
 
-describe('three nodes behind nginx', { skip: reason }, () => {
+describe('three nodes behind nginx', { skip }, () => {
   it('lose no call in a rolling restart', async t => {
-    await Cluster.with({}, async cluster => {
+    await Cluster.with({ shardCount: scale(4, 16) }, async cluster => {
       const directory = join(cluster.directory, 'nginx')
       mkdirSync(directory)
       const port = await freePort()
@@ -69,18 +69,28 @@ describe('three nodes behind nginx', { skip: reason }, () => {
           const least = answered + count
           await eventually('calls are answered', 20_000, () => answered >= least)
         }
+        // The kernel resets connections that wait in the accept queue when a port closes, and no server can prevent
+        // that. A burst leaves nginx with enough idle connections that it opens none at that moment.
+        const fillConnectionPool = () =>
+          Promise.all(
+            Array.from({ length: 2 * callers * nodes.length }, (_, i) =>
+              cluster.client.run(proxy, { command: 'SET', key: `burst${i}`, args: [''] }),
+            ),
+          )
         for (const node of cluster.nodes) {
-          await more(500)
+          await more(callsPerStep)
+          await fillConnectionPool()
           assert.deepEqual(await node.stop(), { code: 0, signal: null })
-          await more(500)
+          await more(callsPerStep)
           node.start()
           await cluster.settled()
         }
-        await more(500)
+        await more(callsPerStep)
         isOver = true
         await Promise.all(calls)
         t.diagnostic(`${answered} calls answered`)
-        assert.deepEqual(failures.slice(0, 10), [], `${failures.length} of ${answered} calls failed`)
+        const log = readFileSync(join(directory, 'errors.log'), 'utf8').slice(-4_000)
+        assert.deepEqual(failures.slice(0, 10), [], `${failures.length} of ${answered} calls failed\n${log}`)
       } finally {
         nginx.kill('SIGTERM')
         await ended

@@ -1,15 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { credentials } from '@grpc/grpc-js'
 import { connect } from '../../src/client/entry.ts'
 import { ConsumeRequest, type ConsumeResponse, From, LogClient } from '../../src/gen/log/v1/log.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
-import { isFull } from '../lib/scale.ts'
+import { isFull, scale } from '../lib/scale.ts'
 
-const bytes = 2 ** 30
+const bytes = scale(16, 1024) * 2 ** 20
 const recordBytes = 16 * 1024
-const moveMs = 600_000
+const moveMs = scale(120_000, 600_000)
 
 /** Of all that the node's own replica has: how many records, and one checksum over theirs. */
 async function replicaOf(address: string, stream: string): Promise<{ records: number; sum: number }> {
@@ -32,10 +33,7 @@ async function replicaOf(address: string, stream: string): Promise<{ records: nu
 }
 
 describe('a large partition', () => {
-  const skip = isFull ? false : 'npm run test:full'
-  it('moves to another node while it is produced to and consumed from, and nobody misses a record', {
-    skip,
-  }, async t => {
+  it('moves to another node while it is produced to and consumed from, and nobody misses a record', async t => {
     await Cluster.with({ shardCount: 4 }, async cluster => {
       const client = await connect({
         addresses: cluster.nodes.map(({ address }) => address),
@@ -61,6 +59,7 @@ describe('a large partition', () => {
         while (produced * recordBytes < bytes) await produce(64)
         t.diagnostic(`${mib(produced)} MiB were produced in ${Date.now() - filledMs} ms`)
 
+        // At the small size, the producer and the reader are paced so that the move gets most of the CPU.
         let isMoved = false
         const worstMs = { produce: 0, follow: 0 }
         const end = new AbortController()
@@ -69,6 +68,7 @@ describe('a large partition', () => {
             const begunMs = performance.now()
             await produce(1)
             worstMs.produce = Math.max(worstMs.produce, performance.now() - begunMs)
+            if (!isFull) await sleep(20)
           }
         })()
         let followed = produced
@@ -90,6 +90,7 @@ describe('a large partition', () => {
               assert.equal(record.offset, next)
               assert.equal(record.value.readUInt32LE(), next++)
               read++
+              if (!isFull && read % 8 === 0) await sleep(20)
               if (isMoved) break
             }
           }
@@ -98,11 +99,11 @@ describe('a large partition', () => {
         // Of a test that fails elsewhere they are not the news.
         for (const each of [producing, following, reading]) each.catch(() => {})
         const [joiner, leaver] = [(await cluster.add()).start(), cluster.node(2)]
-        await eventually('it is a member', 20_000, async () =>
+        await eventually('it is a member', 60_000, async () =>
           (await cluster.status(joiner)).nodes.some(node => node.nodeId === joiner.id),
         )
         const movedMs = Date.now()
-        await eventually('the other may leave', 20_000, async () => {
+        await eventually('the other may leave', 60_000, async () => {
           await cluster.client.leave(joiner.address, leaver.id)
           return true
         })

@@ -6,6 +6,7 @@ import { join, resolve } from 'node:path'
 import { after, before, describe, it } from 'node:test'
 import { promisify } from 'node:util'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
+import { isFull } from '../lib/scale.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
 /** What each language needs of Debian's packages; docs/guides/grpc-examples.md has the same commands. */
@@ -30,7 +31,7 @@ const missing = (language: keyof typeof languages) => {
   if (language === 'Python' && python === undefined) names.push('grpcio')
   return names.length === 0 ? false : `${names.join(', ')} not installed`
 }
-const compiles = process.env.ROUNDHOUSE_FULL === '1' ? missing : () => 'compiled by npm run test:full'
+const compiles = isFull ? missing : () => 'compiled by npm run test:full'
 
 describe('The contracts under proto/roundhouse/v1', () => {
   const files = readdirSync('proto/roundhouse/v1').map(name => `roundhouse/v1/${name}`)

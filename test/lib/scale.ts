@@ -1,9 +1,9 @@
 /**
- * How big the tests with real processes are. Every day they are small; with ROUNDHOUSE_FULL=1 (`npm run test:full`,
- * by hand, on a quiet machine) they are of the size that the README's promises name.
+ * The size of a test. The regular tiers run it small. The soak tier runs every file that imports this module again with
+ * ROUNDHOUSE_FULL=1, at the size that the documentation promises.
  */
 export const isFull = process.env.ROUNDHOUSE_FULL === '1'
 
-export function scale(everyDay: number, full: number): number {
-  return isFull ? full : everyDay
+export function scale(small: number, full: number): number {
+  return isFull ? full : small
 }
