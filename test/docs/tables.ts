@@ -11,7 +11,6 @@ import { commands as clientMethods } from '../../src/client/commands/table.ts'
 import { commands } from '../../src/commands/table.ts'
 import { entries, fallbackText, flagsOf, variablesOf } from '../../src/config/table.ts'
 import { families } from '../../src/wire/http/metrics/families.ts'
-import { mutationsTable } from '../mutate/table.ts'
 import { errorsTable } from './error-codes.ts'
 
 export const tables = [
@@ -20,7 +19,6 @@ export const tables = [
   { name: 'methods', page: 'docs/guides/typescript.md', make: methodsTable },
   { name: 'metrics', page: 'docs/reference/metrics.md', make: metricsTable },
   { name: 'errors', page: 'docs/reference/errors.md', make: errorsTable },
-  { name: 'deliberate bugs', page: 'docs/internals/testing.md', make: mutationsTable },
 ] as const
 
 /** For the tests of an area: its table in the documentation is up to date. */

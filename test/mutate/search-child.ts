@@ -1,21 +1,36 @@
 /**
- * What a child of main.ts runs in a copy of the source: seed after seed until one fails. One line of JSON a seed:
- * `{"begin":7}`, then `{"seed":7,"failure":null}` or the first line of what was wrong. A process that dies between the two
- * has failed as well; main.ts sees that.
+ * The program that search.ts runs: one seed after another until one fails. For each seed it prints `{"begin":7}` and then
+ * `{"seed":7,"failure":null}`, or the first line of the violation. A process that dies between the two has failed too.
  */
 import { writeSync } from 'node:fs'
 import { parseArgs } from 'node:util'
+import { Worker } from 'node:worker_threads'
 import { runSeed } from '../sim/campaign.ts'
 
 const { values } = parseArgs({ options: { from: { type: 'string' }, seeds: { type: 'string' } } })
 const from = Number(values.from ?? 1)
 const seeds = Number(values.seeds ?? 1)
 
-/** Synchronous: what was said must be out before a bug ends the process. */
+/** A seed that computes for this long is stuck in a loop. This is CPU time, so that a busy machine cannot fake a catch. */
+const seedCpuSecondsMax = 120
+const watchdog = new Worker(
+  `const cpuSeconds = () => process.cpuUsage().user / 1e6
+  let start = cpuSeconds()
+  require('node:worker_threads').parentPort.on('message', () => (start = cpuSeconds()))
+  setInterval(() => {
+    if (cpuSeconds() - start < ${seedCpuSecondsMax}) return
+    require('node:fs').writeSync(2, 'Error: still running after ${seedCpuSecondsMax} s of CPU time\\n')
+    process.kill(process.pid, 'SIGKILL')
+  }, 1000)`,
+  { eval: true, execArgv: [] },
+)
+watchdog.unref()
+
+/** Synchronous, so that the line is written before a mutation can crash the process. */
 const say = (line: object) => void writeSync(1, `${JSON.stringify(line)}\n`)
 
-/** An error with the place that threw it. */
-function told(error: unknown): string {
+/** The error's message and the source file that threw it. */
+function summarize(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
   const place = error.stack
     ?.split('\n')
@@ -26,7 +41,7 @@ function told(error: unknown): string {
 
 let seed = from
 const fail = (error: unknown) => {
-  say({ seed, failure: told(error) })
+  say({ seed, failure: summarize(error) })
   process.exit(0)
 }
 process.on('uncaughtException', fail)
@@ -34,12 +49,13 @@ process.on('unhandledRejection', fail)
 
 for (; seed < from + seeds; seed++) {
   say({ begin: seed })
+  watchdog.postMessage(seed)
   let failure: string | null = null
   try {
     const { violations } = await runSeed({ seed })
     failure = violations[0]?.split('\n')[0] ?? null
   } catch (error) {
-    failure = told(error)
+    failure = summarize(error)
   }
   say({ seed, failure })
   if (failure !== null) break

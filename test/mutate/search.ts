@@ -2,8 +2,6 @@
 import { spawn } from 'node:child_process'
 import { createInterface } from 'node:readline'
 
-/** A child that finishes no seed for this long is stuck in a loop. Generous, because a timeout counts as a failure. */
-const seedMsMax = 600_000
 const stderrCharsMax = 10_000
 
 export interface Failure {
@@ -21,11 +19,6 @@ export function firstFailure(program: string, from: number, count: number): Prom
   let running: number | null = null
   let found: Failure | null = null
   let stderr = ''
-  let isHung = false
-  const watchdog = setTimeout(() => {
-    isHung = true
-    kill()
-  }, seedMsMax)
 
   child.stderr.on('data', (data: Buffer) => {
     stderr = (stderr + data.toString()).slice(-stderrCharsMax)
@@ -36,7 +29,6 @@ export function firstFailure(program: string, from: number, count: number): Prom
       seed: number
       failure?: string | null
     }
-    watchdog.refresh()
     running = begin ?? null
     if (typeof failure === 'string') found = { seed, message: failure.replace(/^\d+ ms: /, '') }
   })
@@ -44,12 +36,9 @@ export function firstFailure(program: string, from: number, count: number): Prom
     child.on('error', reject)
     child.on('close', (code, signal) => {
       process.off('exit', kill)
-      clearTimeout(watchdog)
       if (running === null && code === 0) return resolve(found)
       const crash = stderr.match(/^.*(?:Error|BrokenInvariant|FATAL).*$/m)?.[0]
-      const message = isHung
-        ? `did not finish within ${seedMsMax / 1000} s`
-        : (crash ?? `the process exited: ${signal ?? code}`)
+      const message = crash ?? `the process exited: ${signal ?? code}`
       if (running === null) reject(new Error(`the simulator failed outside a seed: ${message}\n${stderr}`))
       else resolve({ seed: running, message })
     })

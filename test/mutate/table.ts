@@ -1,7 +1,7 @@
-/** The deliberate bugs as a table, for `npm run mutate -- --list` and docs/internals/testing.md. */
+/** The table that `npm run mutate -- --list` prints. */
 import { mutations } from './mutations.ts'
 
 export function mutationsTable(): string {
   const rows = mutations.map(({ name, why }) => `| ${name} | ${why.replaceAll('|', '\\|')} |`)
-  return ['| bug | what is wrong |', '|---|---|', ...rows].join('\n')
+  return ['| mutation | what it breaks |', '|---|---|', ...rows].join('\n')
 }
