@@ -3,13 +3,11 @@
 import { slotCount, slotOf } from '../../api/slot.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
+import type { ClusterStatus } from '../../node/ports.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
 import { array, integer, ok, RedisRefusal, text } from './values.ts'
-
-/** Redis's bus is so far from the port that clients use. Here nothing listens there; the form has a place for it. */
-const busDistance = 10_000
 
 const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
   const { map } = conversation.dispatcher
@@ -24,7 +22,7 @@ const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
     case 'NODES':
       return text(nodes.map((node, i) => `${line(node, i === 0, map, conversation)}\n`).join(''))
     case 'INFO':
-      return text(info(nodes, map))
+      return text(info(nodes, map, conversation.dispatcher.options.node.status()))
     case 'MYID':
       return text(nodes[0]?.redisId ?? '')
     case 'KEYSLOT':
@@ -67,23 +65,28 @@ function shard(node: MapNode, conversation: Conversation): RedisValue {
   return { kind: 'map', items: [text('slots'), ranges, text('nodes'), array([about])] }
 }
 
-/** `<id> <ip:port@busport> <flags> <master> <ping-sent> <pong-recv> <epoch> <link> <slots> …` */
+/** `<id> <ip:port@busport> <flags> <master> <ping-sent> <pong-recv> <epoch> <link> <slots> …`. There is no bus, so its port is 0. */
 function line(node: MapNode, isMyself: boolean, { epoch }: ClusterMap, conversation: Conversation): string {
-  const address = `${hostFor(conversation, node)}:${node.port}@${node.port + busDistance}`
+  const address = `${hostFor(conversation, node)}:${node.port}@0`
   const flags = `${isMyself ? 'myself,' : ''}master${node.isUp ? '' : ',fail'}`
   const link = node.isUp ? 'connected' : 'disconnected'
   const ranges = node.ranges.map(([from, to]) => (to - from === 1 ? `${from}` : `${from}-${to - 1}`))
-  return [node.redisId, address, flags, '-', 0, 0, epoch, link, ...ranges].join(' ')
+  return [node.redisId, address, flags, '-', 0, node.heardAtMs, epoch, link, ...ranges].join(' ')
 }
 
-function info(nodes: readonly MapNode[], { epoch }: ClusterMap): string {
+function info(nodes: readonly MapNode[], { epoch }: ClusterMap, { shards }: ClusterStatus): string {
+  const countSlots = (ranges: MapNode['ranges']) => ranges.reduce((sum, [from, to]) => sum + to - from, 0)
+  const assigned = countSlots(nodes.flatMap(({ ranges }) => ranges))
+  const led = countSlots(shards.filter(({ leader }) => leader !== null).map(shard => shard.slots))
   const facts = {
     cluster_enabled: 1,
-    cluster_state: 'ok',
-    cluster_slots_assigned: slotCount,
-    cluster_slots_ok: slotCount,
+    // As with `cluster-require-full-coverage no`: a shard without a leader does not stop the others.
+    cluster_state: led > 0 ? 'ok' : 'fail',
+    cluster_slots_assigned: assigned,
+    cluster_slots_ok: led,
+    // A slot has a leader or it does not; there is no suspected state.
     cluster_slots_pfail: 0,
-    cluster_slots_fail: 0,
+    cluster_slots_fail: slotCount - led,
     cluster_known_nodes: nodes.length,
     cluster_size: nodes.filter(({ ranges }) => ranges.length > 0).length,
     cluster_current_epoch: epoch,

@@ -22,6 +22,8 @@ export interface MapNode {
   readonly host: string
   readonly innerHost: string
   readonly isUp: boolean
+  /** When this node last heard from it, in ms since 1970; 0 for this node itself, or if unknown. */
+  readonly heardAtMs: number
   /** Half-open ranges of slots, none next to another. */
   readonly ranges: readonly (readonly [from: number, to: number])[]
 }
@@ -69,9 +71,31 @@ export class ClusterMap {
     return this.leads.get(shardOfSlot(slot, this.shardCount))?.shown === this.service.nodeId
   }
 
+  /** The shards whose slots the map assigns to this node, in ascending order. */
+  ownShards(): readonly number[] {
+    return this.shardsWhere(({ shown }) => shown === this.service.nodeId)
+  }
+
+  /**
+   * The same, plus the shards that this node is about to take over. The nodes' maps switch at different moments; with this
+   * overlap, a scan of all nodes may repeat a shard during the switch instead of missing it.
+   */
+  scannedShards(): readonly number[] {
+    return this.shardsWhere(
+      ({ shown, next }) => shown === this.service.nodeId || next === this.service.nodeId,
+    )
+  }
+
+  private shardsWhere(isWanted: (lead: Lead) => boolean): readonly number[] {
+    this.refresh()
+    return [...this.leads].flatMap(([shard, lead]) => (isWanted(lead) ? [shard] : []))
+  }
+
   private refresh(): void {
     const nowMs = this.clock.now()
     if (nowMs - this.readMs < freshMs) return
+    // The map is refreshed only on use. After a pause its leaders may be long gone, and it would disagree with other nodes.
+    if (nowMs - this.readMs >= settledMs) this.leads.clear()
     this.readMs = nowMs
     const { nodes, shards, shardCount, epoch } = this.service.status()
     const speaking = nodes.filter(({ redisClusterPort = 0 }) => redisClusterPort > 0)
@@ -89,9 +113,15 @@ export class ClusterMap {
     this.shardCount = shardCount
     this.epoch = epoch
     this.nodes = speaking
-      .map(node => mapNode(node, slots.get(node.nodeId) ?? []))
+      .map(node => mapNode(node, slots.get(node.nodeId) ?? [], this.heardAtMs(node)))
       .sort((a, b) => Number(b.nodeId === this.service.nodeId) - Number(a.nodeId === this.service.nodeId))
     this.byId = new Map(this.nodes.map(node => [node.nodeId, node]))
+  }
+
+  private heardAtMs({ nodeId, silentMs = Number.NaN }: NodeStatus): number {
+    return nodeId !== this.service.nodeId && Number.isFinite(silentMs)
+      ? Math.round(this.clock.wall() - silentMs)
+      : 0
   }
 
   /** Each slot has somebody who serves it, as long as anybody speaks Redis Cluster. */
@@ -120,7 +150,7 @@ function isUp({ state }: NodeStatus): boolean {
   return state === 'alive' || state === 'leaving'
 }
 
-function mapNode(node: NodeStatus, ranges: MapNode['ranges']): MapNode {
+function mapNode(node: NodeStatus, ranges: MapNode['ranges'], heardAtMs: number): MapNode {
   return {
     nodeId: node.nodeId,
     redisId: createHash('sha1').update(node.nodeId).digest('hex'),
@@ -128,6 +158,7 @@ function mapNode(node: NodeStatus, ranges: MapNode['ranges']): MapNode {
     host: hostOf(node.clientAddress),
     innerHost: hostOf(node.address),
     isUp: isUp(node),
+    heardAtMs,
     ranges,
   }
 }

@@ -5,22 +5,17 @@ import { toLatin1 } from '../../lib/bytes.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
 import { ok, RedisRefusal, text } from './values.ts'
 
-/** How Redis lays small collections out in memory. Here it makes no difference, so any number will do. */
-const layouts: Readonly<Record<string, string>> = {
-  'hash-max-listpack-entries': '512',
-  'hash-max-ziplist-entries': '512',
-  'hash-max-listpack-value': '64',
-  'hash-max-ziplist-value': '64',
-  'hll-sparse-max-bytes': '3000',
-  'list-max-listpack-size': '-2',
-  'list-max-ziplist-size': '-2',
-  'list-compress-depth': '0',
-  'set-max-intset-entries': '512',
-  'zset-max-listpack-entries': '128',
-  'zset-max-ziplist-entries': '128',
-  'zset-max-listpack-value': '64',
-  'zset-max-ziplist-value': '64',
-}
+/** How Redis lays out small collections in memory. They have no effect here, so SET accepts them and GET has no value. */
+const layouts: ReadonlySet<string> = new Set([
+  ...['hash', 'zset'].flatMap(type =>
+    ['listpack', 'ziplist'].flatMap(form => [`${type}-max-${form}-entries`, `${type}-max-${form}-value`]),
+  ),
+  'hll-sparse-max-bytes',
+  'list-max-listpack-size',
+  'list-max-ziplist-size',
+  'list-compress-depth',
+  'set-max-intset-entries',
+])
 
 /** What CONFIG GET returns; they are set where the node is started, if at all. */
 const settings: Readonly<Record<string, string>> = {
@@ -32,18 +27,19 @@ const settings: Readonly<Record<string, string>> = {
   databases: '1',
   timeout: '0',
   'notify-keyspace-events': 'AKE',
-  ...layouts,
 }
 
 /** Programs ask for notifications as they start, and whoever subscribes to them gets all of these. */
 const asksForNotifications = (name: string, value: string) =>
   name === 'notify-keyspace-events' && /^[AKEg$lshzxetd]+$/.test(value)
 
-const isLayout = (name: string, value: string) => Object.hasOwn(layouts, name) && /^-?\d+$/.test(value)
+/** The empty value is what a program writes back after it has saved the result of GET. */
+const isLayout = (name: string, value: string) => layouts.has(name) && /^(-?\d+)?$/.test(value)
 
-export const config: Run<RedisValue> = (_, [first, ...words]) => {
+export const config: Run<RedisValue> = ({ dispatcher, principal }, [first, ...words]) => {
   switch (toLatin1(first!).toUpperCase()) {
     case 'RESETSTAT':
+      if (principal.may('monitor')) dispatcher.commandCount = 0
       return ok
     case 'GET': {
       const globs = words.map(word => new Glob(toLatin1(word).toLowerCase()))
@@ -61,7 +57,7 @@ function set(words: readonly string[]): RedisValue {
   if (words.length % 2 !== 0) throw new RedisRefusal('ERR syntax error')
   const names = words.filter((_, i) => i % 2 === 0)
   for (const name of names)
-    if (!Object.hasOwn(settings, name.toLowerCase()))
+    if (!Object.hasOwn(settings, name.toLowerCase()) && !layouts.has(name.toLowerCase()))
       throw new RedisRefusal(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
   for (const [i, name] of names.entries()) {
     const setting = name.toLowerCase()

@@ -1,36 +1,80 @@
 /**
- * Cursors of scans as the numbers that Redis's clients parse. Ours are texts that say where a scan goes on; this node keeps
- * each for a while under a number. One that is forgotten, or another node's, begins anew: a scan may give a key twice.
+ * Scans on the Redis ports: numeric cursors in place of positions (node/routing/scan-cursors.ts), and on the cluster port the
+ * limitation to this node's shards.
  */
-import { LRUCache } from 'lru-cache'
 import type { RedisValue } from '../../commands/redis/reply.ts'
-import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import { readKeyCursor, scanEnd, writeKeyCursor } from '../../commands/shared/cursor.ts'
+import { type Bytes, equalBytes, toLatin1 } from '../../lib/bytes.ts'
+import type { Scan } from '../../node/ports.ts'
+import type { Conversation } from './conversation.ts'
+import { array, text } from './values.ts'
 
-const cursorsMax = 100_000
-/** Where the cursor is among the arguments. */
-const places: Readonly<Record<string, number>> = { SCAN: 0, HSCAN: 1, SSCAN: 1, ZSCAN: 1 }
+/** Names are in upper case throughout this file. */
+export function isScan(name: string): name is Scan['command'] {
+  return name === 'SCAN' || name === 'HSCAN' || name === 'SSCAN' || name === 'ZSCAN'
+}
 
-export class Cursors {
-  private readonly kept = new LRUCache<number, string>({ max: cursorsMax })
-  private last = 0
+function scanOf(command: Scan['command'], args: readonly Bytes[]): Scan {
+  return command === 'SCAN' ? { command } : { command, key: args[0]! }
+}
 
-  read(name: string, args: readonly Bytes[]): readonly Bytes[] {
-    const place = places[name]
-    const given = place === undefined ? undefined : args[place]
-    if (given === undefined) return args
-    const text = toLatin1(given)
-    if (text === '0' || !/^\d{1,16}$/.test(text)) return args
-    return args.with(place!, fromLatin1(this.kept.get(Number(text)) ?? '0'))
-  }
+/** Returns the arguments with the position in place of the cursor. Their number must have been checked. */
+export async function withPosition(
+  { principal, signal }: Conversation,
+  name: Scan['command'],
+  args: readonly Bytes[],
+): Promise<readonly Bytes[]> {
+  const at = name === 'SCAN' ? 0 : 1
+  const cursor = args[at]!
+  // The command itself rejects anything else that is not a position.
+  if (cursor.length > 20 || !/^\d+$/.test(toLatin1(cursor))) return args
+  const position = await principal.service.scanCursors.decode(
+    scanOf(name, args),
+    Number(toLatin1(cursor)),
+    signal,
+  )
+  return args.with(at, position)
+}
 
-  write(name: string, value: RedisValue): RedisValue {
-    if (!Object.hasOwn(places, name) || value.kind !== 'array') return value
-    const [cursor, page] = value.items
-    if (cursor?.kind !== 'bulk') return value
-    const text = toLatin1(cursor.value)
-    if (text === '0') return value
-    this.last++
-    this.kept.set(this.last, text)
-    return { kind: 'array', items: [{ kind: 'bulk', value: fromLatin1(String(this.last)) }, page!] }
-  }
+/** Returns the page with a cursor in place of its position. */
+export function withCursor(
+  conversation: Conversation,
+  name: Scan['command'],
+  args: readonly Bytes[],
+  page: RedisValue,
+): RedisValue {
+  if (page.kind !== 'array') return page
+  const [next, items] = page.items
+  if (next?.kind !== 'bulk') return page
+  const isOfOwnShards = name === 'SCAN' && conversation.mode === 'cluster'
+  const position = isOfOwnShards ? skipOtherShards(conversation, next.value) : next.value
+  const cursor = conversation.principal.service.scanCursors.encode(scanOf(name, args), position)
+  return array([text(String(cursor)), items!])
+}
+
+/**
+ * Returns the shards that a command covers, or undefined for all. Cluster clients send these commands to every node and
+ * combine the replies. FLUSHALL stays cluster-wide, so that a leader change cannot make it miss a shard.
+ */
+export function shardsCovered(
+  { mode, dispatcher }: Conversation,
+  name: string,
+  args: readonly Bytes[],
+): ReadonlySet<number> | undefined {
+  if (mode !== 'cluster') return undefined
+  if (name === 'DBSIZE' || name === 'KEYS' || name === 'RANDOMKEY') return new Set(dispatcher.map.ownShards())
+  if (name !== 'SCAN') return undefined
+  const shards = new Set(dispatcher.map.scannedShards())
+  // A scan finishes the shard that it is in, even if another node has taken it over.
+  if (!equalBytes(args[0]!, scanEnd)) shards.add(readKeyCursor(args[0]!).shard)
+  return shards
+}
+
+/** Moves a position at the start of a shard to the next shard of this node, because `shardsCovered` always includes it. */
+function skipOtherShards({ dispatcher }: Conversation, position: Bytes): Bytes {
+  if (equalBytes(position, scanEnd)) return position
+  const { shard, after } = readKeyCursor(position)
+  if (after !== null) return position
+  const next = dispatcher.map.scannedShards().find(each => each >= shard)
+  return next === undefined ? scanEnd : writeKeyCursor({ shard: next, after: null })
 }

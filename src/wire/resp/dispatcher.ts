@@ -15,13 +15,14 @@ import { clientCommands } from './client-commands.ts'
 import { clusterCommands, hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
 import type { Conversation, RedisRequest } from './conversation.ts'
-import { Cursors } from './cursors.ts'
+import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { neverQueued } from './lanes.ts'
 import { type Answer, checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
 import { serverCommands } from './server-commands.ts'
 import { transactionCommands } from './transaction-commands.ts'
 import { RedisRefusal } from './values.ts'
+import { waitCommands } from './wait-commands.ts'
 
 /** With a subscription a client of RESP2 takes what comes for messages: it may say nothing else. */
 const whileSubscribed = /^(P|S)?(UN)?SUBSCRIBE$|^PING$|^QUIT$|^RESET$/
@@ -34,7 +35,8 @@ export class Dispatcher {
   /** By their ids. */
   readonly conversations = new Map<number, Conversation>()
   readonly own: ReadonlyMap<string, OwnCommand>
-  private readonly cursors = new Cursors()
+  /** Commands received since the start or CONFIG RESETSTAT. */
+  commandCount = 0
   private readonly sessions = new Sessions()
   private lastId = 0
 
@@ -42,7 +44,7 @@ export class Dispatcher {
     this.options = options
     this.map = new ClusterMap(options.node, options.clock)
     const all = [
-      ...[clientCommands, serverCommands, clusterCommands],
+      ...[clientCommands, serverCommands, clusterCommands, waitCommands],
       ...[transactionCommands, blockingCommands, pubsubCommands],
     ]
     this.own = new Map(all.flat().map(command => [command.info.name.toUpperCase(), command]))
@@ -55,6 +57,7 @@ export class Dispatcher {
 
   /** Throws, or rejects with, what `errorText` knows. */
   run(conversation: Conversation, { name, written, args }: RedisRequest): Answer | Promise<Answer> {
+    this.commandCount++
     const { transaction, version, subscriptions, principal } = conversation
     if (!beforeLogin.includes(name)) {
       if (transaction === null) principal.authorize('client', 'run commands')
@@ -80,13 +83,14 @@ export class Dispatcher {
   /** `name` as the client wrote it. */
   async execute(conversation: Conversation, name: string, given: readonly Bytes[]): Promise<RedisValue> {
     const upper = name.toUpperCase()
-    const args = this.cursors.read(upper, given)
-    const command = this.find(name, args)
+    const command = this.find(name, given)
     // A client that does not know the command would look for its keys in the wrong place: this node passes it on.
     if (conversation.mode === 'cluster' && command.redis !== undefined)
-      this.checkPlace(conversation, keysOf(command, args))
-    const reply = await this.call(conversation, command, args)
-    return this.cursors.write(upper, redisValue(command, args, reply))
+      this.checkPlace(conversation, keysOf(command, given))
+    const args = isScan(upper) ? await withPosition(conversation, upper, given) : given
+    const reply = await this.call(conversation, command, args, shardsCovered(conversation, upper, args))
+    const value = redisValue(command, args, reply)
+    return isScan(upper) ? withCursor(conversation, upper, args, value) : value
   }
 
   /**
@@ -97,6 +101,7 @@ export class Dispatcher {
     conversation: Conversation,
     { name, access }: Pick<Command, 'name' | 'access'>,
     args: readonly Bytes[],
+    shards?: ReadonlySet<number>,
   ): Promise<Reply> {
     const { messageTimeoutMs } = this.options
     const sequence = access === 'read' ? null : this.takeSequence()
@@ -113,6 +118,7 @@ export class Dispatcher {
         forward: true,
         hops: 0,
         shard: null,
+        shards,
         order: conversation.order,
         timeoutMs: messageTimeoutMs,
         signal: conversation.signal,

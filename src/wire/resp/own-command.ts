@@ -30,7 +30,7 @@ export interface OwnCommand {
 export function describe(line: string, group: RedisGroup, summary: string, usage = ''): RedisCommandInfo {
   const [name, arity, firstKey, lastKey, keyStep, ...flags] = line.split(' ')
   return {
-    ...{ name: name!, arity: Number(arity), flags, group, summary, usage, since: '1.0.0' },
+    ...{ name: name!, arity: Number(arity), flags, group, summary, usage, since: '' },
     ...{ firstKey: Number(firstKey), lastKey: Number(lastKey), keyStep: Number(keyStep) },
   }
 }

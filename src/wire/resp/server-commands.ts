@@ -83,13 +83,8 @@ function entryOf(info: RedisCommandInfo): RedisValue {
 }
 
 function docsOf({ summary, since, group }: RedisCommandInfo): RedisValue {
-  const facts = { summary, since, group }
+  const facts = { summary, ...(since === '' ? {} : { since }), group }
   return { kind: 'map', items: Object.entries(facts).flatMap(each => each.map(text)) }
-}
-
-const wait: Run<RedisValue> = ({ dispatcher }) => {
-  const { shards } = dispatcher.options.node.status()
-  return integer(Math.max(0, (shards[0]?.voters.length ?? 1) - 1))
 }
 
 const acl: Run<RedisValue> = ({ principal, connection, user }, [first]) => {
@@ -124,6 +119,7 @@ const noneOf =
   (_, [first]) => {
     const wanted = toLatin1(first!).toUpperCase()
     if (lists.includes(wanted)) return array([])
+    if (name === 'SLOWLOG' && wanted === 'RESET') return ok
     if (counts.includes(wanted)) return integer(0)
     return unknownSubcommand(name, first)
   }
@@ -140,13 +136,12 @@ export const serverCommands: readonly OwnCommand[] = [
     const nowMs = dispatcher.options.clock.wall()
     return array([text(String(Math.floor(nowMs / 1000))), text(String((nowMs % 1000) * 1000))])
   }),
-  plain(of('wait 3 0 0 0 noscript', 'Replicas that have all writes: a majority always has'), wait),
   plain(of('role 1 0 0 0 noscript loading stale fast', 'What kind of server it is'), () =>
     array([text('master'), integer(0), array([])]),
   ),
   plain(of('acl -2 0 0 0', 'Tells who may do what: there is one user'), acl),
   plain(of('function -2 0 0 0 noscript', 'Lists and flushes functions: there are none'), functions),
-  plain(of('slowlog -2 0 0 0', 'Slow calls: see the metrics'), noneOf('SLOWLOG', ['GET'], ['LEN', 'RESET'])),
+  plain(of('slowlog -2 0 0 0', 'Slow calls: see the metrics'), noneOf('SLOWLOG', ['GET'], ['LEN'])),
   plain(
     of('latency -2 0 0 0', 'Latencies: see the metrics'),
     noneOf('LATENCY', ['LATEST', 'HISTORY'], ['RESET']),

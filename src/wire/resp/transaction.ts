@@ -3,6 +3,7 @@
  * itself; nobody sees what is between them. What WATCH noted are revisions, which the entry checks before all else. What has
  * no key (PUBLISH, CONFIG, DBSIZE) runs after the entry, FLUSHALL before it where it came first.
  */
+
 import type { Command } from '../../commands/command.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
@@ -14,6 +15,7 @@ import { hasCode, isError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { Conversation } from './conversation.ts'
+import { isScan, withCursor, withPosition } from './cursors.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
 import { RedisRefusal } from './values.ts'
 
@@ -52,9 +54,11 @@ export class Transaction {
     return queued
   }
 
-  /** Whether EXEC consists of one entry on one shard and nothing else. */
+  /** Whether EXEC consists of one entry on one shard, which it submits at once: no cursor has to be resolved first. */
   get isOneEntry(): boolean {
-    return this.commands.length > 0 && this.commands.every(({ kind }) => kind === 'keyed')
+    return (
+      this.commands.length > 0 && this.commands.every(each => each.kind === 'keyed' && !isScan(each.name))
+    )
   }
 
   /** Makes EXEC fail. Any error while commands are being queued does this. */
@@ -124,10 +128,18 @@ export class Transaction {
     const { conversation } = this
     const { dispatcher } = conversation
     const sound: Keyed[] = []
+    const scans = new Map<Keyed, Keyed>()
     for (const command of this.commands) {
       if (command.kind !== 'keyed') continue
       try {
-        parseCall(command.name, command.args)
+        const { name, args } = command
+        if (isScan(name))
+          scans.set(command, {
+            ...command,
+            args: await withPosition(conversation, name, args),
+            answer: page => withCursor(conversation, name, args, page),
+          })
+        parseCall(name, (scans.get(command) ?? command).args)
         sound.push(command)
       } catch (error) {
         // As Redis does: it concerns this command alone. Keys of two slots concern all of them.
@@ -137,7 +149,10 @@ export class Transaction {
     }
     const guards = [...watched].map(([key, token]) => ({ command: guard.name, args: guardArgs(key, token) }))
     if (sound.length === 0) return this.areUnchanged(watched)
-    const found = sound.map(each => ({ ...each, command: dispatcher.find(each.name, each.args) }))
+    const found = sound.map(each => ({
+      ...(scans.get(each) ?? each),
+      command: dispatcher.find(each.name, each.args),
+    }))
     const operations = found.map(({ command, args }) => ({ command: command.name, args }))
     const [key] = keysOf(found[0]!.command, found[0]!.args)
     try {
