@@ -24,6 +24,8 @@ export type { ServerOptions } from './shared/options.ts'
 export interface Server {
   /** Accepted at a time. */
   readonly connectionsMax: number
+  /** The names that `listen` takes. */
+  readonly protocols: readonly string[]
   /** Serves there all wires, or the one of this name; the answer is the port. Rejects with PORT_IN_USE or CONFIG. */
   listen(host: string, port: number, wire?: string): Promise<number>
   /**
@@ -86,6 +88,7 @@ export function createServer(given: ServerOptions): Server {
 
   return {
     connectionsMax: limits.connectionsMax,
+    protocols: [...wires, ...apart].map(({ name }) => name),
     listen: (host, port, name) =>
       listener.listen(
         host,

@@ -98,6 +98,10 @@ class Http1Session implements Session {
 
   constructor(connection: Connection) {
     this.connection = connection
+    // node:http reports the close only to the response that it is writing, not to those pipelined behind it.
+    connection.socket.once('close', () => {
+      for (const exchange of this.exchanges) exchange.closed()
+    })
   }
 
   drain(): void {
@@ -219,6 +223,7 @@ class Http1Exchange implements IncomingRequest {
   }
 
   closed(): void {
+    if (this.isOver) return
     this.isOver = true
     this.memory.close()
     if (!this.isAnswered) this.abandonment.abort()

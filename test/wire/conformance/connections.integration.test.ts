@@ -1,0 +1,165 @@
+/** Limits, teardown, start and stop are the same for every protocol on every port. */
+import assert from 'node:assert/strict'
+import { existsSync, readFileSync } from 'node:fs'
+import type { Socket } from 'node:net'
+import { describe, it } from 'node:test'
+import { systemClock } from '../../../src/lib/clock.ts'
+import { deferred } from '../../../src/lib/deferred.ts'
+import { freePort } from '../../../src/net/free-port.ts'
+import { callBytes } from '../../../src/wire/shared/connections.ts'
+import { openStartupPort } from '../../../src/wire/shared/startup.ts'
+import { startServer, until } from '../grpc/harness.ts'
+import { endpoints, openSocket } from './endpoints.ts'
+import { resultOf, startNode, type TestNode } from './node.ts'
+
+const mebibyte = 1024 * 1024
+
+/** Whether Linux runs a keep-alive timer on the server's side of this connection. */
+function hasKeepAlive({ localPort, remotePort }: Socket): boolean {
+  const hex = (port: number | undefined) => `:${port!.toString(16).toUpperCase().padStart(4, '0')}`
+  return readFileSync('/proc/net/tcp', 'latin1')
+    .split('\n')
+    .map(line => line.trim().split(/\s+/))
+    .some(
+      ([, own, other, , , timer]) =>
+        own?.endsWith(hex(remotePort)) && other?.endsWith(hex(localPort)) && timer?.startsWith('02'),
+    )
+}
+
+/** Resolves when the node has started requests and two round trips pass without another one. */
+async function settled({ service, counters }: TestNode): Promise<number> {
+  await until('no further request starts', async () => {
+    const before = service.calls.length
+    await counters()
+    await counters()
+    return before > 0 && service.calls.length === before
+  })
+  return service.calls.length
+}
+
+it('the conformance suite has an endpoint for every protocol', async () => {
+  const harness = await startServer()
+  await harness.close()
+  const covered = endpoints.map(({ port, alpn }) => (alpn === 'h2' ? 'http2' : port))
+  assert.deepEqual(
+    harness.server.protocols.filter(name => !covered.includes(name)),
+    [],
+  )
+})
+
+for (const endpoint of endpoints)
+  describe(endpoint.name, () => {
+    it('keeps an idle connection, with TCP keep-alive', async t => {
+      const node = await startNode(t, endpoint, { handshakeMsMax: 500 })
+      const used = await node.connect()
+      assert.equal(await used.request(), 'ok')
+      const unused = await node.socket()
+      // This connection came last, so when it is closed the deadlines of the others have passed too.
+      const slow = await openSocket({}, node.port)
+      slow.resume().write('P')
+      await until('the slow connection is closed', () => slow.closed)
+      assert.equal(await used.request(), 'ok')
+      if (existsSync('/proc/net/tcp')) await until('keep-alive is on', () => hasKeepAlive(used.socket))
+      // HTTP clients expect a server to close connections that they have not used.
+      if (endpoint.port !== 'http') assert.equal(await endpoint.client(unused).request(), 'ok')
+    })
+
+    it('starts nothing for a connection that was closed with requests queued, and frees its memory', async t => {
+      const node = await startNode(t, endpoint)
+      const release = deferred<void>()
+      node.service.onExecute = call => release.promise.then(() => resultOf(call))
+      const client = await node.connect()
+      for (let i = 0; i < 300; i++) void client.request()
+      const started = await settled(node)
+      if (endpoint.alpn === 'h2') client.socket.destroy()
+      else client.socket.resetAndDestroy()
+      await until(
+        'only the connection for the counters is left',
+        async () => (await node.counters()).connections === 1,
+      )
+      release.resolve()
+      assert.equal(await settled(node), started)
+      await until('its memory is freed', async () => (await node.counters()).calls_bytes! < 2 * callBytes)
+    })
+
+    it('bounds what a client that does not read holds, serves others, and responds to all once it reads', async t => {
+      const node = await startNode(t, endpoint, { connectionBytesMax: 48 * mebibyte })
+      const value = Buffer.alloc(mebibyte / 4)
+      node.service.onExecute = async call => resultOf(call, value)
+      const client = await node.connect()
+      client.setReading(false)
+      const outcomes = Array.from({ length: 300 }, () => client.request())
+      await settled(node)
+      assert.equal(await (await node.connect()).request(), 'ok')
+      client.setReading(true)
+      assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
+      assert.equal((await node.counters()).connections_cut, 0)
+    })
+
+    it('rejects an oversized request with an error and runs nothing of it', async t => {
+      const node = await startNode(t, endpoint)
+      assert.equal(await (await node.connect()).oversized(), 'too-large')
+      assert.equal(node.service.calls.length, 0)
+      assert.equal(await (await node.connect()).request(), 'ok')
+    })
+
+    it('rejects clients beyond the connection limit, and still serves probes, administration and nodes', async t => {
+      const node = await startNode(t, endpoint, { connectionsMax: 32 })
+      const first = await node.connect()
+      assert.equal(await first.request(), 'ok')
+      const leaked: Socket[] = []
+      for (let i = 0; i < 50; i++) leaked.push(await node.socket())
+      assert.equal(await (await node.connect()).request(), 'overloaded')
+      assert.equal(
+        (await fetch(`http://${node.address}/livez`, { headers: { connection: 'close' } })).status,
+        200,
+      )
+      assert.ok((await node.counters()).connections_refused! > 0)
+      const heartbeat = () =>
+        new Promise(resolve =>
+          node.client.heartbeat(
+            { clusterId: '', self: undefined, peers: [], wallMs: 0n, clusterMs: 0n },
+            error => resolve(error?.code),
+          ),
+        )
+      assert.equal(await heartbeat(), undefined)
+      assert.equal(await first.request(), 'ok')
+      for (const socket of leaked) socket.destroy()
+      await until('a client is served again', async () => (await (await node.connect()).request()) === 'ok')
+    })
+
+    // The other ports stay closed until the node has opened its data.
+    if (endpoint.port === undefined)
+      it('sends clients elsewhere while the node starts', async t => {
+        const port = (await freePort())!
+        const close = openStartupPort({
+          host: '127.0.0.1',
+          port,
+          clock: systemClock,
+          certificates: null,
+          afterMs: 0,
+        })
+        t.after(close)
+        let socket: Socket | null = null
+        await until('the port is open', async () => {
+          socket = await openSocket(endpoint, port).catch(() => null)
+          return socket !== null
+        })
+        assert.equal(await endpoint.client(socket!).request(), 'unavailable')
+      })
+
+    it('finishes the request in flight when the node stops, then closes and accepts no connection', async t => {
+      const node = await startNode(t, endpoint)
+      const release = deferred<void>()
+      node.service.onExecute = call => release.promise.then(() => resultOf(call))
+      const client = await node.connect()
+      const outcome = client.request()
+      await until('the request has started', () => node.service.calls.length === 1)
+      const drained = node.server.drain(30_000)
+      await assert.rejects(node.socket(), { code: 'ECONNREFUSED' })
+      release.resolve()
+      assert.equal(await outcome, 'ok')
+      await until('the connection is closed', () => client.socket.destroyed)
+      await drained
+    })
+  })
