@@ -18,40 +18,45 @@ export function linesOf(rows: RowStore): string[] {
   return [...dump(rows, streams, counts)].filter(line => !/^\{"(group|namespace|fence)"/.test(line))
 }
 
-export async function restored(lines: readonly string[], clockMs: number): Promise<Shard> {
+/** The stream `sN` gets the ID N, and `s` gets 1. */
+export async function restored(lines: readonly string[], clockMs: number, hasPlaces = false): Promise<Shard> {
   const shard = new Shard()
   shard.nowMs = clockMs
-  const place = (partition: number) => [`s/${partition}`, '1', String(partition)]
+  const place = (stream: string, partition: number) => [
+    `${stream}/${partition}`,
+    stream.slice(1) || '1',
+    String(partition),
+  ]
   const target: WriteTarget = {
     run: async (command, args) => shard.call(command, ...args),
     load: async keys => {
       const letters = shard.call('KEY.LOAD', ...keys.flat()) as string
       return Array.from(letters, letter => (letter === 'w' ? 'keys' : letter === 'k' ? 'kept' : 'expired'))
     },
-    rangeOf: async (_, partition) => {
-      const [start, end] = (shard.call('STREAM.INFO', ...place(partition)) as string[]).map(Number)
+    rangeOf: async (stream, partition) => {
+      const [start, end] = (shard.call('STREAM.INFO', ...place(stream, partition)) as string[]).map(Number)
       return { start: start!, end: end! }
     },
-    copy: async (_, partition, offset, records, offsets) => {
+    copy: async (stream, partition, offset, records, offsets) => {
       const parts = records.flatMap((record, i) => {
         const timed = [String(record.timestampMs), encoded(record)]
         return offsets === null ? timed : [String(offsets[i]), ...timed]
       })
       shard.call(
         offsets === null ? 'STREAM.COPY' : 'STREAM.PLACE',
-        ...place(partition),
+        ...place(stream, partition),
         String(offset),
         ...parts,
       )
     },
-    truncate: async (_, partition, before) =>
-      void shard.call('STREAM.TRIM', ...place(partition), String(before)),
+    truncate: async (stream, partition, before) =>
+      void shard.call('STREAM.TRIM', ...place(stream, partition), String(before)),
     produce: () => Promise.reject(new Error('a backup has no record without an offset')),
   }
   const selection = {
     key: (name: Buffer) => name,
     stream: (name: string) => name,
-    hasPlaces: false,
+    hasPlaces,
     hasGroups: false,
   }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
