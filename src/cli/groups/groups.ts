@@ -1,4 +1,5 @@
 /** `stream groups`: who reads a stream in which group, how far, and how far behind; and setting that back or forth. */
+import { partitionLag, totalLag } from '../../api/group-lag.ts'
 import { pairsOf } from '../../client/groups/member.ts'
 import type { StreamDescription } from '../../client/streams/streams.ts'
 import type { DescribedGroup } from '../../commands/groups/group-describe.ts'
@@ -83,7 +84,14 @@ async function show(
     if (group !== null) found.push({ name, group, rows: rowsOf(group, id, parts) })
   }
   const groups = found.map(({ name, group: { generation, strategy, state, members }, rows }) => ({
-    ...{ group: name, generation, strategy, state, lag: lagOf(rows), partitions: rows },
+    ...{
+      group: name,
+      generation,
+      strategy,
+      state,
+      lag: totalLag(rows.map(({ lag }) => lag)),
+      partitions: rows,
+    },
     members: members.map(({ member, lastHeartbeatMs }) => ({
       member,
       last_heartbeat: new Date(lastHeartbeatMs).toISOString(),
@@ -126,18 +134,13 @@ function rowsOf(group: DescribedGroup, id: number, parts: StreamDescription['par
       parts.some(each => each.stream === id && each.partitions.includes(partition))
     const row = group.offsets.find(each => each.stream === id && each.partition === partition)
     const committed = row?.offset ?? null
-    const from = Math.max(committed ?? 0, start ?? 0)
     return {
       partition,
       committed,
       end,
-      lag: end === null ? null : Math.max(0, end - from),
+      lag: partitionLag({ start, end }, committed),
       member: group.members.find(each => has(each.assigned) || has(each.revoked))?.member ?? null,
       awaited_by: group.members.find(each => has(each.awaited))?.member ?? null,
     }
   })
-}
-
-function lagOf(rows: readonly { readonly lag: number | null }[]): number {
-  return rows.reduce((sum, { lag }) => sum + (lag ?? 0), 0)
 }

@@ -2,6 +2,7 @@
  * How far consumer groups are behind. That is to be asked of many shards, so a scrape never waits for it: it gets what was
  * found last, and has it looked up again.
  */
+import { partitionLag, totalLag } from '../../../api/group-lag.ts'
 import { toUtf8 } from '../../../lib/bytes.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import { plainCall, type Service, type StreamDescription } from '../../../node/ports.ts'
@@ -47,12 +48,12 @@ export class GroupLags {
           if (stream === undefined || described.size >= lagLimits.streamsMax) continue
           const description = described.get(stream) ?? (await this.service.streams.describe(stream))
           described.set(stream, description)
-          const records = description.partitions
-            .filter(({ error }) => error === null)
-            .map(({ partition, start, end }) =>
-              Math.max(0, end - Math.max(start, Number(committed.get(`${id} ${partition}`) ?? 0))),
-            )
-          found.push({ stream, group, records: records.reduce((sum, each) => sum + each, 0) })
+          const lags = description.partitions.map(part =>
+            part.error === null
+              ? partitionLag(part, Number(committed.get(`${id} ${part.partition}`) ?? 0))
+              : null,
+          )
+          found.push({ stream, group, records: totalLag(lags) })
         }
       }
       this.found = found

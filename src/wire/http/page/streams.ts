@@ -1,5 +1,6 @@
 /** The stream routes of the web UI. Identical requests within a second share one response, so extra tabs cost nothing. */
 
+import { partitionLag } from '../../../api/group-lag.ts'
 import type { GroupView, StreamSummary, StreamView } from '../../../api/json/stream-view.ts'
 import type { DescribedGroup } from '../../../commands/groups/group-describe.ts'
 import { toUtf8 } from '../../../lib/bytes.ts'
@@ -104,7 +105,6 @@ function summaryOf(
   }
 }
 
-/** Without a committed offset, the lag is the whole partition. */
 function groupView(
   name: string,
   { state, members, offsets }: DescribedGroup,
@@ -119,7 +119,7 @@ function groupView(
       const row = offsets.find(each => each.stream === stream && each.partition === partition)
       return {
         committed: row?.offset ?? null,
-        lag: Math.max(0, end - Math.max(start, row?.offset ?? 0)),
+        lag: partitionLag({ start, end }, row?.offset ?? null) ?? 0,
         member: members.find(isOwner)?.member ?? null,
       }
     }),
