@@ -26,9 +26,10 @@ import {
 } from '../../node/ports.ts'
 import { CallOrder } from '../../node/routing/call-order.ts'
 import { callLimits } from '../../peer/call-codec.ts'
+import { type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call, Handler, Handlers } from './call.ts'
-import { Consumer, type Position, startOf } from './consumer.ts'
+import { Consumer } from './consumer.ts'
 import { grpcLimits } from './limits.ts'
 import {
   type ArrivedBatch,

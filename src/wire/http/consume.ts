@@ -6,12 +6,12 @@
 import { setMaxListeners } from 'node:events'
 import { recordJson } from '../../api/json/record.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
-import { isError, isTransient, RoundhouseError } from '../../errors.ts'
+import { RoundhouseError } from '../../errors.ts'
 import { decodeKept } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { parseAge } from '../../lib/units.ts'
-import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
-import { type Position, startOf } from '../grpc/consumer.ts'
+import { offsetAt, type PartitionPlace } from '../../node/ports.ts'
+import { type FollowOptions, follow, type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom, wantsEvents } from './events.ts'
 import type { HttpAnswer, HttpRequest } from './exchange.ts'
@@ -28,9 +28,6 @@ const consumeLimits = {
   readBytes: 512 * 1024,
   /** All that the partitions of one event stream read at a time. */
   followedBytes: 4 * 1024 * 1024,
-  waitMs: 60_000,
-  /** A partition that has no leader for this long ends an event stream. */
-  failingMs: 30_000,
 } as const
 
 interface Start {
@@ -65,8 +62,8 @@ export function consumeRoute(options: ProtocolOptions): Route {
         () => cursorText(cursor),
         async events => {
           setMaxListeners(0, events.signal)
-          const reading = { streams, events, cursor, bytesMax, timeoutMs: options.messageTimeoutMs }
-          await Promise.all(starts.map(start => follow(reading, start)))
+          const reading = { streams, signal: events.signal, bytesMax, timeoutMs: options.messageTimeoutMs }
+          await Promise.all(starts.map(start => sendRecords(reading, start, events, cursor)))
         },
       )
     },
@@ -107,50 +104,23 @@ async function page(
   }
 }
 
-interface Reading {
-  readonly streams: StreamService
-  readonly events: EventWriter
-  /** By partition what comes next. */
-  readonly cursor: Map<number, number>
-  readonly bytesMax: number
-  readonly timeoutMs: number
-}
-
-/** Sends the records of one partition as they come, until the signal aborts. */
-async function follow(reading: Reading, { place, offset }: Start): Promise<void> {
-  const { streams, events, cursor, bytesMax, timeoutMs } = reading
-  const { signal } = events
-  let at = offset
-  let failingMs = 0
-  while (!signal.aborted) {
-    let found: ReadRecords
-    try {
-      found = await streams.read(place, at, { bytesMax, isLinearizable: false, timeoutMs, signal })
-      failingMs = 0
-    } catch (error) {
-      if (signal.aborted) return
-      if (isError(error, 'OFFSET_OUT_OF_RANGE') && at < error.facts.start) {
-        // Retention deleted records before they were read: the reader learns which.
-        const { start } = error.facts
-        cursor.set(place.partition, start)
-        await events.send([{ name: 'compacted', data: { partition: place.partition, from: at, start } }])
-        at = start
-        continue
-      }
-      // A shard without leader has one soon.
-      failingMs += timeoutMs
-      if (!isTransient(error) || failingMs >= consumeLimits.failingMs) throw error
-      continue
+/** Sends the records of one partition until the signal aborts. `cursor` has the next offset of each partition. */
+async function sendRecords(
+  reading: FollowOptions,
+  { place, offset }: Start,
+  events: EventWriter,
+  cursor: Map<number, number>,
+): Promise<void> {
+  const { partition } = place
+  for await (const next of follow(reading, place, offset)) {
+    if (next.kind === 'gap') {
+      cursor.set(partition, next.start)
+      await events.send([{ name: 'compacted', data: { partition, from: next.from, start: next.start } }])
+    } else {
+      const { found, offsetOf } = next
+      cursor.set(partition, offsetOf(found.kept.length - 1) + 1)
+      await events.send(found.kept.map((each, i) => ({ data: jsonOfKept(place, offsetOf(i), each) })))
     }
-    if (found.kept.length === 0) {
-      await streams.wait(place, at, consumeLimits.waitMs, signal)
-      continue
-    }
-    const offsets = found.kept.map((_, i) => offsetAt(found, at, i))
-    const data = found.kept.map((each, i) => ({ data: jsonOfKept(place, offsets[i]!, each) }))
-    at = offsets.at(-1)! + 1
-    cursor.set(place.partition, at)
-    await events.send(data)
   }
 }
 

@@ -1,0 +1,93 @@
+/** Reading a partition from a position and waiting at its end, for every protocol that streams records. */
+import { isError, isTransient } from '../../errors.ts'
+import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
+
+export type Position =
+  | { readonly kind: 'offset'; readonly offset: number }
+  | { readonly kind: 'earliest' }
+  | { readonly kind: 'latest' }
+  | { readonly kind: 'time'; readonly timestampMs: number }
+  /** What a consumer group committed; the beginning where it did not. */
+  | { readonly kind: 'committed'; readonly offsetOf: (place: PartitionPlace) => Promise<number | null> }
+
+export async function startOf(
+  streams: StreamService,
+  place: PartitionPlace,
+  position: Position,
+): Promise<number> {
+  switch (position.kind) {
+    case 'offset':
+      return position.offset
+    case 'earliest':
+      return (await streams.rangeOf(place)).start
+    case 'latest':
+      return (await streams.rangeOf(place)).end
+    case 'time':
+      return streams.seek(place, position.timestampMs)
+    case 'committed': {
+      const { start } = await streams.rangeOf(place)
+      return Math.max(start, (await position.offsetOf(place)) ?? start)
+    }
+  }
+}
+
+export interface FollowOptions {
+  readonly streams: StreamService
+  readonly signal: AbortSignal
+  /** Limits of one read. */
+  readonly bytesMax: number
+  readonly timeoutMs: number
+  /** Stops when no record has arrived for this long. Absent or null: never. */
+  readonly idleMs?: number | null
+  /** Records below this offset are fetched from the leader if the local replica does not have them yet. */
+  readonly promisedEnd?: number
+}
+
+export type Followed =
+  | { readonly kind: 'records'; readonly found: ReadRecords; readonly offsetOf: (i: number) => number }
+  /** The records in [from, start) were deleted before they were read. Reading continues at `start`. */
+  | { readonly kind: 'gap'; readonly from: number; readonly start: number; readonly error: Error }
+
+/** One wait at the end of a partition; without an idle limit, another follows. */
+const waitMsMax = 60_000
+/** Following fails when the partition has had no leader for this long. */
+const failingMsMax = 30_000
+
+/** Reads only when the caller asks for more, so a client that stops reading costs the memory of one read and no CPU time. */
+export async function* follow(
+  options: FollowOptions,
+  place: PartitionPlace,
+  offset: number,
+): AsyncGenerator<Followed> {
+  const { streams, signal, bytesMax, timeoutMs, idleMs = null, promisedEnd = 0 } = options
+  let next = offset
+  let failingMs = 0
+  let isLinearizable = false
+  while (!signal.aborted) {
+    const from = next
+    let found: ReadRecords
+    try {
+      found = await streams.read(place, from, { bytesMax, isLinearizable, timeoutMs, signal })
+      failingMs = 0
+    } catch (error) {
+      if (signal.aborted) return
+      if (isError(error, 'OFFSET_OUT_OF_RANGE') && from < error.facts.start) {
+        next = error.facts.start
+        yield { kind: 'gap', from, start: next, error }
+        continue
+      }
+      // A shard without a leader elects one soon, so the client need not reconnect.
+      failingMs += timeoutMs
+      if (!isTransient(error) || failingMs >= failingMsMax) throw error
+      continue
+    }
+    isLinearizable = found.kept.length === 0 && from < promisedEnd && !isLinearizable
+    if (found.kept.length > 0) {
+      next = offsetAt(found, from, found.kept.length - 1) + 1
+      yield { kind: 'records', found, offsetOf: i => offsetAt(found, from, i) }
+    } else if (!isLinearizable) {
+      const hasMore = idleMs !== 0 && (await streams.wait(place, from, idleMs ?? waitMsMax, signal))
+      if (!hasMore && idleMs !== null) return
+    }
+  }
+}
