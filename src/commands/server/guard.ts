@@ -9,7 +9,7 @@
  */
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { readOnly } from '../rights.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
@@ -58,6 +58,37 @@ export const guard = write({
     return done
   },
 })
+
+/** The guard behind HTTP's If-Match and If-None-Match. */
+export const match = write({
+  name: 'KEY.MATCH',
+  summary:
+    'Lets the other commands of its entry be applied only if the revision of a key is in the first list and not in the second. Lists are comma-separated; `*` is any revision and 0 is a missing key',
+  usage: 'key allowed forbidden',
+  rights: readOnly,
+  since: 4,
+  isGuard: true,
+  frees: true,
+  check: args => void args.slice(1).map(revisionList),
+  run(keyspace, [key, allowed, forbidden]) {
+    const current = keyspace.revisionOf(key!) ?? 0
+    const has = (list: Bytes) =>
+      revisionList(list).some(each => (each === '*' ? current > 0 : each === current))
+    if (has(allowed!) && !has(forbidden!)) return done
+    throw new RoundhouseError('CONDITION_NOT_MET', { operation: 1, command: 'KEY.MATCH' })
+  },
+})
+
+const listBytesMax = 64 * 1024
+
+function revisionList(list: Bytes): (number | '*')[] {
+  if (list.length > listBytesMax) refuseSyntax(`a list of revisions has at most ${listBytesMax} bytes`)
+  return (list.length === 0 ? [] : toLatin1(list).split(',')).map(text =>
+    text === '*'
+      ? text
+      : (parseSafeInteger(fromLatin1(text)) ?? refuseSyntax('a revision is an integer or *')),
+  )
+}
 
 function isUnchanged(keyspace: Keyspace, key: Bytes, token: number): boolean {
   if (token >= 0) return (keyspace.revisionOf(key) ?? 0) === token

@@ -11,7 +11,7 @@ import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
 import { exec } from './exec.ts'
-import { guard, revision, watch } from './guard.ts'
+import { guard, match, revision, watch } from './guard.ts'
 import { scan } from './scan.ts'
 
 const pong = fromLatin1('PONG')
@@ -169,6 +169,7 @@ export const serverCommands = [
   atomic,
   exec,
   guard,
+  match,
   revision,
   watch,
   flushall,

@@ -1,15 +1,24 @@
 /** `/kv/KEY`: values as they are, with the revision of the key's last change as their ETag. */
-import { isError, RemoteError, RoundhouseError } from '../../errors.ts'
+import type { Operation } from '../../commands/machine/envelope.ts'
+import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
+import { isError, RemoteError } from '../../errors.ts'
 import { wideLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
 import type { HttpAnswer, HttpRequest } from './exchange.ts'
 import { refusal } from './failure.ts'
+import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'
 import { idempotency, type Run } from './run.ts'
 import { bytesOfPart, type Route } from './service.ts'
 
 /** Whatever type it was stored with: a page that somebody stored must not run as one of this node's. */
 const bytesType = { 'content-type': 'application/octet-stream' }
+
+const writeHeaders = {
+  'If-Match': '412 unless the key has one of these ETags; *: unless it exists',
+  'If-None-Match': '412 if the key has one of these ETags; *: if it exists',
+  ...idempotency,
+}
 
 export function kvRoutes(run: Run): readonly Route[] {
   return [
@@ -17,15 +26,16 @@ export function kvRoutes(run: Run): readonly Route[] {
       method: 'GET',
       path: '/kv/*',
       summary: 'The value of a key; 404 where there is none',
-      headers: { 'If-None-Match': '304 where the key still has this ETag' },
+      headers: {
+        'If-Match': '412 unless the key has one of these ETags',
+        'If-None-Match': '304 if the key has one of these ETags, or for *',
+      },
       gives: ['application/octet-stream'],
       need: 'client',
       async serve(request, [part]) {
         const found = await read(run, request, bytesOfPart(part!))
         if (found === null) return noSuchKey()
         const etag = found.revision === null ? {} : { etag: `"${found.revision}"` }
-        if (found.revision !== null && namesTag(request.header('if-none-match'), found.revision))
-          return { status: 304, headers: etag }
         return { status: 200, headers: { ...bytesType, ...etag }, body: found.value }
       },
     },
@@ -39,19 +49,21 @@ export function kvRoutes(run: Run): readonly Route[] {
         nx: 'Only where there is no such key',
         xx: 'Only where there is one',
       },
-      headers: {
-        'If-Match': 'Only over the revision with this ETag',
-        'If-None-Match': '*: as nx',
-        ...idempotency,
-      },
+      headers: writeHeaders,
+      checksPreconditions: true,
       takes: ['application/octet-stream'],
       need: 'client',
       async serve(request, [part]) {
         const key = bytesOfPart(part!)
-        const options = optionsOf(request)
+        const { expiry, existence } = optionsOf(request.query)
+        const conditions = preconditionsOf(request)
         const value = await request.body(wideLimits.valueBytesMax)
-        const { reply, revision } = await run(request, 'SET', [key, value, ...options])
-        if (reply.kind === 'success' && !reply.success) return notMet()
+        const { reply, revision } = await runIf(
+          run,
+          request,
+          setOf(key, value, expiry, existence, conditions),
+        )
+        if (reply.kind === 'success' && !reply.success) return preconditionFailed()
         return { status: 204, headers: { etag: `"${revision}"` } }
       },
     },
@@ -59,17 +71,15 @@ export function kvRoutes(run: Run): readonly Route[] {
       method: 'DELETE',
       path: '/kv/*',
       summary: 'Deletes a key',
-      headers: { 'If-Match': 'Only the revision with this ETag', ...idempotency },
+      headers: writeHeaders,
+      checksPreconditions: true,
       need: 'client',
       async serve(request, [part]) {
         const key = bytesOfPart(part!)
-        const tag = request.header('if-match')
-        const isAny = tag === undefined || tag.trim() === '*'
-        const { reply } = isAny
-          ? await run(request, 'DEL', [key])
-          : await run(request, 'DELEX', [key, fromUtf8('IFREV'), revisionOfTag(tag)])
+        const conditions = preconditionsOf(request)
+        const { reply } = await runIf(run, request, deleteOf(key, conditions))
         if (reply.kind === 'count' && reply.count !== 0) return { status: 204 }
-        return isAny ? noSuchKey() : notMet()
+        return Array.isArray(conditions?.match) ? preconditionFailed() : noSuchKey()
       },
     },
   ]
@@ -99,20 +109,67 @@ async function read(run: Run, request: HttpRequest, key: Bytes): Promise<Found |
   return { value: value!.value!, revision: toLatin1(revision!.value!) }
 }
 
-/** Of SET. Throws INVALID_ARGUMENT. */
-function optionsOf(request: HttpRequest): Bytes[] {
-  const { query } = request
-  const options: Bytes[] = []
-  for (const unit of ['ex', 'px'] as const) {
-    const amount = query.get(unit)
-    if (amount !== null) options.push(fromLatin1(unit.toUpperCase()), fromUtf8(amount))
+/** The options of SET that the query asks for. */
+function optionsOf(query: URLSearchParams): { readonly expiry: string[]; readonly existence: string[] } {
+  return {
+    expiry: ['ex', 'px'].flatMap(unit => (query.has(unit) ? [unit.toUpperCase(), query.get(unit)!] : [])),
+    existence: ['xx', 'nx'].filter(name => isOn(query, name)).map(name => name.toUpperCase()),
   }
-  const tag = request.header('if-match')
-  const isNew = request.header('if-none-match')?.trim() === '*'
-  if (tag !== undefined && tag.trim() !== '*') options.push(fromLatin1('IFREV'), revisionOfTag(tag))
-  else if (tag !== undefined || isOn(query, 'xx')) options.push(fromLatin1('XX'))
-  if (isNew || isOn(query, 'nx')) options.push(fromLatin1('NX'))
-  return options
+}
+
+/** A write, and the preconditions that its own options do not express. */
+interface ConditionalWrite extends Operation {
+  readonly guard: Preconditions | null
+}
+
+/** The common conditions become options of SET, which need neither feature level 4 nor the right to read. */
+function setOf(
+  key: Bytes,
+  value: Bytes,
+  expiry: readonly string[],
+  existence: readonly string[],
+  conditions: Preconditions | null,
+): ConditionalWrite {
+  const write = (options: readonly string[], guard: Preconditions | null) => ({
+    command: 'SET',
+    args: [key, value, ...[...expiry, ...options].map(text => fromUtf8(text))],
+    guard,
+  })
+  const option = conditions && optionOf(conditions)
+  const implied = option?.[0] === 'NX' ? 'NX' : 'XX'
+  return option !== null && existence.every(each => each === implied)
+    ? write(option, null)
+    : write(existence, conditions)
+}
+
+function deleteOf(key: Bytes, conditions: Preconditions | null): ConditionalWrite {
+  const option = conditions && optionOf(conditions)
+  if (option?.[0] === 'IFREV')
+    return { command: 'DELEX', args: [key, ...option.map(text => fromUtf8(text))], guard: null }
+  return { command: 'DEL', args: [key], guard: option?.[0] === 'XX' ? null : conditions }
+}
+
+/** Returns the option of SET that is equivalent to the preconditions, or null if there is none. */
+function optionOf({ match, noneMatch }: Preconditions): string[] | null {
+  if (match === null) return noneMatch === '*' ? ['NX'] : null
+  if (noneMatch !== null) return null
+  if (match === '*') return ['XX']
+  const [revision = impossibleRevision, ...others] = match.filter(isRevision)
+  return others.length === 0 ? ['IFREV', revision] : null
+}
+
+const impossibleRevision = String(Number.MAX_SAFE_INTEGER)
+const isRevision = (tag: string) => /^[1-9]\d*$/.test(tag) && Number.isSafeInteger(Number(tag))
+
+/** The guard and the write are one log entry, so no other write can come between them. Throws CONDITION_NOT_MET. */
+async function runIf(run: Run, request: HttpRequest, write: ConditionalWrite): Promise<CallResult> {
+  const { command, args, guard } = write
+  if (guard === null) return run(request, command, args)
+  const listOf = (tags: Tags) => fromLatin1(tags === '*' ? tags : tags.filter(isRevision).join(','))
+  const allowed = guard.match === null ? fromLatin1('*,0') : listOf(guard.match)
+  const check = { command: 'KEY.MATCH', args: [args[0]!, allowed, listOf(guard.noneMatch ?? [])] }
+  const result = await run(request, 'ATOMIC', atomicArgs(args[0]!, [check, write]))
+  return { ...result, reply: repliesOf(result.reply)[1]! }
 }
 
 /** `?nx`, `?nx=1`, `?nx=true`. */
@@ -121,21 +178,4 @@ function isOn(query: URLSearchParams, name: string): boolean {
   return value !== null && !/^(0|false|no)$/i.test(value)
 }
 
-/** Throws INVALID_ARGUMENT. */
-function revisionOfTag(tag: string): Bytes {
-  const revision = /^\s*"?(\d{1,16})"?\s*$/.exec(tag)?.[1]
-  if (revision === undefined)
-    throw new RoundhouseError('INVALID_ARGUMENT', {
-      what: 'If-Match',
-      accepted: 'one ETag, as a GET or PUT answered it',
-    })
-  return fromLatin1(revision)
-}
-
-function namesTag(header: string | undefined, revision: string): boolean {
-  return header !== undefined && (header.trim() === '*' || header.includes(`"${revision}"`))
-}
-
 const noSuchKey = (): HttpAnswer => refusal(404, 'NO_SUCH_KEY', 'there is no such key')
-const notMet = (): HttpAnswer =>
-  refusal(412, 'CONDITION_NOT_MET', 'the condition is not met: nothing was changed')

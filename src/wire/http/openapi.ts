@@ -68,6 +68,12 @@ function operationOf({ method, summary, query, headers, takes, gives }: Route, p
     ...(takes === undefined ? {} : { requestBody: { required: true, content: contentOf(takes) } }),
     responses: {
       [done]: { description: 'Done', ...(gives === undefined ? {} : { content: contentOf(gives) }) },
+      ...(headers?.['If-None-Match'] !== undefined && method === 'GET'
+        ? { 304: { description: 'Not modified' } }
+        : {}),
+      ...(headers?.['If-Match'] === undefined
+        ? {}
+        : { 412: { description: 'A precondition is false; nothing was changed' } }),
       default: {
         description: 'An error',
         content: { 'application/json': { schema: { $ref: '#/components/schemas/Error' } } },

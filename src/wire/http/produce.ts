@@ -15,7 +15,7 @@ import { failure } from './failure.ts'
 import { integerOf } from './query.ts'
 import { idempotency, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
-import { nameOf } from './streams.ts'
+import { locateStream, nameOf } from './streams.ts'
 
 const bodyBytesMax = 48 * 1024 * 1024
 const jsonTypes = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines|json)\b/i
@@ -30,6 +30,7 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
     summary: 'Appends records: JSON lines where the type says so; any other body is one record',
     query: { key: 'Of records that have none', partition: 'Where to; else by key, else in turn' },
     headers: idempotency,
+    locate: locateStream,
     takes: ['application/x-ndjson', 'application/json', 'application/octet-stream'],
     gives: ['application/json'],
     need: 'client',

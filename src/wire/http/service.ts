@@ -6,6 +6,13 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, refusalOf } from './browsers.ts'
 import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
 import { failure, refusal } from './failure.ts'
+import {
+  conditionalRead,
+  failedCondition,
+  type Preconditions,
+  preconditionFailed,
+  preconditionsOf,
+} from './preconditions.ts'
 
 export interface Route {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
@@ -18,6 +25,10 @@ export interface Route {
   /** Types of the body that it takes, and of what it answers. */
   readonly takes?: readonly string[]
   readonly gives?: readonly string[]
+  /** True if `serve` evaluates If-Match and If-None-Match itself, atomically with its write. Otherwise `serveIf` does. */
+  readonly checksPreconditions?: true
+  /** Rejects if the resource that the route changes does not exist. Absent: it exists if its path has a GET route. */
+  readonly locate?: (request: HttpRequest, parts: readonly string[]) => Promise<unknown>
   /** What the route requires of its caller. */
   readonly need: Need
   /** `parts` are what stands for `:name` and `*`, percent-encoded as they came. */
@@ -103,8 +114,33 @@ export class HttpService {
     }
     // The connection may have closed while the password was checked.
     if (connection.socket.destroyed) return refusal(400, 'CLOSED', 'the connection is closed')
-    return found.route.serve(Object.assign(request, { principal }), found.parts)
+    // Storing a part as if it were the whole would destroy the value (RFC 9110, section 14.5).
+    if (method === 'PUT' && request.header('content-range') !== undefined)
+      return refusal(400, 'INVALID_ARGUMENT', 'PUT does not support Content-Range: send the whole value')
+    const authorized = Object.assign(request, { principal })
+    const conditions = found.route.checksPreconditions ? null : preconditionsOf(request)
+    if (conditions === null) return found.route.serve(authorized, found.parts)
+    const exists = there.some(({ route }) => route.method === 'GET')
+    return serveIf(conditions, found.route, authorized, found.parts, exists)
   }
+}
+
+/**
+ * A resource that is changed here has no ETag, so only its existence decides. A write that passes this check cannot race with
+ * a deletion, because it fails by itself on a missing resource.
+ */
+async function serveIf(
+  conditions: Preconditions,
+  route: Route,
+  request: HttpRequest,
+  parts: readonly string[],
+  exists: boolean,
+): Promise<HttpAnswer> {
+  if (route.method === 'GET') return conditionalRead(conditions, await route.serve(request, parts))
+  if (failedCondition(conditions, { exists }) === null) return route.serve(request, parts)
+  // A 404 takes precedence over a 412.
+  await route.locate?.(request, parts)
+  return preconditionFailed()
 }
 
 function needOf(route: Route | undefined, request: IncomingRequest): Need {

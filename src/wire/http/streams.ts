@@ -1,9 +1,12 @@
 /** `/streams`: the catalogue, answered as `stream … -o json` prints it. */
 
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
-import { RoundhouseError } from '../../errors.ts'
+import { hasCode, RoundhouseError } from '../../errors.ts'
 import { parseAge, parseSize } from '../../lib/units.ts'
+import type { StreamRecord } from '../../metadata/metadata.ts'
+import type { StreamOptions } from '../../node/ports.ts'
 import { type HttpRequest, json } from './exchange.ts'
+import { failedCondition, preconditionFailed, preconditionsOf } from './preconditions.ts'
 import { integerOf } from './query.ts'
 import { bytesOfPart, type Route } from './service.ts'
 
@@ -44,25 +47,31 @@ export function streamRoutes(): readonly Route[] {
         compact_after:
           'Of the records of a key only the last stays, and others so long, such as 1m; all by default',
       },
+      headers: {
+        'If-Match': '*: 412 unless the stream exists. Streams have no ETags',
+        'If-None-Match': '*: 412 if the stream exists',
+      },
+      checksPreconditions: true,
       gives: ['application/json'],
       need: 'client',
-      async serve({ query, principal }, [part]) {
+      async serve(request, [part]) {
+        const { query } = request
         const compactAfterMs = amountOf(query, 'compact_after', parseAge, 'a duration such as 1m')
-        const stream = await principal.service.streams.create({
+        const stream = await createIf(request, {
           ...(compactAfterMs === null ? {} : { compactAfterMs }),
           name: nameOf(part!),
           partitions: integerOf(query, 'partitions', 1, 1, 1024),
           retentionMs: amountOf(query, 'retention', parseAge, 'a duration such as 36h or 7d'),
           retentionBytes: amountOf(query, 'retention_bytes', parseSize, 'a size such as 512MiB or 1GiB'),
-          ifMissing: true,
         })
-        return json({ outcome: 'applied', ...streamJson(stream) })
+        return stream === null ? preconditionFailed() : json({ outcome: 'applied', ...streamJson(stream) })
       },
     },
     {
       method: 'DELETE',
       path: '/streams/:name',
       summary: 'Deletes a stream with all its records',
+      locate: locateStream,
       gives: ['application/json'],
       need: 'client',
       async serve({ principal }, [part]) {
@@ -73,6 +82,28 @@ export function streamRoutes(): readonly Route[] {
     },
   ]
 }
+
+/** Returns the new or existing stream, or null if a precondition is false. */
+async function createIf(
+  request: HttpRequest,
+  options: Omit<StreamOptions, 'ifMissing'>,
+): Promise<StreamRecord | null> {
+  const { streams } = request.principal.service
+  const conditions = preconditionsOf(request) ?? { match: null, noneMatch: null }
+  const allows = (exists: boolean) => failedCondition(conditions, { exists }) === null
+  try {
+    // The metadata shard decides atomically whether the name is taken.
+    if (allows(false)) return await streams.create({ ...options, ifMissing: allows(true) })
+    // A PUT does not change an existing stream.
+    return allows(true) ? (await streams.describe(options.name)).stream : null
+  } catch (error) {
+    if (hasCode(error, 'STREAM_EXISTS', 'NO_SUCH_STREAM')) return null
+    throw error
+  }
+}
+
+export const locateStream: NonNullable<Route['locate']> = ({ principal }, [part]) =>
+  principal.service.streams.find(nameOf(part!), 0)
 
 /** Throws INVALID_ARGUMENT. */
 export function nameOf(part: string): string {

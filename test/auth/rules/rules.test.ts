@@ -77,6 +77,7 @@ describe('what a command needs', () => {
     DBSIZE: 'read key:*',
     RANDOMKEY: 'read key:*',
     FLUSHALL: 'write key:*',
+    'KEY.MATCH k * 0': 'read key:k',
     'KEY.WATCH k': 'read key:k',
     'KEY.GUARD k 1': 'read key:k',
     PING: '',

@@ -1,5 +1,6 @@
 /** A server with one shard's real machine behind it, and requests by Node's own client. */
 import { request } from 'node:http'
+import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
 import type { ServerOptions } from '../../../src/wire/shared/options.ts'
@@ -51,6 +52,13 @@ export function runOn(shard: Shard, { command, args }: Call): CallResult {
   const result = shard.read('PING', [], shard.nowMs)
   if (result.kind === 'refused') throw result.error
   const done = (reply: CallResult['reply']) => ({ reply, revision: shard.entries.length, lagMs: 0 })
+  if (command === 'ATOMIC') {
+    const applied = shard.applyOperations(
+      operationsOf(args).map(each => shard.operation(each.command, ...each.args)),
+    )
+    if (applied.kind === 'refused') throw applied.error
+    return done(atomicReply(applied.replies))
+  }
   if (isWrite(command)) {
     const applied = shard.applyOperations([shard.operation(command, ...args)])
     if (applied.kind === 'refused') throw applied.error

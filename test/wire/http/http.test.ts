@@ -52,7 +52,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal(second.status, 204)
       assert.equal((await h.call('PUT', '/kv/doc', { 'if-match': first }, '3')).status, 412)
       assert.equal((await h.call('DELETE', '/kv/doc', { 'if-match': first })).status, 412)
-      assert.equal((await h.call('PUT', '/kv/doc', { 'if-match': 'W/"x"' }, '3')).status, 400)
+      assert.equal((await h.call('PUT', '/kv/doc', { 'if-match': 'W/"x"' }, '3')).status, 412)
       assert.equal((await h.call('GET', '/kv/doc')).text, '2')
       assert.equal(
         (await h.call('DELETE', '/kv/doc', { 'if-match': second.headers.etag as string })).status,

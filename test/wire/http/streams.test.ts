@@ -26,6 +26,28 @@ describe('streams by HTTP', () => {
     return answer
   }
 
+  it('honor If-Match and If-None-Match, which test whether they exist', async () => {
+    const status = async (method: string, header: string, tags: string, below = '') =>
+      (
+        await h.call(
+          method,
+          `/streams/guarded${below}`,
+          { [header]: tags },
+          method === 'POST' ? 'x' : undefined,
+        )
+      ).status
+    assert.equal(await status('PUT', 'if-match', '*'), 412)
+    assert.equal(await status('DELETE', 'if-match', '"1"'), 404)
+    assert.equal(await status('PUT', 'if-none-match', '*'), 200)
+    for (const [method, below] of [['PUT'], ['DELETE'], ['POST', '/records']] as const) {
+      assert.equal(await status(method, 'if-none-match', '*', below), 412, method)
+      assert.equal(await status(method, 'if-match', '"1"', below), 412, method)
+    }
+    assert.equal((await h.call('GET', '/streams/guarded/records')).text, '')
+    assert.equal(await status('PUT', 'if-match', '*'), 200)
+    assert.equal(await status('DELETE', 'if-match', '*'), 200)
+  })
+
   it('are made, listed, described and deleted', async () => {
     const made = await h.call('PUT', '/streams/audit?partitions=2&retention=7d&retention_bytes=1GiB')
     assert.equal(made.status, 200)

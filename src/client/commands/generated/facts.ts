@@ -10,6 +10,7 @@ export const commandFacts = {
   'ATOMIC': { access: 'write', keys: 'first' },
   'KEY.EXEC': { access: 'write', keys: 'first' },
   'KEY.GUARD': { access: 'write', keys: 'first' },
+  'KEY.MATCH': { access: 'write', keys: 'first' },
   'KEY.REVISION': { access: 'read', keys: 'first' },
   'KEY.WATCH': { access: 'write', keys: 'first' },
   'FLUSHALL': { access: 'write', keys: 'shard-by-shard' },
