@@ -3,15 +3,18 @@
  * that lost its connection names the last one in `Last-Event-ID` and goes on from there. So nothing is lost, and what came
  * after that id may come twice.
  */
+import { toUtf8 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { factsOf } from '../../net/grpc/status.ts'
-import type { HttpAnswer, HttpRequest, Outlet } from './exchange.ts'
+import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
 
 const eventLimits = {
   /** Interval of keep-alives on a silent stream: proxies end others, and a client that is gone is noticed. */
   aliveMs: 15_000,
   /** A longer cursor is sent once in `aliveMs`, not with each event. */
   shortIdChars: 256,
+  /** How long a client waits before it reconnects to a node that is unavailable. */
+  retryMs: 1_000,
 } as const
 
 export interface Event {
@@ -20,8 +23,31 @@ export interface Event {
   readonly data: unknown
 }
 
-export function wantsEvents(request: HttpRequest): boolean {
+export function wantsEvents(request: Pick<IncomingRequest, 'header'>): boolean {
   return /\btext\/event-stream\b/i.test(request.header('accept') ?? '')
+}
+
+const temporaryStatuses: ReadonlySet<number> = new Set([429, 503, 504])
+
+/**
+ * EventSource reconnects after a stream ends, but gives up for good on any status other than 200. A temporary error therefore
+ * reaches it as a stream with one `unavailable` event. That event has no ID, so the client keeps its position.
+ * `answer` comes from `failure`.
+ */
+export function keepingEventSource(
+  request: Pick<IncomingRequest, 'header' | 'method'>,
+  answer: HttpAnswer,
+): HttpAnswer {
+  if (!temporaryStatuses.has(answer.status) || request.method !== 'GET' || !wantsEvents(request))
+    return answer
+  const { error } = JSON.parse(toUtf8(answer.body!)) as { readonly error: unknown }
+  return {
+    status: 200,
+    headers: { 'content-type': 'text/event-stream', 'cache-control': 'no-store' },
+    body: Buffer.from(
+      `retry: ${eventLimits.retryMs}\nevent: unavailable\ndata: ${JSON.stringify(error)}\n\n`,
+    ),
+  }
 }
 
 /** Where the client was: `Last-Event-ID`, which a browser sends when it connects anew, else `?from=`. */

@@ -5,6 +5,7 @@ import { toLatin1 } from '../../lib/bytes.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { Session, Wire } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'
+import { keepingEventSource } from './events.ts'
 import type { HttpAnswer, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
 import { outletOf } from './outlet.ts'
@@ -87,7 +88,9 @@ export class Http1Wire implements Wire {
     const run = () => {
       void this.service.answer(exchange).then(answer => exchange.respond(answer))
     }
-    memory.admit(this.messageTimeoutMs, run, error => exchange.respond(failure(error)))
+    memory.admit(this.messageTimeoutMs, run, error =>
+      exchange.respond(keepingEventSource(exchange, failure(error))),
+    )
   }
 }
 

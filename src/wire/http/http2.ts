@@ -9,6 +9,7 @@ import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
 import { Abandonment } from './abandonment.ts'
+import { keepingEventSource } from './events.ts'
 import type { HttpAnswer, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
 import { outletOf } from './outlet.ts'
@@ -39,7 +40,9 @@ export class Http2Requests implements RequestService {
         exchange.respond(answer)
       })
     }
-    memory.admit(this.messageTimeoutMs, run, error => exchange.respond(failure(error)))
+    memory.admit(this.messageTimeoutMs, run, error =>
+      exchange.respond(keepingEventSource(exchange, failure(error))),
+    )
     return exchange
   }
 

@@ -4,6 +4,7 @@ import { isError } from '../../errors.ts'
 import { isExpected } from '../../net/grpc/status.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, refusalOf } from './browsers.ts'
+import { keepingEventSource } from './events.ts'
 import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
 import { failure, refusal } from './failure.ts'
 import {
@@ -74,7 +75,7 @@ export class HttpService {
   /** Never rejects. */
   async answer(request: IncomingRequest): Promise<HttpAnswer> {
     const { status, headers, follow, ...rest } = await this.find(request).catch((error: unknown) =>
-      this.refuse(error, request),
+      keepingEventSource(request, this.refuse(error, request)),
     )
     const answer = { ...rest, status, headers: { ...always, ...headers } }
     if (follow === undefined || request.method === 'HEAD') return answer

@@ -15,6 +15,7 @@ import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import { statusAlone } from '../grpc/answer.ts'
 import { isGrpc } from '../grpc/calls.ts'
+import { keepingEventSource } from '../http/events.ts'
 import { text } from '../http/exchange.ts'
 import { failure } from '../http/failure.ts'
 import { Http1Wire } from '../http/http1.ts'
@@ -74,10 +75,11 @@ const noCredentials: Credentials = {
 }
 
 const answers: Answering = {
-  async answer({ path }) {
+  async answer(request) {
+    const { path } = request
     if (path === '/livez') return text('ok\n')
     if (path === '/readyz') return text('[-] opened failed: it is opening its data\nnot ready\n', 503)
-    return failure(notReady())
+    return keepingEventSource(request, failure(notReady()))
   },
 }
 

@@ -48,6 +48,22 @@ describe('streams by HTTP', () => {
     assert.equal(await status('DELETE', 'if-match', '*'), 200)
   })
 
+  it('make EventSource reconnect while the node stops or has no leader, but not after a final error', async t => {
+    const accept = { accept: 'text/event-stream' }
+    assert.equal((await h.call('GET', '/streams/none/records', accept)).status, 404)
+    for (const error of [
+      new RoundhouseError('SHUTTING_DOWN', {}),
+      new RoundhouseError('NO_LEADER', { shard: 1 }),
+    ]) {
+      const find = t.mock.method(h.service.streams, 'find', () => Promise.reject(error))
+      const { status, text } = await h.call('GET', '/streams/none/records', accept)
+      assert.equal(status, 200)
+      assert.match(text, new RegExp(`^retry: 1000\\nevent: unavailable\\ndata: .*${error.code}.*\\n\\n$`))
+      assert.equal((await h.call('GET', '/streams/none/records')).status, 503)
+      find.mock.restore()
+    }
+  })
+
   it('are made, listed, described and deleted', async () => {
     const made = await h.call('PUT', '/streams/audit?partitions=2&retention=7d&retention_bytes=1GiB')
     assert.equal(made.status, 200)

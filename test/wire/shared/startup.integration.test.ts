@@ -32,6 +32,11 @@ describe('the port of a node that opens its data', () => {
     const answer = await fetch(`${address}/kv/a`)
     assert.equal(answer.status, 503)
     assert.match(await answer.text(), /"code":"NOT_READY"/)
+    for (const path of ['/watch?prefix=', '/streams/s/records', '/page/events']) {
+      const events = await fetch(address + path, { headers: { accept: 'text/event-stream' } })
+      assert.deepEqual([events.status, events.headers.get('content-type')], [200, 'text/event-stream'])
+      assert.match(await events.text(), /^retry: 1000\nevent: unavailable\ndata: .*"NOT_READY".*\n\n$/)
+    }
     const client = new ClusterNodeClient(`127.0.0.1:${port}`, credentials.createInsecure())
     const code = await new Promise(resolve =>
       client.runCommand(CommandRequest.fromPartial({ command: 'PING' }), error => resolve(error?.code)),
