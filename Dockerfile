@@ -15,8 +15,6 @@ RUN npm run build && npm prune --omit=dev --ignore-scripts --no-audit --no-fund
 
 FROM ${NODE_IMAGE}
 ENV NODE_ENV=production HOST=0.0.0.0 PORT=8080 DATA_DIR=/data
-# The default address for the CLI, so that `docker exec CONTAINER roundhouse status` works.
-ENV ROUNDHOUSE_NODE=127.0.0.1:8080
 WORKDIR /app
 COPY --from=build /app/package.json ./
 COPY --from=build /app/node_modules ./node_modules
