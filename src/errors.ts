@@ -179,6 +179,11 @@ const definitions = {
     'exhausted',
     f => `OVERLOADED ${f.what}: the limit is ${f.max}; slow down and try again`,
   ),
+  SLOW_SUBSCRIBER: define<{ max: number }>(
+    'exhausted',
+    f =>
+      `the subscription ended with more than ${f.max} bytes of unread messages; read faster, or use a stream`,
+  ),
   DISK_FULL: define<{ shard: number }>(
     'exhausted',
     f => `DISK_FULL a quorum of shard ${f.shard} is nearly full: user writes wait until space is freed`,

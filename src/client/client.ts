@@ -42,6 +42,8 @@ import { Geo } from './geo/geo.ts'
 import { acquire, type LockOptions, lockRequest, tryAcquire } from './locks/acquire.ts'
 import { Election } from './locks/election.ts'
 import type { Lock } from './locks/lock.ts'
+import { executeCommand } from './pubsub/execute.ts'
+import { PubSubMethods } from './pubsub/methods.ts'
 import { type ConsumeOptions, Consumer } from './streams/consumer.ts'
 import { Partitions } from './streams/partitions.ts'
 import { type Produced, Producer } from './streams/producer.ts'
@@ -200,13 +202,14 @@ export function clientOf<Data>(engine: Engine, settings: ViewSettings<Data>): Cl
   return new Client(engine, { partitions, producer: new Producer(engine, partitions) }, settings)
 }
 
-class Base<Data> {
-  private readonly engine: Engine
+class Base<Data> extends PubSubMethods<Data> {
+  protected readonly engine: Engine
   private readonly log: Log
-  private readonly settings: ViewSettings<Data>
+  protected readonly settings: ViewSettings<Data>
 
   /** `connect` makes the first, views make the others. */
   constructor(engine: Engine, log: Log, settings: ViewSettings<Data>) {
+    super()
     this.engine = engine
     this.log = log
     this.settings = settings
@@ -463,7 +466,7 @@ class Base<Data> {
   ): Promise<EngineReply> {
     const { isStale, timeoutMs, signal } = this.settings
     const bytes = args.map((arg, place) => argumentBytes(arg, command, place))
-    return this.engine.execute({
+    return executeCommand(this.engine, {
       command,
       args: bytes,
       access,

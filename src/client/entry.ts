@@ -57,6 +57,14 @@ export type { Committable } from './groups/commit.ts'
 export type { LockOptions } from './locks/acquire.ts'
 export type { Election, ElectionCallOptions } from './locks/election.ts'
 export type { Lock } from './locks/lock.ts'
+export type {
+  MultiPopOptions,
+  PopOptions,
+  PoppedElement,
+  PoppedMember,
+  SubscribeOptions,
+} from './pubsub/methods.ts'
+export type { ChannelMessage, Subscription } from './pubsub/subscription.ts'
 export type { ConsumeOptions, Consumer, Positions } from './streams/consumer.ts'
 export type { Produced } from './streams/producer.ts'
 export type { HeadersInput, NewRecord, RecordOptions, StreamRecord } from './streams/record.ts'

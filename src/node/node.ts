@@ -458,6 +458,7 @@ export class Node implements Service, PeerService {
       stream_batches: this.streams.counters.batches,
       stream_records: this.streams.counters.records,
       stream_reads: this.streams.counters.reads,
+      blocked_pops: this.pops.size,
       stream_waiting: this.streams.waiting,
       watches: this.watches.size + this.movements.size,
       snapshots_sent: this.host.snapshotter.counters.sent,

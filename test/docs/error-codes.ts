@@ -67,6 +67,7 @@ const descriptions: Record<ErrorCode, string> = {
   SESSION_STALE: 'The sequence number is below the `acked_below` of the session.',
   SETTINGS_DIFFER: 'The cluster-wide settings of the node differ from those of the cluster.',
   SHUTTING_DOWN: 'The node is shutting down.',
+  SLOW_SUBSCRIBER: 'The subscriber fell too far behind and its subscription was ended.',
   STALE_GENERATION: 'The consumer used an outdated generation of its group.',
   STORAGE_FAILED: 'The storage of the node failed. The other replicas decide the outcome of the write.',
   STORE_MISMATCH: 'The node ID is registered with a different data directory. Use `roundhouse replace`.',

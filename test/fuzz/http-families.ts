@@ -31,6 +31,7 @@ const paths = [
     '/streams//records',
     '/streams/%ff/records',
     '/watch',
+    '/subscribe',
     '/status',
     '/readyz',
     '//',

@@ -16,6 +16,7 @@ import { type AskFacts, ask, unary } from '../../client/core/pending-call.ts'
 import { ProcessSessions } from '../../client/core/shared-session.ts'
 import { authorizationOf, type Security, securityWith } from '../../client/core/tls.ts'
 import type { Stub, UnaryMethod } from '../../client/core/wire.ts'
+import { executeCommand } from '../../client/pubsub/execute.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { formatDuration, parseDuration } from '../../lib/units.ts'
 import type { Certificates } from '../../net/tls/certificates.ts'
@@ -169,7 +170,11 @@ export class Nodes {
     const bytes = args.map(each => Buffer.from(each as string))
     const call = { command: name, args: bytes, access, keys: keysAmong(bytes, keys), timeoutMs, signal }
     return this.withShellErrors(async () => {
-      const { response, address } = await engine.execute({ ...call, isStale: false, isOrdered: false })
+      const { response, address } = await executeCommand(engine, {
+        ...call,
+        isStale: false,
+        isOrdered: false,
+      })
       this.address = address
       return response
     })

@@ -31,6 +31,8 @@ const loaders: Readonly<Record<string, Loader>> = {
   run: async () => [(await import('../keys/run.ts')).runVerb],
   geo: async () => (await import('../geo/geo.ts')).geoVerbs,
   watch: async () => [(await import('../watch/watch.ts')).watchVerb],
+  publish: async () => [(await import('../pubsub/pubsub.ts')).publishVerb],
+  subscribe: async () => [(await import('../pubsub/pubsub.ts')).subscribeVerb],
   stream: async () => [
     ...(await import('../streams/streams.ts')).streamVerbs,
     (await import('../groups/groups.ts')).groupsVerb,

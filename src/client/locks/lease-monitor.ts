@@ -55,7 +55,7 @@ export class LeaseMonitor {
 
   /** Pauses after an error that a failover or a retry can fix, and throws any other error. */
   async recover(error: unknown): Promise<void> {
-    const isBusy = error instanceof CallError && ['OVERLOADED', 'QUEUE_FULL'].includes(error.code)
+    const isBusy = error instanceof CallError && error.code === 'QUEUE_FULL'
     if (!isBusy && !isTransient(error)) throw error
     await this.wait(retryMs)
   }

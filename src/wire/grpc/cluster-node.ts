@@ -4,6 +4,7 @@
  */
 
 import { setMaxListeners } from 'node:events'
+import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import { type Caller, requireIdentity, requireNode } from '../../auth/caller.ts'
 import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -130,9 +131,12 @@ export class ClusterNodeHandlers {
         })
       })
     }
-    memory.admit(this.timeoutMs(arrival.deadlineMs), run, refusal =>
-      fail(answer, memory, refusal, onUnexpected),
-    )
+    // A waiting pop reserves no room for its response, or a few of them would block the push that they wait for.
+    if (isBlockingPop(message.command.toUpperCase())) run()
+    else
+      memory.admit(this.timeoutMs(arrival.deadlineMs), run, refusal =>
+        fail(answer, memory, refusal, onUnexpected),
+      )
   }
 
   private atomic(grpcCall: Unary<AtomicRequest>, callback: Respond): void {

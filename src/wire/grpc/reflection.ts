@@ -14,6 +14,7 @@ const services = [
   'log.v1.Log',
   'roundhouse.v1.ClusterNode',
   'roundhouse.v1.Log',
+  'roundhouse.v1.PubSub',
   'roundhouse.v1.Shards',
   'roundhouse.v1.Streams',
   'roundhouse.v1.Watch',

@@ -1,6 +1,6 @@
 /**
- * gRPC, for clients and peers: clusterpb.ClusterNode, log.v1.Log, roundhouse.v1.Shards, Streams, Watch, Admin and Peer, health,
- * reflection.
+ * gRPC, for clients and peers: clusterpb.ClusterNode, log.v1.Log, roundhouse.v1.Shards, Streams, Watch, PubSub, Admin and Peer,
+ * health, reflection.
  */
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
@@ -16,6 +16,7 @@ import { ClusterNodeHandlers, clusterNodeMethods } from './cluster-node.ts'
 import { Health } from './health.ts'
 import { LogHandlers, logMethods } from './log.ts'
 import { PeerCalls } from './peer-calls.ts'
+import { PubSubHandlers, pubsubMethods } from './pubsub.ts'
 import { addReflection } from './reflection.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
 import { WatchHandlers, watchMethods } from './watch.ts'
@@ -37,6 +38,7 @@ export class GrpcService implements RequestService {
     const clusterNode = new ClusterNodeHandlers(options)
     const log = new LogHandlers(options)
     const watches = new WatchHandlers(options)
+    const pubsub = new PubSubHandlers(options)
     this.peers = new PeerHandlers({
       statusOf: error => {
         if (!isExpected(error)) onUnexpected(error)
@@ -52,13 +54,14 @@ export class GrpcService implements RequestService {
     this.calls.addService(logMethods, log.handlers())
     this.calls.addService(streamsMethods, streamsHandlers(options))
     this.calls.addService(watchMethods, watches.handlers())
+    this.calls.addService(pubsubMethods, pubsub.handlers())
     this.calls.addService(peerMethods, {
       ...this.peers.handlers(),
       calls: stream => new PeerCalls(stream, options).serve(),
     })
     this.health.addTo(this.calls)
     addReflection(this.calls)
-    this.streaming = [clusterNode, log, watches, this.health]
+    this.streaming = [clusterNode, log, watches, pubsub, this.health]
   }
 
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {

@@ -17,6 +17,7 @@ import { proglogRoutes } from './proglog.ts'
 import { runner } from './run.ts'
 import { HttpService, type Route } from './service.ts'
 import { streamRoutes } from './streams.ts'
+import { subscribeRoute } from './subscribe.ts'
 import { watchRoute } from './watch.ts'
 
 /** The members' names are asked for no more often: it takes a look at all shards. */
@@ -39,6 +40,7 @@ export function httpRoutes(
     produceRoute(options),
     consumeRoute(options),
     watchRoute(options),
+    subscribeRoute(options),
     ...clusterRoutes(),
     adminDataRoute(monitored),
     ...checkRoutes(options.node),

@@ -28,8 +28,8 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
     need: 'client',
     async serve(request) {
       const watch = await request.principal.service.watches.open(optionsOf(request))
-      // Also where nobody is there any more to follow it.
-      if (request.signal.aborted) watch.close()
+      // The event stream never runs for a client that has gone, or for HEAD, whose response has no body.
+      if (request.signal.aborted || request.method === 'HEAD') watch.close()
       request.signal.addEventListener('abort', () => watch.close(), { once: true })
       const run = async (events: EventWriter) => {
         try {

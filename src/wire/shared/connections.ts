@@ -134,6 +134,15 @@ export class CallMemory {
     this.add(callBytes)
   }
 
+  /** Logs and counts a subscription that was ended. Its connection stays open, because it may carry other calls. */
+  noteSlowSubscriber(bytesMax: number): void {
+    this.connections.slowSubscribers++
+    this.connection?.reportDenied(
+      'subscribe',
+      `a slow subscriber had more than ${bytesMax} bytes of unread messages`,
+    )
+  }
+
   /** Of one more call on the same connection. */
   sibling(): CallMemory {
     return new CallMemory(this.connections, this.connection)

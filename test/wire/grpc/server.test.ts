@@ -145,6 +145,7 @@ describe('the gRPC server', () => {
       'roundhouse.v1.Admin',
       'roundhouse.v1.ClusterNode',
       'roundhouse.v1.Log',
+      'roundhouse.v1.PubSub',
       'roundhouse.v1.Shards',
       'roundhouse.v1.Streams',
       'roundhouse.v1.Watch',

@@ -223,6 +223,7 @@ export const families: readonly Family[] = [
   counter('stream_records_total', 'Records appended to streams.', 'stream_records'),
   counter('stream_reads_total', 'Reads of streams.', 'stream_reads'),
   gauge('stream_followers', 'Readers that wait at the end of a partition.', 'stream_waiting'),
+  gauge('blocked_pops', 'Blocking pops that wait for an element.', 'blocked_pops'),
   gauge('watches', 'Open watches.', 'watches'),
 
   ofCluster('nodes', 'Nodes by state.', ({ status }) => {
