@@ -22,6 +22,8 @@ export interface ClusterOptions {
   readonly env?: Readonly<Record<string, string>>
   /** What Node itself is told, for all nodes. */
   readonly runtime?: readonly string[]
+  /** The `main.js` that nodes start with. Absent: the program under test. */
+  readonly program?: string
 }
 
 type SharedTest = (cluster: Cluster, t: TestContext) => Promise<void>
@@ -49,6 +51,7 @@ export class Cluster {
   private readonly portFlags: readonly string[]
   private readonly env: Readonly<Record<string, string>>
   private readonly runtime: readonly string[]
+  private readonly program: string | undefined
 
   private constructor(options: ClusterOptions) {
     const { nodes = 3, shardCount = 16, flags = fastFlags, env = {}, runtime = shortLife } = options
@@ -57,6 +60,7 @@ export class Cluster {
     this.flags = ['--shard-count', String(shardCount), '--log-level', 'info', ...flags]
     this.env = env
     this.runtime = runtime
+    this.program = options.program
   }
 
   /** A cluster that is there when `test` begins and gone when it ends, however it ends. */
@@ -107,6 +111,7 @@ export class Cluster {
     const node = new NodeProcess(id, await freePort(), join(this.directory, id), flags)
     node.env = this.env
     node.runtime = this.runtime
+    node.program = this.program
     this.nodes.push(node)
     return node
   }

@@ -31,6 +31,8 @@ export class NodeProcess {
   env: Readonly<Record<string, string>> = {}
   /** What Node itself is told, for every start. */
   runtime: readonly string[] = []
+  /** The `main.js` to start. Absent: the program under test. */
+  program: string | undefined
   /** The process of the last start. */
   private child: OwnProcess | null = null
   private isFrozen = false
@@ -79,7 +81,7 @@ export class NodeProcess {
     this.isFrozen = false
     this.child = new OwnProcess({
       name: this.id,
-      command: [process.execPath, ...this.runtime, programPath(), ...args],
+      command: [process.execPath, ...this.runtime, this.program ?? programPath(), ...args],
       env: { PATH: process.env.PATH ?? '', ...smallFiles, ...this.env },
       isSupervised: true,
       sharesProcessGroup: true,
