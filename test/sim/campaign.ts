@@ -160,6 +160,8 @@ async function run(
     if (isNew) machine.release = nextRelease
     if (i === olderIndex) trouble.makeOlder(machine, isVersion ? null : swarm.newCommand)
   }
+  // A cluster that breaks an invariant while it forms may never finish forming.
+  world.isOver = () => cluster.invariants!.violations.length > 0
   if (!(await cluster.boot(swarm.nodes, beforeStart))) {
     violations.push(
       `${swarm.nodes} nodes did not form a cluster in time: ${JSON.stringify(cluster.describe())}`,

@@ -35,6 +35,8 @@ export class Invariants extends Books {
   readonly journal: JournalRules
   readonly bounds: Bounds
   private readonly answers: Answers
+  /** The node and group of every replica ID that has appeared in a configuration. */
+  private readonly owners = new Map<number, string>()
   /** Whether no process runs on a node that is still a member. */
   private readonly isDown: (node: string) => boolean
   /** Whether something was done to a node's disk that no replica of it need survive. */
@@ -345,6 +347,12 @@ export class Invariants extends Books {
           `${node}: group ${group.id} has two configurations at ${index}: ${text} and ${known.text}`,
         )
       return
+    }
+    for (const member of members) {
+      const owner = `${member.node} in group ${group.id}`
+      const first = this.owners.get(member.replica) ?? owner
+      if (first !== owner) this.violated(`replica ID ${member.replica} was given to ${first} and to ${owner}`)
+      this.owners.set(member.replica, first)
     }
     const { voters, votersOutgoing } = confState
     const sets = {
