@@ -1,6 +1,6 @@
 /**
- * The client as people hold it: typed methods from the table, `run` for any command, pipelines, scans. A `Client` is a
- * cheap view of one engine; `with`, `stale` and `buffers` make further views of the same one, with other settings.
+ * The public client: typed methods, `run` for any command, pipelines and scans. A `Client` is a cheap view of one
+ * engine. `with`, `stale` and `buffers` create further views of the same engine with other settings.
  */
 
 import { keysAmong, type ResultKind } from '../api/command-facts.ts'
@@ -52,54 +52,61 @@ import { Streams } from './streams/streams.ts'
 import { placeOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch/watch.ts'
 
 export interface CallOptions {
-  /** How long a call may take once it is on its way, ms, from 1 to 300,000, or such as `5s`. */
+  /** How long a call may take after it leaves the queue: 1 to 300,000 ms, or a string such as `5s`. */
   readonly timeout?: Duration | undefined
-  /** Ends calls early; a write that was sent by then has an unknown outcome. */
+  /** Aborts calls. A write that was already sent has an unknown outcome. */
   readonly signal?: AbortSignal | undefined
-  /** stale: from any replica, without asking its leader; see `execute` for how old the answer may be. */
+  /** `stale` reads from any replica without contacting the leader. `execute` reports how old the result may be. */
   readonly read?: 'linearizable' | 'stale' | undefined
 }
 
 export interface ConnectOptions extends CallOptions {
-  /** Nodes to begin with, any of the cluster: host:port. By default those of `npm start` on this machine. */
+  /** The `host:port` of any nodes of the cluster. The default is the nodes of `npm start` on this machine. */
   readonly addresses?: Address | readonly Address[] | undefined
-  /** One node, instead of `addresses`. */
+  /** A single node, as an alternative to `addresses`. */
   readonly host?: string | undefined
   readonly port?: number | string | undefined
-  /** true: TLS with the authorities that Node.js brings. */
+  /** `true` enables TLS with the certificate authorities that Node.js trusts. */
   readonly tls?: TlsOptions | boolean | undefined
-  /** For clusters with users; ROUNDHOUSE_USER and ROUNDHOUSE_PASSWORD by default. */
+  /** For clusters with users. The defaults are ROUNDHOUSE_USER and ROUNDHOUSE_PASSWORD. */
   readonly user?: string | undefined
   readonly password?: string | undefined
   /** Identifies this program to the nodes. */
   readonly userAgent?: string | undefined
   readonly retry?:
     | {
-        /** How often a call is tried; 1: never again. By default until its time is up. */
+        /**
+         * The maximum number of attempts per call; 1 disables retries. By default a call is retried until its timeout.
+         */
         readonly attempts?: number | undefined
-        /** When a node that does not answer is given up and another one asked, ms. 2,000 by default. */
+        /** How long to wait for a node before trying another one, in ms. The default is 2,000. */
         readonly attemptTimeout?: Duration | undefined
-        /** Between two attempts, ms: from minPause, doubled each time, to maxPause. 10 and 200 by default. */
+        /**
+         * The pause between attempts starts at `minPause` and doubles up to `maxPause`. The defaults are 10 and 200 ms.
+         */
         readonly minPause?: Duration | undefined
         readonly maxPause?: Duration | undefined
       }
     | undefined
-  /** Calls in flight at a time; others wait in the client. 1,024 by default. */
+  /** The maximum number of calls in flight; others wait in the client. The default is 1,024. */
   readonly maxInFlight?: number | undefined
-  /** Calls that may wait; one more is refused with QUEUE_FULL. By default as many as `maxBytes` lets. */
+  /** The maximum number of waiting calls; more are rejected with QUEUE_FULL. By default only `maxBytes` limits them. */
   readonly maxQueued?: number | undefined
-  /** Bytes of arguments of all these calls, or such as `64MiB`, which is the default. */
+  /** The maximum size of the arguments of all calls, in bytes or as a string. The default is `64MiB`. */
   readonly maxBytes?: number | string | undefined
 }
 
-/** What `execute` answers: the reply and its circumstances. */
+/** The result of `execute`: the value and where it came from. */
 export interface Reply<Data> {
   readonly value: Value<Data>
-  /** Raft index, in the key's shard, of the write, or the applied index that the read saw; 0 where no shard was asked. */
+  /**
+   * The position in the shard's history at which the command ran, or 0 if no shard was involved. For a read, it can be
+   * later than the key's last change, which `getrev` returns. `compareAndSet` accepts both.
+   */
   readonly revision: number
-  /** Of a stale read: how old its state may be, ms. */
+  /** For a stale read, the maximum age of the data in ms. */
   readonly lagMs: number
-  /** host:port of the node that answered. */
+  /** The `host:port` of the node that responded. */
   readonly node: string
 }
 
@@ -117,7 +124,7 @@ export type CommandMethods<Data> = {
 }
 
 const timeoutMsDefault = 5_000
-/** The shards forget sessions; a write is not tried for longer than this. */
+/** Shards expire sessions, so a write must not be retried for longer than this. */
 const timeoutMsMax = 300_000
 
 const callOptions = {
@@ -139,14 +146,14 @@ const retryOptions = {
 const produceOptions = { partition: integer(0, 0xffff_ffff), ...recordOptions }
 const scanOptions = { match: any<Input>(), count: any<Input>() }
 
-/** What all views of one engine have of its streams. */
+/** The stream state that all views of one engine share. */
 interface Log {
   readonly partitions: Partitions
   readonly producer: Producer
 }
 
 export interface ProduceOptions extends RecordOptions {
-  /** Where to; else by key, else batch by batch in turn. */
+  /** The target partition. By default the record's key selects it, and batches without keys rotate. */
   readonly partition?: number | undefined
 }
 
@@ -158,8 +165,8 @@ interface ViewSettings<Data> {
 }
 
 /**
- * Connects to a cluster: resolves when one of the nodes has answered. Rejects with CallError UNREACHABLE when none did
- * within the timeout, and with a TypeError for options that can't be.
+ * Connects to a cluster and resolves when one node has responded. Rejects with CallError UNREACHABLE if none responds
+ * within the timeout, and with TypeError for invalid options.
  */
 export async function connect(target: Address | readonly Address[] | ConnectOptions = {}): Promise<Client> {
   const isAddress = typeof target === 'string' || Array.isArray(target)
@@ -167,7 +174,7 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
   const { host, port, tls, userAgent, maxInFlight, maxQueued, maxBytes } = options
   const one = port === undefined ? host : ({ host: host ?? '127.0.0.1', port } satisfies HostAndPort)
   if (one !== undefined && options.addresses !== undefined)
-    throw new TypeError('connect: addresses and a host or a port are given: one of them is accepted')
+    throw new TypeError('connect: specify either addresses, or a host and a port')
   const retry = optionsOf(options.retry, retryOptions, 'connect: retry')
   const { retry: defaults, ...limits } = engineDefaults
   const settings = withOptions(
@@ -193,7 +200,7 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
     await engine.destroy()
     throw error
   }
-  // The signal was for connecting: a client that is aborted for good is a closed one.
+  // The signal applies only to connecting. To abort a client permanently, close it.
   return clientOf(engine, { ...settings, signal: null })
 }
 
@@ -207,7 +214,7 @@ class Base<Data> extends PubSubMethods<Data> {
   private readonly log: Log
   protected readonly settings: ViewSettings<Data>
 
-  /** `connect` makes the first, views make the others. */
+  /** Use `connect` to create a client. */
   constructor(engine: Engine, log: Log, settings: ViewSettings<Data>) {
     super()
     this.engine = engine
@@ -215,29 +222,29 @@ class Base<Data> extends PubSubMethods<Data> {
     this.settings = settings
   }
 
-  /** Reads from any replica: fast and local, and perhaps a little old. */
+  /** A view that reads from any replica. Its reads are faster, but may return old data. */
   get stale(): Client<Data> {
     return this.with({ read: 'stale' })
   }
 
-  /** Values as Buffers instead of strings. */
+  /** A view that returns values as Buffers instead of strings. */
   get buffers(): Client<Buffer> {
     return new Client(this.engine, this.log, { ...this.settings, decode: decodeBytes })
   }
 
-  /** The same client with other options for its calls: `client.with({ timeout: 500, signal }).get('k')`. */
+  /** A view with other call options: `client.with({ timeout: 500, signal }).get('k')`. */
   with(options: CallOptions): Client<Data> {
     return new Client(this.engine, this.log, withOptions(this.settings, options))
   }
 
-  /** Any command by its name, with what the cluster answers: for those without a method. */
+  /** Runs any command by name and returns its reply untyped. */
   async run(command: string, ...args: readonly Input[]): Promise<Value<Data>> {
     const name = command.toUpperCase()
     const { response } = await this.send(name, factsOf(name), args, false)
     return readValue(response, this.settings.decode)
   }
 
-  /** Like `run`, with the circumstances of the reply. */
+  /** Like `run`, but also returns the revision, the lag and the node. */
   async execute(command: string, ...args: readonly Input[]): Promise<Reply<Data>> {
     const name = command.toUpperCase()
     const { response, address } = await this.send(name, factsOf(name), args, false)
@@ -269,7 +276,7 @@ class Base<Data> extends PubSubMethods<Data> {
     return new Pipeline((spec, args) => this.invoke(spec, args, true))
   }
 
-  /** Keys of all shards. One that is there all the while comes exactly once. */
+  /** Iterates over the keys of all shards. A key that exists during the whole scan is returned exactly once. */
   async *scan(
     options: ScanOptions & AnyCase<{ readonly type?: string | undefined }> = {},
   ): AsyncGenerator<Data, void, void> {
@@ -277,7 +284,7 @@ class Base<Data> extends PubSubMethods<Data> {
       for (const item of page) yield item as Data
   }
 
-  /** Fields of a hash and their values. */
+  /** Iterates over the fields and values of a hash. */
   async *hscan(
     key: Input,
     options: ScanOptions = {},
@@ -286,12 +293,12 @@ class Base<Data> extends PubSubMethods<Data> {
       for (const item of page) yield item as [Data, Data]
   }
 
-  /** Members of a set. */
+  /** Iterates over the members of a set. */
   async *sscan(key: Input, options: ScanOptions = {}): AsyncGenerator<Data, void, void> {
     for await (const page of this.pages('SSCAN', [key], options)) for (const item of page) yield item as Data
   }
 
-  /** Members of a sorted set and their scores, in the order of the members. */
+  /** Iterates over the members and scores of a sorted set, ordered by member. */
   async *zscan(
     key: Input,
     options: ScanOptions = {},
@@ -305,13 +312,14 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * Changes of a key, or of all keys with a prefix, as they are committed, in the order of each shard: `for await (const
-   * change of client.watch({ prefix: 'user:' }))`. It goes on through failures of nodes; see watch.ts for how it ends.
+   * Yields the committed changes of a key, or of all keys with a prefix, in order for each shard: `for await (const
+   * change of client.watch({ prefix: 'user:' }))`. The watch survives node failures. It throws CompactedError if it
+   * falls too far behind.
    */
   watch(target: WatchTarget & WatchOptions): Watcher<Data> {
     const { key, prefix, from, values = true, signal } = optionsOf(target, watchOptions, 'watch')
     if ((key === undefined) === (prefix === undefined))
-      throw new TypeError('watch: a key or a prefix is accepted')
+      throw new TypeError('watch: specify either a key or a prefix')
     const given = argumentBytes((key ?? prefix)!, 'WATCH', 0)
     const { timeoutMs, decode } = this.settings
     return new Watcher({
@@ -326,7 +334,7 @@ class Base<Data> extends PubSubMethods<Data> {
     })
   }
 
-  /** Things with a position: saved, and found by area and distance. */
+  /** Saves geo objects and finds them by area and distance. */
   get geo(): Geo<Data> {
     return new Geo(
       (command, ...args) => this.run(command, ...args),
@@ -345,16 +353,16 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
-  /** The catalogue: streams are made, listed, described, changed, truncated and deleted. */
+  /** Creates, lists, describes, changes, truncates and deletes streams. */
   get streams(): Streams {
     const { timeoutMs, signal } = this.settings
     return new Streams(this.engine, this.log.partitions, { timeoutMs, signal })
   }
 
   /**
-   * Appends a record, or many. Resolves with where they are when they are on the disks of a majority. Calls that are made without
-   * waiting for one another make batches by themselves, and those of one partition keep their order, whatever happens. The
-   * records of one call for one partition are appended together or not at all.
+   * Appends one or more records, and resolves with their positions when a majority of replicas has them on disk.
+   * Concurrent calls are batched automatically, and the calls for one partition keep their order even across failures.
+   * The records of one call for one partition are appended atomically.
    */
   produce(stream: string, record: Input | NewRecord, options?: ProduceOptions): Promise<Produced>
   produce(
@@ -379,8 +387,8 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * The records of a stream, and with `follow` those to come: `for await (const record of client.consume('orders'))`. It goes on
-   * through failures of nodes, and reads on when its consumer does; see consumer.ts for how it ends.
+   * Yields the records of a stream, and with `follow` also new ones: `for await (const record of
+   * client.consume('orders'))`. It survives node failures, and reads only as fast as the caller iterates.
    */
   consume(stream: string, options: ConsumeOptions = {}): Consumer<Data> {
     const { timeoutMs, decode } = this.settings
@@ -391,8 +399,8 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * Commands and appends whose keys have one hash tag, as one entry: all are applied, or none (a condition that is not met, such
-   * as NX of SET, keeps all out).
+   * Applies commands and appends whose keys share a hash tag as one entry: all are applied, or none. An unmet
+   * condition, such as NX of SET, prevents all of them.
    */
   atomic(operations: readonly (AtomicCommand | AtomicAppend)[]): Promise<AtomicResult<Data>> {
     const { timeoutMs, signal, decode } = this.settings
@@ -417,12 +425,12 @@ class Base<Data> extends PubSubMethods<Data> {
     )
   }
 
-  /** Takes no more calls; resolves when those under way are settled. All views close together. */
+  /** Rejects new calls and resolves when the pending ones have settled. It closes all views. */
   close(): Promise<void> {
     return this.engine.close()
   }
 
-  /** Closes without waiting: calls under way reject with CLOSED, sent writes with the outcome unknown. */
+  /** Closes immediately. Pending calls reject with CLOSED, and writes that were sent have an unknown outcome. */
   destroy(): Promise<void> {
     return this.engine.destroy()
   }
@@ -431,7 +439,7 @@ class Base<Data> extends PubSubMethods<Data> {
     return this.close()
   }
 
-  /** What the methods of the table do. */
+  /** Implements the typed methods. */
   protected async invoke(
     spec: AnyMethodSpec,
     args: readonly unknown[],
@@ -479,7 +487,7 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 }
 
-/** The methods of the table stand on the prototype: a view costs one small object. */
+/** The typed methods are defined on the prototype, so a view costs only one small object. */
 export interface Client<Data = string> extends CommandMethods<Data> {}
 // biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the loop below defines what the interface declares
 export class Client<Data = string> extends Base<Data> {}

@@ -1,4 +1,4 @@
-/** What `import { … } from 'roundhouse'` gives. */
+/** The public exports of the `roundhouse` package. */
 
 export type { WatchCursor } from '../api/watch-cursor.ts'
 export {

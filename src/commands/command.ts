@@ -7,24 +7,24 @@ import type { RedisFacts } from './redis/facts.ts'
 import type { Rights } from './rights.ts'
 
 /**
- * A command is data plus functions. Help, CLI and every wire know a command from this description alone; a new command
- * is one definition in the file of its data type.
+ * A command is metadata plus functions. The help, the CLI, the client and every protocol know a command only through
+ * this definition. After adding or changing one, run `npm run generate` and `npm run docs`.
  */
 export interface Command {
-  /** Upper case. */
+  /** In uppercase. */
   readonly name: string
-  /** One line for help. */
+  /** One sentence without a period, for the help, the docs and the client's method. */
   readonly summary: string
-  /** Arguments as people write them: `key value [EX seconds | …] [NX | XX]`. */
+  /** The arguments in the notation of the Redis documentation: `key value [EX seconds | …] [NX | XX]`. */
   readonly usage: string
-  /** Number of arguments, the key among them. */
+  /** The number of arguments, including the key. */
   readonly arity: { readonly min: number; readonly max: number }
   /**
-   * Which arguments are keys, and so where the command runs. Several keys must be in one slot, unless `gather` says how to
-   * put shards' replies together, or `across` how else.
+   * Which arguments are keys. Several keys must be in one slot, unless `gather` or `across` defines how the command
+   * runs on several shards.
    */
   readonly keys: KeyPlaces
-  /** stored: the key that the result goes to, as an option names it. */
+  /** For `keys: 'stored'`: returns the destination key, if an option names one. */
   readonly destination?: (args: readonly Bytes[]) => Bytes | undefined
   readonly access: 'read' | 'write'
   /** The rights that a caller needs. If absent, `auth/rules/needs.ts` derives them from `access`, `keys` and `across`. */
@@ -38,67 +38,68 @@ export interface Command {
   /** The keyspace notifications of a write. `write()` defaults it to the command's name in lowercase. */
   readonly events?: EventRule
   /**
-   * Fields and members among the arguments of a command of the first releases: in an entry long ones need feature level 3
+   * Returns the fields and members among the arguments of a level-1 command. Long ones require feature level 3
    * (element-names.ts).
    */
   readonly names?: (args: readonly Bytes[]) => readonly Bytes[]
-  /** What Redis says of it beside all this, and how its wire answers; absent: Redis has no such command. */
+  /** The command's Redis metadata and reply shape. Absent if Redis has no such command. */
   readonly redis?: RedisFacts
-  /** Feature level of the first release that has it (release.ts); absent: 1. */
+  /** The feature level that introduced the command (machine/release.ts). The default is 1. */
   readonly since?: number
-  /** The level that a call with these arguments needs, where that is more: an option that came later. */
+  /** The feature level that these arguments require, if they use an option that was added later. */
   readonly sinceOf?: (args: readonly Bytes[]) => number
-  /** True for writes that only take rows away: they go on while disks are nearly full. */
+  /** True for writes that only remove rows. They are still accepted when disks are nearly full. */
   readonly frees?: boolean
   /**
-   * True where the reply holds what is gone from the keyspace: a session keeps all of it for the client that asks
-   * again.
+   * True if the reply contains data that the command removed. The session stores such a reply in full, so that a retry
+   * can return it.
    */
   readonly takes?: boolean
-  /** True where a write answers with data that stays where it is, perhaps with more than a session keeps. */
+  /** True for a write that returns data it does not remove. The reply may be longer than a session stores. */
   readonly isReplyLong?: boolean
-  /** True where an argument holds many values: each is within the limits, and the argument as long as a call may be. */
+  /** True if an argument packs many values. The value limit then applies to each of them, not to the argument. */
   readonly isPacked?: boolean
-  /** True for what only the cluster itself proposes: clients can't call it. */
+  /** True for commands that only the cluster proposes. Clients cannot call them. */
   readonly isInternal?: boolean
-  /** False: never one of several operations, nor a read inside an entry: what it answers is of one node or one moment. */
-  readonly mayBeAtomic?: false
-  /** Of a call that stands for others: the operations of its entry. `run` is not called. */
-  readonly operations?: (args: readonly Bytes[]) => readonly { command: string; args: readonly Bytes[] }[]
   /**
-   * Of such a call: each of the operations is applied or refused by itself, and does not keep others from it
-   * (server/exec.ts).
+   * False if the reply depends on the node or on the time. Such a command cannot share an entry with other operations,
+   * and such a read cannot be in an entry at all.
    */
+  readonly mayBeAtomic?: false
+  /** For a command that contains other commands: returns the operations of its entry. `run` is not called. */
+  readonly operations?: (args: readonly Bytes[]) => readonly { command: string; args: readonly Bytes[] }[]
+  /** With `operations`: each one succeeds or fails without affecting the others (server/exec.ts). */
   readonly isIndependent?: true
-  /** Where it is refused its whole entry is, also an independent one's. */
+  /** True if a failure of this command fails its whole entry, even one of independent operations. */
   readonly isGuard?: true
-  /** Joins the replies of the shards of a command that was scattered, in the order of the call's keys. */
+  /** Combines the replies of the shards that a call was scattered to, in the order of the call's keys. */
   readonly gather?: (parts: readonly GatherPart[], args: readonly Bytes[]) => Reply
   /**
-   * How it runs where its keys are in several shards (shared/across.ts): read, and where it writes, stored: its
-   * destination is made anew · updated: what that holds counts too · pop: at the first key that has anything.
+   * How the command runs if its keys are in several shards (shared/across.ts). `read` only reads them, `stored`
+   * replaces the destination, `updated` also reads the destination, and `pop` runs on the first key that is not empty.
    */
   readonly across?: 'read' | 'stored' | 'updated' | 'pop'
-  /** shard-by-shard: whom to ask first. Throws RoundhouseError. */
+  /** For `keys: 'shard-by-shard'`: returns the first step. Throws RoundhouseError. */
   readonly plan?: (args: readonly Bytes[], shardCount: number, random: Random) => Plan
   /**
-   * Validates the arguments as far as that needs neither state nor clock. Runs on the node that receives the call, so that a
-   * malformed one is not forwarded. Throws RoundhouseError.
+   * Validates what it can without the state or the clock. It runs on the node that receives the call, so that a
+   * malformed call is not forwarded. Throws RoundhouseError.
    */
   readonly check?: (args: readonly Bytes[]) => void
   /**
-   * Runs once, on the leader, before the entry is made: relative times become absolute, random numbers are drawn. `run` gets
-   * the arguments that this returns. Throws RoundhouseError for what can be refused without the state.
+   * Runs once, on the leader, before the entry is created: it makes relative times absolute and draws random numbers.
+   * `run` receives the arguments that it returns. Throws RoundhouseError.
    */
   readonly prepare?: (args: readonly Bytes[], context: PrepareContext) => readonly Bytes[]
   /**
-   * Write: changes the keyspace, deterministically: the same rows, arguments, stamp and index give the same rows and
-   * reply on every replica. Read: changes nothing. Throws RoundhouseError to refuse: nothing of the entry is applied.
+   * A write must be deterministic: the same rows, arguments, timestamp and index produce the same rows and reply on
+   * every replica. A read changes nothing. If it throws RoundhouseError, nothing in the entry is applied, and the
+   * error's facts are stored in the session. Changing those facts, even their wording, therefore needs a feature level.
    */
   readonly run: (keyspace: Keyspace, args: readonly Bytes[]) => Reply
 }
 
-/** Defaults: the first argument is the key, and the number of arguments follows from `usage`. */
+/** By default the first argument is the key, and the number of arguments follows from `usage`. */
 type Description = Omit<Command, 'access' | Defaulted> & Partial<Pick<Command, Defaulted>>
 type Defaulted = 'arity' | 'keys'
 
@@ -109,7 +110,7 @@ function describe(access: Command['access'], about: Description): Command {
   return { access, keys: 'first', arity: arityOf(about.usage), events: about.name.toLowerCase(), ...about }
 }
 
-/** Brackets mark optional arguments, of which there may be several; of `A | B` one is given. */
+/** Brackets mark any number of optional arguments, and `A | B` counts as one argument. */
 function arityOf(usage: string): Command['arity'] {
   let required = usage
   while (required.includes('[')) required = required.replaceAll(/\[[^[\]]*\]/g, '')
@@ -118,41 +119,39 @@ function arityOf(usage: string): Command['arity'] {
 }
 
 export interface PrepareContext {
-  /**
-   * The stamp that the entry will carry, ms since 1970: the leader's wall clock, or the log clock where that is ahead.
-   */
+  /** The entry's timestamp in Unix milliseconds: the leader's wall clock, or the log clock if that is ahead. */
   readonly wallMs: number
   readonly random: Random
 }
 
-/** One shard's part of a scattered call. `positions` are the places of its keys among the call's keys. */
+/** One shard's part of a scattered call. `positions` are the indexes of its keys among the call's keys. */
 export interface GatherPart {
   readonly positions: readonly number[]
   readonly reply: Reply
 }
 
-/** For a call that visits shards in steps: which to ask next, concurrently, and how to combine their replies. */
+/** One step of a call that visits shards in steps: the shards to query concurrently, and how to continue. */
 export interface Plan {
-  /** `command` where it is another than the call's. */
+  /** `command` is set if it differs from the command of the call. */
   readonly ask: readonly {
     readonly shard: number
     readonly command?: string
     readonly args: readonly Bytes[]
   }[]
-  /** Replies in the order of `ask`. */
+  /** Receives the replies in the order of `ask`, and returns the next step or the final reply. */
   readonly next: (replies: readonly Reply[]) => Plan | Reply
 }
 
 export type Reply =
   | { readonly kind: 'nil' }
   | { readonly kind: 'value'; readonly value: Bytes }
-  /** `integer` is Redis's integer reply where the seeds' form is a bool (HSET). */
+  /** `integer` is Redis's reply for a command that returns a boolean to GOKV clients (HSET). */
   | { readonly kind: 'success'; readonly success: boolean; readonly integer?: number }
-  /** 64 bits, signed, exact: a number where that is safe, a bigint beyond (see integer.ts). */
+  /** An exact signed 64-bit integer: a number if that is safe, otherwise a bigint (shared/integer.ts). */
   | { readonly kind: 'count'; readonly count: number | bigint }
   | { readonly kind: 'list'; readonly items: readonly ListItem[]; readonly cursor?: Bytes }
 
-/** `key` is absent in lists of values (an empty field is a field); `value` is absent for a missing one. */
+/** `key` is absent in a list of values; an empty key is an empty field. `value` is absent if the value is missing. */
 export interface ListItem {
   readonly key?: Bytes
   readonly value?: Bytes

@@ -47,9 +47,9 @@ export interface ParsedCall {
 }
 
 /**
- * The single entry point for calls of all protocols: finds the command and validates all that needs no state. Throws
- * UNKNOWN_COMMAND, WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT, and what the command's `check` throws, which
- * arguments that this node has made itself (`isChecked`) need not pass.
+ * The single entry point for calls from all protocols. It finds the command and validates everything that needs no
+ * state. `isChecked` skips the command's `check` for arguments that this node built itself. Throws UNKNOWN_COMMAND,
+ * WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT, and whatever `check` throws.
  */
 export function parseCall(
   name: string,
@@ -90,7 +90,9 @@ export function parseCall(
   return { command, args }
 }
 
-/** Each is a call of its own, on keys of the one slot. Throws CROSS_SHARD and what `parseCall` throws. */
+/**
+ * Each operation must be a valid call on keys in the slot of `key`. Throws CROSS_SHARD, and what `parseCall` throws.
+ */
 function checkOperations(key: Bytes, operations: readonly Operation[], table: CommandTable): void {
   if (operations.length > limits.operationsMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -104,7 +106,7 @@ function checkOperations(key: Bytes, operations: readonly Operation[], table: Co
     if (keys.length === 0 || command.operations !== undefined || command.mayBeAtomic === false)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `${name} in an atomic entry`,
-        accepted: 'commands on keys of one hash tag; of a stream, STREAM.APPEND and STREAM.TRIM',
+        accepted: 'commands on keys with one hash tag, STREAM.APPEND or STREAM.TRIM',
       })
     for (const other of keys)
       if (slotOf(other) !== slot)

@@ -596,7 +596,7 @@ describe('the client', () => {
   it('refuses values that are none', async () => {
     await assert.rejects(client.set('k', undefined as never), {
       name: 'TypeError',
-      message: 'SET: argument 2 is undefined; a string, number, bigint or Uint8Array is accepted',
+      message: 'SET: argument 2 is undefined; expected a string, number, bigint or Uint8Array',
     })
     await assert.rejects(client.set('k', {} as never), TypeError)
   })
@@ -623,7 +623,7 @@ describe('connect', () => {
     assert.deepEqual([error.code, error.outcome], ['UNREACHABLE', 'refused'])
     assert.match(
       error.message,
-      /^no node answers: 127\.0\.0\.1:1: connection refused: nobody listens there; nowhere\.invalid:1: /,
+      /^no node responds: 127\.0\.0\.1:1: connection refused: nothing is listening on this port; nowhere\.invalid:1: /,
     )
   })
 

@@ -248,7 +248,7 @@ describe('a call that fails', () => {
     assert.deepEqual([write.code, write.outcome], ['DEADLINE', 'unknown'])
     assert.match(
       write.message,
-      /^SET: outcome unknown: .* did not answer; .* may or may not .*\(after \d+ ms and 1 attempt\)$/,
+      /^SET: outcome unknown: .* did not respond; .* may or may not .*\(after \d+ ms and 1 attempt\)$/,
     )
     assert.deepEqual([read.code, read.outcome], ['DEADLINE', 'refused'])
   })
@@ -262,7 +262,7 @@ describe('a call that fails', () => {
         throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the leader changed' })
       }
     }
-    const error = await errorOf((await connected({ timeout: 200 })).set('k', 'v'))
+    const error = await errorOf((await connected({ retry: { attempts: 3 } })).set('k', 'v'))
     assert.deepEqual([error.code, error.outcome], ['OUTCOME_UNKNOWN', 'unknown'])
     assert.match(error.message, /last: CLUSTERDOWN/)
   })
@@ -439,7 +439,7 @@ describe('the limits of a client', () => {
         ['QUEUE_FULL', 'refused'],
       ],
     )
-    assert.match(errors[5]!.message, /2 are under way and 3 wait, which is the limit \(maxQueued\)/)
+    assert.match(errors[5]!.message, /2 are in flight and 3 are queued, which is the limit \(maxQueued\)/)
   })
 
   it('let very many calls run out of time together, and go on serving', async () => {

@@ -136,7 +136,7 @@ describe('the client and a cluster in trouble', () => {
         await client.close()
       }
       const plain = await errorOf(connect({ addresses, timeout: 200 }))
-      assert.match(plain.message, /it speaks TLS: give connect the option tls/)
+      assert.match(plain.message, /the node requires TLS: pass the tls option to connect/)
       const other = new CertificateDirectory()
       const stranger = await errorOf(connect({ addresses, timeout: 200, tls: { ca: other.of('root').ca } }))
       assert.match(stranger.message, /the handshake failed/)

@@ -218,7 +218,7 @@ describe('STREAM.BATCH', () => {
     const refused = (records: Bytes, message: RegExp, code = 'INVALID_ARGUMENT') =>
       assert.throws(() => batch(shard, records), { code, message })
     refused(Buffer.alloc(0), /records of 0 bytes: none/)
-    refused(packed('a').subarray(1), /each behind its length/)
+    refused(packed('a').subarray(1), /each prefixed with its length/)
     refused(packed('a', 'b').subarray(0, -1), /records of \d+ bytes: needs/)
     refused(pack([fromUtf8('no record')]).bytes, /a record with its checksum/)
     refused(packed('x'.repeat(2 ** 20)), /record/, 'TOO_LARGE')

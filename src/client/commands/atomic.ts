@@ -1,4 +1,4 @@
-/** `client.atomic`: commands and appends of one hash tag as one entry, all applied or none. */
+/** `client.atomic`: applies commands and appends with one hash tag as one entry, all or none. */
 import {
   type AtomicResponse,
   ClusterNodeClient,
@@ -14,26 +14,26 @@ import { partitionKey } from '../streams/partitions.ts'
 import { bytesOf, type NewRecord, wireRecord } from '../streams/record.ts'
 import { type Decode, readValue, type Value } from './reply.ts'
 
-/** A command with its arguments, the key first. */
+/** A command name followed by its key and its other arguments. */
 export type AtomicCommand = readonly [command: string, key: Input, ...args: readonly Input[]]
 
 export interface AtomicAppend {
   readonly stream: string
-  /** 0 by default. */
+  /** The default is 0. */
   readonly partition?: number
   readonly records: readonly (Input | NewRecord)[]
 }
 
 export interface AtomicResult<Data> {
-  /** In the order of the operations; of an append the offset of its first record. */
+  /** In the order of the operations. An append returns the offset of its first record. */
   readonly replies: readonly Value<Data>[]
-  /** Raft index of the entry. */
+  /** The revision of the entry. */
   readonly revision: number
 }
 
 const name = 'ATOMIC'
 
-/** Rejects with CallError: CONDITION_NOT_MET where a condition (SET with nx, …) is not. */
+/** Rejects with CallError CONDITION_NOT_MET if a condition, such as NX of SET, is not met. */
 export async function atomic<Data>(
   engine: Engine,
   operations: readonly (AtomicCommand | AtomicAppend)[],
@@ -44,7 +44,7 @@ export async function atomic<Data>(
   return { replies: responses.map(each => readValue(each, decode)), revision: Number(revision) }
 }
 
-/** With the replies as they came. */
+/** Like `atomic`, but returns the responses undecoded. */
 export function sendAtomic(
   engine: Engine,
   operations: readonly (AtomicCommand | AtomicAppend)[],
@@ -52,13 +52,13 @@ export function sendAtomic(
 ): Promise<AtomicResponse> {
   const wire = operations.map(wireOperation)
   const [first] = wire
-  if (first === undefined) throw new TypeError(`${name}: there is no operation`)
+  if (first === undefined) throw new TypeError(`${name}: at least one operation is required`)
   const bytes = wire.reduce((sum, each) => sum + each.bytes, 0)
   const facts = { name, key: first.key, bytes, ...deadline }
   return askOnce(engine, facts, number => async (link, timeoutMs, signal) => {
     const request = { operations: wire.map(({ operation }) => operation), ...carriedBy(number) }
     const attempt = await link.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
-    // What was refused for one operation was refused for all.
+    // An error in one operation fails all of them.
     const failed =
       attempt.ok && attempt.answer.responses.find(({ error, code }) => error !== '' || code !== '')
     return failed ? { ok: false, failure: inBandFailure(failed) } : attempt
@@ -77,7 +77,7 @@ function wireOperation(given: AtomicCommand | AtomicAppend, place: number): Plac
   if ('stream' in given) {
     const { stream, partition = 0 } = given
     if (!Number.isSafeInteger(partition) || partition < 0)
-      throw new TypeError(`${where}: partition: an integer from 0 up is accepted, not ${String(partition)}`)
+      throw new TypeError(`${where}: partition: expected an integer of at least 0, got ${String(partition)}`)
     const records = given.records.map((record, i) => wireRecord(record, {}, `${where}, record ${i + 1}`))
     return {
       key: partitionKey(stream, partition),
@@ -86,7 +86,7 @@ function wireOperation(given: AtomicCommand | AtomicAppend, place: number): Plac
     }
   }
   const [command, ...rest] = given
-  if (typeof command !== 'string') throw new TypeError(`${where} does not begin with a command's name`)
+  if (typeof command !== 'string') throw new TypeError(`${where} must start with a command name`)
   const [keyBytes = Buffer.alloc(0), ...args] = rest.map((each, i) =>
     toBytes(each, `${where}: argument ${i + 1}`),
   )

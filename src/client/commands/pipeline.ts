@@ -1,6 +1,6 @@
 /**
- * Calls that are collected first and then sent together. Those of one shard are applied in the order in which they were
- * added; those of different shards concurrently. It is no transaction: each call succeeds or fails by itself.
+ * A pipeline collects calls and sends them together. Calls to one shard are applied in the order they were added, and
+ * calls to different shards run concurrently. It is not a transaction: each call succeeds or fails independently.
  */
 import type { ResultKind } from '../../api/command-facts.ts'
 import type { AnyMethodSpec, MethodSpec } from './method.ts'
@@ -34,14 +34,14 @@ class Base<Results extends readonly unknown[]> {
     return this.calls.length
   }
 
-  /** Sends all of it; the results in order. Rejects with the first error, but not before every call is settled. */
+  /** Sends all calls and returns their results in order. Rejects with the first error after all calls have settled. */
   async run(): Promise<Results> {
     const results = await this.settle()
     for (const result of results) if (result.status === 'rejected') throw result.reason
     return results.map(result => (result as PromiseFulfilledResult<unknown>).value) as unknown as Results
   }
 
-  /** Like `run`, with each call's outcome by itself. Never rejects. */
+  /** Like `run`, but returns the outcome of each call. Never rejects. */
   async settle(): Promise<{ -readonly [Place in keyof Results]: PromiseSettledResult<Results[Place]> }> {
     const calls = this.calls.splice(0)
     const results = await Promise.allSettled(calls.map(({ spec, args }) => this.invoke(spec, args)))

@@ -1,13 +1,13 @@
-/** Replies as JavaScript values. A command has one kind of reply, so its method has one type. */
+/** Converts replies to JavaScript values. Each method has one kind of reply, and therefore one result type. */
 import type { ResultKind } from '../../api/command-facts.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
 
-/** How bytes become what the caller works with. */
+/** Converts bytes to the caller's data type. */
 export type Decode<Data> = (bytes: Buffer) => Data
 
 export const decodeText: Decode<string> = bytes => bytes.toString('utf8')
-/** A copy: what came off the wire is a view of a larger buffer, which one kept value would keep alive. */
+/** Copies the bytes, because they are a view of a larger network buffer that a retained value would keep alive. */
 export const decodeBytes: Decode<Buffer> = bytes => Buffer.from(bytes)
 
 export interface ScoredMember<Data> {
@@ -80,7 +80,7 @@ interface Answered<Kind extends ResultKind> {
   readonly reply: Kind
 }
 
-/** Throws CallError where the reply is of another kind than the command's. */
+/** Throws CallError if the reply is not of the expected kind. */
 export function readReply<Data, Kind extends ResultKind>(
   { name, access, reply }: Answered<Kind>,
   response: CommandResponse,
@@ -161,7 +161,7 @@ class Reader<Data> {
     return value === undefined ? null : this.decode(value)
   }
 
-  /** Keys or values, whichever the items have. */
+  /** Returns the item's value, or its key if it has no value. */
   item(item: KeyValue): Data {
     return this.itemValue(item) ?? this.itemKey(item)
   }
@@ -177,12 +177,12 @@ class Reader<Data> {
   private unexpected(found = 'nothing'): never {
     const command = this.command
     const outcome = this.access === 'write' ? 'applied' : 'refused'
-    // The shards keep short replies for a write that is sent again, and of longer ones only that it was applied.
+    // A session stores only short replies for retries. For a long one, it records only that the write was applied.
     if (found === 'success') {
-      const message = `${command}: it was applied, but its reply was lost on the way and was too long to be kept`
+      const message = `${command}: the write was applied, but its reply was lost and was too long to be stored for a retry`
       throw new CallError({ code: 'REPLY_LOST', message, outcome, command })
     }
-    const message = `${command}: a reply of another kind than expected: ${found}`
+    const message = `${command}: unexpected kind of reply: ${found}`
     throw new CallError({ code: 'UNEXPECTED_REPLY', message, outcome, command })
   }
 }
@@ -260,7 +260,7 @@ const readers: { [Kind in ResultKind]: <Data>(reply: Reader<Data>) => ReplyTypes
 
 // --- Without a type -------------------------------------------------------------------------------------------------
 
-/** What `run` answers: whatever the command does. */
+/** The result of `run`, whose type depends on the command. */
 export type Value<Data> =
   | null
   | boolean
@@ -270,7 +270,7 @@ export type Value<Data> =
   | (Data | null | [field: Data, value: Data | null])[]
   | Page<Data>
 
-/** Of scans. `cursor` is for the next call, 0 at the end. */
+/** A page of a scan. Pass `cursor` to the next call; it is 0 at the end. */
 export interface Page<Data> {
   readonly cursor: string
   readonly items: (Data | null | [field: Data, value: Data | null])[]

@@ -1,8 +1,8 @@
-/** Listeners of signals, one a signal however many wait for it: Node.js warns of many. */
+/** Adds one listener per signal, however many calls use it, because Node.js warns about many listeners. */
 export class Aborts {
   private readonly waiting = new WeakMap<AbortSignal, Set<() => void>>()
 
-  /** Answers how to stop listening. */
+  /** Returns a function that stops listening. */
   listen(signal: AbortSignal, onAbort: () => void): () => void {
     let all = this.waiting.get(signal)
     if (all === undefined) {

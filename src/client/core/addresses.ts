@@ -1,7 +1,7 @@
-/** What people write for the nodes of a cluster: `127.0.0.1:8081,8082`, a list of such, a bare host, host and port apart. */
+/** Parses node addresses: `127.0.0.1:8081,8082`, a list of such strings, a bare host, or a host and a port. */
 import { isIPv4 } from 'node:net'
 
-/** Three nodes of `npm start`, then a `serve` with its default port. */
+/** The three nodes of `npm start`, followed by the default port of `serve`. */
 export const defaultNodes = '127.0.0.1:8081,8082,8083,8080'
 const defaultPort = 8080
 const portMax = 65_535
@@ -13,13 +13,13 @@ export interface HostAndPort {
 export type Address = string | HostAndPort
 
 /**
- * host:port each, in order, none twice; IPv6 hosts in brackets. A bare port is at the host before it, a bare host at port 8080.
- * Throws TypeError.
+ * Returns each address as `host:port`, in order and without duplicates. IPv6 hosts are in brackets. A bare port belongs
+ * to the preceding host, and a bare host gets port 8080. Throws TypeError.
  */
 export function parseAddresses(given: Address | readonly Address[]): string[] {
   let host = '127.0.0.1'
   const items = [given].flat().flatMap(each => (typeof each === 'string' ? each.split(',') : [textOf(each)]))
-  if (items.length === 0) throw new TypeError('no address of a node is given')
+  if (items.length === 0) throw new TypeError('at least one node address is required')
   const found = items.map(item => {
     const text = item.trim()
     const [, six, name, port] =
@@ -42,7 +42,7 @@ function textOf(given: HostAndPort): string {
   const { host, port } = given ?? {}
   if (typeof host !== 'string')
     throw new TypeError(
-      `a text such as 127.0.0.1:8081, or { host, port }, is accepted, not ${JSON.stringify(given)}`,
+      `expected a string such as 127.0.0.1:8081 or { host, port }, got ${JSON.stringify(given)}`,
     )
   const name = host.includes(':') && !host.startsWith('[') ? `[${host}]` : host
   return port === undefined ? name : `${name}:${port}`

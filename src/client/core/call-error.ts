@@ -1,10 +1,10 @@
 /**
- * What a call rejects with. The question that a caller has to answer is whether the write may have been applied, so that
- * stands in `outcome` and not in a text; what to tell people is `message`, what to branch on is `code`.
+ * The error that a call rejects with. `outcome` says whether a write may have been applied, `code` is for programs to
+ * branch on, and `message` is for people.
  */
 import type { ErrorCode } from '../../errors.ts'
 
-/** Those of the client itself beside the nodes' own; a later node may have codes that this client does not know. */
+/** The codes of the nodes and of the client itself. A newer node may send codes that this client does not know. */
 export type CallErrorCode =
   | ErrorCode
   | 'ABORTED'
@@ -17,8 +17,8 @@ export type CallErrorCode =
   | (string & {})
 
 /**
- * refused: nothing was changed and nothing will be. unknown: a write that may or may not have been applied. applied: a
- * write that was, whose reply is not to be had (REPLY_LOST, UNEXPECTED_REPLY).
+ * `refused`: nothing was changed, and nothing will be. `unknown`: the write may or may not have been applied.
+ * `applied`: the write was applied, but its reply is not available (REPLY_LOST, UNEXPECTED_REPLY).
  */
 export type Outcome = 'refused' | 'unknown' | 'applied'
 
@@ -35,16 +35,16 @@ export interface CallErrorFacts {
 export class CallError extends Error {
   readonly code: CallErrorCode
   readonly outcome: Outcome
-  /** Upper case; empty where it was not a command that failed. */
+  /** In uppercase. It is empty if the failed operation was not a command. */
   readonly command: string
-  /** host:port of the node that leads the key's shard, where the last refusal named one. */
+  /** The `host:port` of the leader of the key's shard, if the last error named it. */
   readonly leader: string | null
-  /** How often the call was sent. */
+  /** How many times the call was sent. */
   readonly attempts: number
 
   constructor({ code, message, outcome, command = '', leader = null, attempts = 0, cause }: CallErrorFacts) {
     super(message, cause === undefined ? {} : { cause })
-    // What Node.js calls the error of everything that takes a signal.
+    // Node.js uses this name for the errors of all APIs that take a signal.
     this.name = code === 'ABORTED' ? 'AbortError' : 'CallError'
     this.code = code
     this.outcome = outcome

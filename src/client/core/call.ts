@@ -1,4 +1,4 @@
-/** One call on its way: what is asked, how far it has come, and the errors that it may end with. */
+/** One pending call: its request, its progress, and the errors that it can end with. */
 
 import type { SequenceNumber } from '../../api/sessions.ts'
 import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
@@ -8,70 +8,70 @@ import type { Lane } from './lane.ts'
 import type { Line } from './line.ts'
 
 export interface CallSpec {
-  /** Upper case. */
+  /** In uppercase. */
   readonly command: string
   readonly args: readonly Buffer[]
   readonly access: 'read' | 'write'
   /** The keys among `args`. */
   readonly keys: readonly Buffer[]
   readonly isStale: boolean
-  /** Keep the order of its shard's calls even where that costs reads their speed. */
+  /** True to keep the call in order with the other calls to its shard, even if that slows a read. */
   readonly isOrdered: boolean
   readonly timeoutMs: number
   readonly signal: AbortSignal | null
-  /** It belongs to the end of something, and goes out while the client closes. */
+  /** True for a cleanup call, which is still sent while the client is closing. */
   readonly isLast?: boolean
 }
 
 export interface EngineReply {
   readonly response: CommandResponse
-  /** host:port of the node that answered. */
+  /** The `host:port` of the node that responded. */
   readonly address: string
 }
 
 export interface Call extends CallSpec {
   readonly bytes: number
-  /** When it left the queue, and its time began. */
+  /** When the call left the queue and its timeout started. */
   startedMs: number
   deadlineMs: number
   readonly resolve: (reply: EngineReply) => void
   readonly reject: (error: CallError) => void
-  /** Where all its keys are led; null: no key, or several places. */
+  /** The shard of all its keys (see `ShardMap.placeOf`). It is null if it has no keys, or keys in several shards. */
   place: number | null
-  /** null: a read, or a write that may be sent once. */
+  /** null for a read, and for a write that may be sent only once. */
   sequence: SequenceNumber | null
   isSettled: boolean
   isInFlight: boolean
   attempts: number
-  /** Rises with each attempt and when one is given up: an error of an earlier one is not asked for any more. */
+  /** Increases when an attempt starts or is abandoned, so that errors of earlier attempts can be ignored. */
   generation: number
-  /** The attempt has left and is not answered. */
+  /** True while an attempt has been sent and has no response. */
   isSent: boolean
-  /** Attempts that failed for more than the wrong address. */
+  /** The number of failed attempts, not counting redirects. */
   tries: number
-  /** Hints followed at once, since the last such failure. */
+  /** The number of redirects followed since the last other failure. */
   redirects: number
-  /** The node to ask next, because a refusal named it. */
+  /** The node to try next, because an error named it as the leader. */
   hint: string | null
-  /** Where the last attempt went. */
+  /** The node of the last attempt. */
   address: string | null
   mustForward: boolean
-  /** The last failure, and the first one that left a write undecided. */
+  /** The last failure, and the first one that left the outcome of a write unknown. */
   last: Failure | null
   undecided: Failure | null
-  /** null: its order does not matter. */
+  /** null if the order of this call does not matter. */
   line: Line<Call> | null
-  /** An attempt has begun and has not come back. */
+  /** True from the start of an attempt until it returns. */
   isUnderWay: boolean
-  /** When the last attempt began. */
+  /** When the last attempt started. */
   askedMs: number
-  /** The attempt went to the leader, not to be forwarded. */
+  /** True if the attempt was sent to the leader with forwarding disabled. */
   isToLeader: boolean
-  /** What it travels on; null: alone, or not yet. */
+  /** The lane of the current attempt. It is null for a unary call, and before the call is sent. */
   lane: Lane | null
-  /** In its line, for its turn. */
+  /** True while the call waits for its turn in its line. */
   isWaiting: boolean
-  /** It is the oldest of its line and pauses before it goes. */
+  /** True while the call is the oldest in its line and pauses before a retry. */
   isPausing: boolean
   notBeforeMs: number
   timer: NodeJS.Timeout | null
@@ -87,7 +87,7 @@ export function newCall(
   resolve: (reply: EngineReply) => void,
   reject: (error: CallError) => void,
 ): Call {
-  // Field by field: a spread makes an object that is slow to make and slow to use.
+  // The fields are copied one by one, because a spread creates an object that is slow to create and to use.
   return {
     command: spec.command,
     args: spec.args,
@@ -130,7 +130,7 @@ export function newCall(
   }
 }
 
-/** What makes a write known again when it is sent again. */
+/** The session fields that let a shard recognize a repeated write. */
 export function carriedBy(number: SequenceNumber | null) {
   return {
     session: number === null ? noBuffer : number.id,
@@ -141,13 +141,13 @@ export function carriedBy(number: SequenceNumber | null) {
 
 export function requestOf(call: Call): CommandRequest {
   const { command, args, keys, sequence } = call
-  // An empty `keyBytes` stands for none, so an empty first argument travels among the others.
+  // An empty `keyBytes` means no key, so an empty first argument is sent with the other arguments.
   const hasKey = keys.length > 0 && args[0]!.byteLength > 0
   const carried = carriedBy(sequence)
   return {
     command,
     key: '',
-    // Bytes as they are: no text is made of a key on the way.
+    // The key is sent as bytes, so that it is never decoded as text.
     keyBytes: hasKey ? args[0]! : noBuffer,
     args: (hasKey ? args.slice(1) : args) as Buffer[],
     id: 0n,
@@ -165,19 +165,19 @@ export function requestOf(call: Call): CommandRequest {
 
 type Ending = Pick<Call, 'access' | 'undecided' | 'isSent' | 'attempts'>
 
-/** Of a call that ends here and now. */
+/** The outcome of a call that is ended now. */
 function outcomeOf({ access, undecided, isSent }: Ending): Outcome {
   return access === 'write' && (undecided !== null || isSent) ? 'unknown' : 'refused'
 }
 
-/** `command` is empty where it was not a command that failed. */
+/** `command` is empty if the failed operation was not a command. */
 const said = (command: string, text: string) => (command === '' ? text : `${command}: ${text}`)
 
 export function refused(command: string, code: CallErrorCode, text: string, cause?: unknown): CallError {
   return new CallError({ code, message: said(command, text), outcome: 'refused', command, cause })
 }
 
-/** `call`: what was under way, if anything was. */
+/** `call` is the call that was in progress, if any. */
 export function aborted(command: string, signal: AbortSignal, call: Ending | null = null): CallError {
   const why = signal.reason instanceof Error ? signal.reason.message : String(signal.reason)
   const outcome = call === null ? 'refused' : outcomeOf(call)
@@ -191,7 +191,7 @@ export function aborted(command: string, signal: AbortSignal, call: Ending | nul
   })
 }
 
-/** The client is destroyed. */
+/** The error of a call that is ended because the client is destroyed. */
 export function cutOff(call: Ending & Pick<Call, 'command'>): CallError {
   const { command, attempts } = call
   const outcome = outcomeOf(call)
@@ -201,7 +201,10 @@ export function cutOff(call: Ending & Pick<Call, 'command'>): CallError {
 
 export type AttemptResult = Pick<Call, 'undecided' | 'last' | 'command' | 'startedMs' | 'attempts'>
 
-/** What is known: an undecided write stays one, whatever a later attempt was refused with. */
+/**
+ * The error of a call that is not retried again. An unknown outcome stays unknown unless the shard itself responded
+ * later.
+ */
 export function givenUp({ undecided, last, command, startedMs, attempts }: AttemptResult): CallError {
   const failure = last ?? lateFailure('it was not sent in time')
   const isUnknown = undecided !== null && !failure.isAnswer
@@ -229,7 +232,7 @@ export function lateFailure(text: string): Failure {
 }
 
 function unknownText({ code, text }: Failure): string {
-  // In a node's own words that is said already.
+  // The node's message already says that the outcome is unknown.
   return code === 'OUTCOME_UNKNOWN' ? text : `outcome unknown: ${text}${mayBe}`
 }
 

@@ -1,8 +1,8 @@
 /**
- * The cluster's nodes as one client knows them: a link to each, who leads what (shard-map.ts), and whom to ask next.
+ * The client's view of the cluster's nodes: a link to each, the leaders (shard-map.ts), and which node to try next.
  *
- * Until it is connected it knows no map, and asks the first of its nodes that answers, which passes on what is not its own. So a
- * program that makes one call and ends makes one connection.
+ * Without `connect` it has no map. It then uses the first node that responds, which forwards requests as needed, so a
+ * program that makes one call and exits opens only one connection.
  */
 
 import type { ClusterTime } from '../../api/cluster-time.ts'
@@ -16,27 +16,27 @@ export interface ClusterNodesOptions extends LinkOptions {
   readonly addresses: readonly string[]
 }
 
-/** What the engine tells. */
+/** What this class needs from the engine. */
 interface Owner {
-  /** Each map brings the cluster's time. */
+  /** Each map also carries the cluster's time. */
   readonly time: ClusterTime
-  /** No more maps are asked for. */
+  /** Once this returns true, no more maps are requested. */
   readonly isClosing: () => boolean
-  /** Where calls are under way. */
+  /** The addresses that have calls in flight. */
   readonly addressesInUse: () => Iterable<string | null>
 }
 
-/** Maps are asked for no more often than this, however much there is to doubt. */
+/** The minimum interval between map requests, however many calls fail. */
 const mapPauseMs = 200
-/** A map of this age is renewed when the client is used: nodes come and go without refusals. */
+/** An older map is refreshed when the client is used, because nodes can join and leave without causing errors. */
 const mapAgeMsMax = 60_000
 const mapTimeoutMs = 2_000
-/** Of one node that does not answer when a client connects. */
+/** The pause between rounds of connection attempts. */
 const connectPauseMs = 100
 
 export class ClusterNodes {
   readonly map: ShardMap
-  /** It keeps a map, and asks leaders. */
+  /** True if the client keeps a map and sends calls to the leaders. */
   isRouting = false
   private readonly options: ClusterNodesOptions
   private readonly owner: Owner
@@ -52,14 +52,14 @@ export class ClusterNodes {
     this.map = new ShardMap(options.addresses)
   }
 
-  /** Resolves when a node has answered with the map, or with why it gives none. Rejects at the deadline. */
+  /** Resolves when a node has responded to the map request, even with an error. Rejects at the deadline. */
   async connect(timeoutMs: number, signal: AbortSignal | null): Promise<void> {
     await this.reach(timeoutMs, signal)
     this.isRouting = true
     await this.refresh()
   }
 
-  /** Resolves when one of the nodes that were named answers. Each is tried once, and again until the time is up. */
+  /** Resolves when one of the seed nodes responds. Each is tried at least once, and again until the timeout. */
   async reach(timeoutMs: number, signal: AbortSignal | null): Promise<void> {
     const { seeds } = this.map
     if (signal?.aborted) throw aborted('', signal)
@@ -77,17 +77,17 @@ export class ClusterNodes {
     }
     const troubles = await this.troubles()
     const text = troubles.map(each => `${each.address}: ${each.text}`).join('; ')
-    throw refused('', 'UNREACHABLE', `no node answers: ${text}`, troubles)
+    throw refused('', 'UNREACHABLE', `no node responds: ${text}`, troubles)
   }
 
-  /** More nodes that may be asked. */
+  /** Adds seed nodes. */
   also(addresses: readonly string[]): void {
     this.map.also(addresses)
   }
 
   /**
-   * A node for a call of its own: the leader of the key, else any that answers, another than `not` where there is one. null: it can't
-   * be reached.
+   * Selects a node for a standalone request: the key's leader, or else any healthy node, avoiding `not` if possible.
+   * Returns null if the selected node cannot be reached.
    */
   async nodeFor(key: Buffer | null, not: string | null): Promise<NodeLink | null> {
     const leader = key === null ? null : this.map.leaderOf(this.map.placeOf(key))
@@ -99,29 +99,29 @@ export class ClusterNodes {
     return null
   }
 
-  /** `address` did not answer as the leader of the key does. */
+  /** Records that `address` did not respond as the key's leader would. */
   doubt(key: Buffer | null, address: string): void {
     if (key !== null) this.map.forget(this.map.placeOf(key), address)
     this.refreshSoon()
   }
 
-  /** Another one than the last, one that answers where there is one. */
+  /** Selects a node other than that of the last attempt, preferably a healthy one. */
   anyNode(call: { readonly address: string | null; readonly tries: number }): string {
     const all = this.map.addresses()
     const others = all.filter(address => address !== call.address)
     const isWell = (address: string) => !this.link(address).isSuspect
-    // If all others fail as well, the last one is asked again.
+    // If all other nodes are failing too, the last one is tried again.
     const isLastCandidate = others.length === 0 || (!others.some(isWell) && all.some(isWell))
     const candidates = isLastCandidate ? all : others
     const well = candidates.filter(isWell)
     const ready = well.filter(address => this.link(address).isReady)
-    // At first all that are not known to fail, so that the load is spread; after a failure a sure one.
+    // A first attempt uses any node that is not suspect, to spread the load. A retry prefers a connected one.
     if (!this.isRouting) return (ready[0] ?? well[0] ?? candidates[0])!
     const among = ready.length > 0 && call.tries > 0 ? ready : well.length > 0 ? well : candidates
     return among[this.turn++ % among.length]!
   }
 
-  /** The map may be old: nodes come and go without refusals. */
+  /** Refreshes the map if it is older than `mapAgeMsMax`. */
   refreshOld(): void {
     if (performance.now() - this.mapAskedMs > mapAgeMsMax) this.refreshSoon()
   }
@@ -141,7 +141,7 @@ export class ClusterNodes {
     return link
   }
 
-  /** undefined: it is gone, or was not asked yet. */
+  /** Returns undefined if the node is gone or has not been used yet. */
   known(address: string): NodeLink | undefined {
     return this.links.get(address)
   }
@@ -156,7 +156,9 @@ export class ClusterNodes {
     this.mapTimer.unref()
   }
 
-  /** Asks nodes that answer, one after another, until one gives a newer map. Never rejects: calls find their way without. */
+  /**
+   * Queries the nodes in turn until one returns a current map. Never rejects, because calls also work without a map.
+   */
   refresh(): Promise<void> {
     this.mapAskedMs = performance.now()
     this.mapAsking ??= this.askForMap().finally(() => {
@@ -182,13 +184,13 @@ export class ClusterNodes {
         this.owner.time.set(Number(found.answer.timeMs))
         if (this.map.take(found.answer, askedAt)) break
       } else if (!found.failure.isHeard) link.timedOut(askedMs)
-      // It does not give the map, and neither do the others: refusals will name the leaders.
+      // The other nodes would deny the map too. The client learns the leaders from redirects instead.
       else if (found.failure.code === 'PERMISSION_DENIED' || !this.isRouting) break
     }
     this.dropLinks()
   }
 
-  /** Links to nodes that are gone, once nobody waits for them. */
+  /** Closes the links to nodes that are gone, once no call uses them. */
   private dropLinks(): void {
     const wanted = new Set(this.map.addresses())
     const used = new Set(this.owner.addressesInUse())

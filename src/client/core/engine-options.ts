@@ -5,34 +5,34 @@ export interface EngineOptions {
   readonly addresses: readonly string[]
   readonly security: Security
   readonly userAgent: string
-  /** Calls in flight at a time. */
+  /** The maximum number of calls in flight. */
   readonly inFlightMax: number
-  /** Calls that may wait behind them, and bytes of arguments of both. */
+  /** The maximum number of waiting calls. `bytesMax` limits the arguments of waiting and in-flight calls together. */
   readonly queueMax: number
   readonly bytesMax: number
   readonly retry: RetryPolicy
   readonly sessions?: Sessions
 }
 
-/** Work beside commands, such as records on their way. */
+/** Pending work other than a command, such as records that are being produced. */
 export interface ActiveCall {
-  /** The client is destroyed: ends with CLOSED, and leaves. */
+  /** Called when the client is destroyed. The call must fail with CLOSED and call `leave`. */
   destroy(): void
 }
 
 export interface ActiveCallFacts {
-  /** For errors, upper case. */
+  /** The name in errors, in uppercase. */
   readonly name: string
   readonly bytes: number
   readonly signal: AbortSignal | null
 }
 
 export interface RetryPolicy {
-  /** Attempts of one call; 1: none is repeated (but hints are followed). */
+  /** The maximum number of attempts per call. 1 disables retries, but redirects are still followed. */
   readonly attemptsMax: number
-  /** A node that has not answered after this long is given up and another one asked, ms. */
+  /** How long to wait for a node before trying another one. */
   readonly attemptMs: number
-  /** Pause before an attempt: from min, doubled each time, to max, ms. */
+  /** The pause before a retry starts at `min` and doubles up to `max`. */
   readonly pauseMs: { readonly min: number; readonly max: number }
 }
 
@@ -47,21 +47,21 @@ export const engineDefaults = {
   },
 } as const
 
-/** What a call that waits takes beside its arguments, about. */
+/** The approximate memory of a waiting call, apart from its arguments. */
 const waitingBytes = 512
 
-/** What a client has to do, with the call that is asked for. */
+/** The load on a client, including the bytes of the new call. */
 interface Load {
   readonly inFlight: number
   readonly queued: number
-  /** Work beside commands. */
+  /** The number of pending operations other than commands. */
   readonly active: number
   readonly bytes: number
-  /** Nothing but that call: it may be as large as it likes. */
+  /** True if the new call is the only one. It is then exempt from the size limit. */
   readonly isIdle: boolean
 }
 
-/** Why it is too much; null: it is not. */
+/** Returns the message for an exceeded limit, or null. */
 export function overloadOf(
   { inFlight, queued, active, bytes, isIdle }: Load,
   limits: EngineOptions,
@@ -69,12 +69,13 @@ export function overloadOf(
   const { inFlightMax, queueMax, bytesMax } = limits
   const hasRoom = queued === 0 && inFlight < inFlightMax
   if (!hasRoom && queued >= queueMax)
-    return `too many calls: ${inFlight} are under way and ${queueMax} wait, which is the limit (maxQueued)`
+    return `too many calls: ${inFlight} are in flight and ${queueMax} are queued, which is the limit (maxQueued)`
   if (isIdle) return null
-  if (bytes > bytesMax) return `too many bytes: calls under way and waiting may hold ${bytesMax} (maxBytes)`
-  // Arguments may be short, and calls many.
+  if (bytes > bytesMax)
+    return `too many bytes: the arguments of pending calls are limited to ${bytesMax} bytes (maxBytes)`
+  // Many calls with short arguments also use up memory.
   const waiting = queued + active
   return bytes + waiting * waitingBytes > Math.max(bytesMax, engineDefaults.bytesMax)
-    ? `too many calls: ${waiting} wait, and take more memory than they may (maxBytes)`
+    ? `too many calls: ${waiting} are queued, which exceeds the memory limit (maxBytes)`
     : null
 }

@@ -1,13 +1,13 @@
 /**
- * Brings a call to its reply: to the leader of its key first, along hints, around nodes that don't answer, until its time is
- * up. A write keeps its session and sequence through all attempts, so it is applied once however often it is sent; if no node
- * reports its outcome in time, that is unknown.
+ * Executes commands. A call goes to the leader of its key, follows redirects and avoids unresponsive nodes until its
+ * timeout. A write keeps its session and sequence number across attempts, so it is applied at most once. If no node
+ * reports its result in time, its outcome is unknown.
  *
- *   execute → [ queue, bounded by its bytes ] → [ in flight, bounded ] → lane or single call → settled
+ * execute → [ queue, bounded by bytes ] → [ in flight, bounded ] → lane or unary call → settled
  *
- * While its leader is known a call asks that node not to forward it: the refusal names the new leader, and so the client
- * learns. When no leader is known, or it does not answer, any other node gets the call and forwards it, waiting for an
- * election if there is one.
+ * If the leader is known, the call disables forwarding, so that a former leader responds with the name of the new one.
+ * If no leader is known or it does not respond, any other node receives the call and forwards it, waiting for an
+ * election if necessary.
  */
 
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
@@ -41,11 +41,11 @@ import { Line } from './line.ts'
 import type { NodeLink } from './node-link.ts'
 import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 
-/** Hints followed without a pause: after so many, nodes contradict each other. */
+/** The number of redirects followed without a pause. More than this means that the nodes disagree. */
 const redirectsMax = 3
 /** A node gets a slightly shorter timeout than the caller's, so that its error still arrives. */
 const answerMsMax = 100
-/** All sessions have writes that hang: when to look again. */
+/** How long to wait before checking again when every session is blocked by pending writes. */
 const sequencePauseMs = 20
 
 export class Engine {
@@ -59,7 +59,7 @@ export class Engine {
   private isAdmitting = false
   private inFlight = 0
   private bytes = 0
-  /** Ordered calls under way, by place: a read behind one of them must not overtake it. */
+  /** The pending ordered calls of each shard. A later read must not overtake them. */
   private readonly lines = new Map<number, Line<Call>>()
   private readonly aborts = new Aborts()
   private timeAsking: Promise<void> | null = null
@@ -97,7 +97,7 @@ export class Engine {
     })
   }
 
-  /** It is closed with the client, which waits for that. False: the client is closed already. */
+  /** Registers a watch that is closed and awaited when the client closes. Returns false if it is already closing. */
   watching(watch: { close(): unknown }): boolean {
     if (!this.isClosing) this.watches.add(watch)
     return !this.isClosing
@@ -107,13 +107,16 @@ export class Engine {
     this.watches.delete(watch)
   }
 
-  /** Closing waits for it, and the limits count it. What it is refused with; null: it is in, and leaves when it is settled. */
+  /**
+   * Registers pending work, which counts toward the limits and delays `close`. Returns the error if it is rejected.
+   * Otherwise the caller must call `leave` when the work has settled.
+   */
   enter(call: ActiveCall, { name, bytes, signal }: ActiveCallFacts): CallError | null {
     const refusal = this.refusalOf({ command: name, signal }, bytes)
     if (refusal !== null) return refusal
     const { inFlightMax, queueMax } = this.options
     if (this.activeCalls.size >= inFlightMax + queueMax) {
-      const text = `too many calls: ${this.activeCalls.size} are not answered, which is the limit (maxInFlight and maxQueued)`
+      const text = `too many calls: ${this.activeCalls.size} are pending, which is the limit (maxInFlight and maxQueued)`
       return refused(name, 'QUEUE_FULL', text)
     }
     this.bytes += bytes
@@ -127,7 +130,10 @@ export class Engine {
     this.settled()
   }
 
-  /** For one write; null: too many hang, or the cluster's time is being asked for. `isOwn`: see ProcessSessions. */
+  /**
+   * Returns the sequence number for a write. It is null while too many writes are pending or the cluster's time is
+   * being fetched. For `isOwn`, see ProcessSessions.
+   */
   private nextSequence(isOwn = false): SequenceNumber | null {
     if (!this.sessions.time.isUnsure) return this.sessions.take(isOwn)
     this.timeAsking ??= this.nodes.refresh().then(() => {
@@ -139,7 +145,7 @@ export class Engine {
     return null
   }
 
-  /** For one write, as soon as there is one. null: it was aborted meanwhile. */
+  /** Waits for a sequence number. Resolves with null if the signal aborts first. */
   async sequence(signal: AbortSignal | null, isOwn = false): Promise<SequenceNumber | null> {
     for (;;) {
       if (signal?.aborted) return null
@@ -153,7 +159,7 @@ export class Engine {
     return this.options.retry
   }
 
-  /** Takes no more calls; resolves when those that it has are settled. */
+  /** Rejects new calls and resolves when the pending ones have settled. */
   close(): Promise<void> {
     this.isClosing = true
     this.closed ??= (async () => {
@@ -167,7 +173,7 @@ export class Engine {
     return this.closed
   }
 
-  /** Settles all calls now: what was not sent is refused, of writes under way the outcome is unknown. */
+  /** Fails all calls immediately. Writes that were already sent have an unknown outcome. */
   destroy(): Promise<void> {
     this.isDestroyed = true
     const closed = this.close()
@@ -200,7 +206,7 @@ export class Engine {
     return overload === null ? null : refused(command, 'QUEUE_FULL', overload)
   }
 
-  /** False: it has to wait. */
+  /** Returns false if the call has to wait. */
   private admit(call: Call): boolean {
     if (this.inFlight >= this.options.inFlightMax) return false
     if (call.access === 'write') {
@@ -230,7 +236,7 @@ export class Engine {
     call.line = line
   }
 
-  /** What is settled on the way would come back here: the loop goes on with it, at any depth of the queue. */
+  /** A call that settles during admission would re-enter this method. The flag prevents deep recursion. */
   private admitMore(): void {
     if (this.isAdmitting) return
     this.isAdmitting = true
@@ -251,7 +257,7 @@ export class Engine {
     if (call.isSettled) return
     call.cancel = null
     call.lane = null
-    // Between attempts the map may have come, or changed.
+    // The map may have arrived or changed since the last attempt.
     if (call.generation > 0) this.locate(call)
     const target = this.target(call)
     const link = this.nodes.link(target.address)
@@ -264,7 +270,7 @@ export class Engine {
     call.address = target.address
     const number = ++call.generation
     call.askedMs = performance.now()
-    // What may be sent once is waited for: an election takes longer than one attempt.
+    // A write that may be sent only once gets the whole timeout, because an election outlasts one attempt.
     const waitMs = isOnce(call) ? Number.POSITIVE_INFINITY : this.options.retry.attemptMs
     this.wait(call, Math.min(call.deadlineMs, call.askedMs + waitMs))
     const settle: Listener = attempt => this.answered(call, number, link.address, attempt)
@@ -294,7 +300,7 @@ export class Engine {
     if (place !== null && !call.isStale && !call.mustForward) {
       const leader = hint ?? this.nodes.map.leaderOf(place)
       if (leader !== null && !this.nodes.link(leader).isSuspect) return { address: leader, isLeader: true }
-      // Without a map one node is as good as another, and its refusal names the leader.
+      // Without a map, any node will do: its redirect names the leader.
       if (leader === null && !this.nodes.map.isKnown)
         return { address: this.nodes.anyNode(call), isLeader: true }
     }
@@ -319,7 +325,7 @@ export class Engine {
     if (attempt.ok || attempt.failure.isHeard) this.nodes.known(address)?.heard()
     if (call.isSettled) return
     if (attempt.ok) {
-      // Also of an attempt that was given up: the sequence is the same, and so is the reply.
+      // The reply to an abandoned attempt is valid too, because all attempts have the same sequence number.
       if (call.mustForward && call.place !== null) this.nodes.refreshSoon()
       if (call.isToLeader) call.line?.trust()
       this.settle(call, true)
@@ -334,7 +340,8 @@ export class Engine {
   private failed(call: Call, address: string, failure: Failure): void {
     recordFailure(call, call.access, failure)
     call.isSent = false
-    // Refused for its session alone, and by one shard: nothing of it was done. It may go once without.
+    // A single shard rejected the write only because of its session, so nothing was applied. It may be sent once
+    // without a session.
     const goesWithout =
       isOfSession(failure) && call.sequence !== null && call.undecided === null && call.place !== null
     if (goesWithout) {
@@ -386,7 +393,7 @@ export class Engine {
     })
   }
 
-  /** Where those before it found their leader, a call that came back looks again. */
+  /** Earlier calls have found the leader, so these calls drop their own redirects and consult the map again. */
   private forgetDetours(calls: readonly Call[]): void {
     for (const call of calls) {
       call.hint = null
@@ -408,10 +415,10 @@ export class Engine {
     this.lines.delete(line.place)
   }
 
-  /** One timer a call: the end of its attempt, of its pause, or of its time. */
+  /** Each call has one timer, for the end of its attempt, its pause or its timeout. */
   private wait(call: Call, atMs: number, then: () => void = () => this.timedOut(call)): void {
     if (call.timer !== null) clearTimeout(call.timer)
-    // What came while this process was busy is read before anybody says that nothing came.
+    // Responses that arrived while the process was busy must be read before the timeout is declared.
     const onTime = () =>
       setImmediate(() => {
         if (call.timer === timer && !call.isSettled) then()
@@ -422,7 +429,7 @@ export class Engine {
 
   private timedOut(call: Call): void {
     const now = performance.now()
-    // The timer rounds: the deadline may be a fraction ahead.
+    // Timers are rounded, so the deadline may still be slightly ahead.
     const isOver = now >= call.deadlineMs - 2
     const address = call.address ?? ''
     if (!call.isUnderWay) {
@@ -433,12 +440,12 @@ export class Engine {
     }
     if (!isOver) {
       const silentSince = now - this.options.retry.attemptMs
-      // It is slow, but others before it are answered: sent again it would only be one more.
+      // The lane is slow but still delivers earlier responses, so a retry would only add load.
       if (call.lane !== null && call.lane.heardMs > silentSince) {
         this.wait(call, Math.min(call.deadlineMs, call.lane.heardMs + this.options.retry.attemptMs))
         return
       }
-      // What hangs must not hold back what comes later.
+      // A stuck lane must not delay later calls.
       call.lane?.retire()
     }
     if (call.isSent) this.nodes.known(address)?.timedOut(call.askedMs)
@@ -446,7 +453,7 @@ export class Engine {
     call.generation++
     const outcome = call.isSent ? 'unknown' : 'refused'
     const retry = isOver ? 'never' : 'later'
-    this.failed(call, address, failureOf('DEADLINE', `${address} did not answer`, { outcome, retry }))
+    this.failed(call, address, failureOf('DEADLINE', `${address} did not respond`, { outcome, retry }))
   }
 
   private giveUp(call: Call): void {
@@ -479,7 +486,7 @@ export class Engine {
   }
 }
 
-/** It has no session by which it would be known again. */
+/** True for a write without a session, which a shard could not recognize if it were repeated. */
 function isOnce({ access, sequence }: Call): boolean {
   return access === 'write' && sequence === null
 }

@@ -1,4 +1,4 @@
-/** What callers give, as bytes for the wire. */
+/** Converts the caller's values to bytes. */
 
 /** A key, value or argument. Strings are sent as UTF-8, and numbers in decimal. */
 export type Input = string | Uint8Array | number | bigint
@@ -6,7 +6,7 @@ export type Input = string | Uint8Array | number | bigint
 /** A number, or a string with a unit, such as `90s` or `7d`. */
 export type Duration = number | string
 
-/** null: it is nothing that is stored. */
+/** Returns null for a value of an unsupported type. */
 export function inputBytes(value: Input): Buffer | null {
   if (typeof value === 'string') return Buffer.from(value, 'utf8')
   if (Buffer.isBuffer(value)) return value
@@ -17,10 +17,10 @@ export function inputBytes(value: Input): Buffer | null {
 
 export function refusedInput(where: string, value: unknown): TypeError {
   const given = value === null ? 'null' : Array.isArray(value) ? 'an array' : typeof value
-  return new TypeError(`${where} is ${given}; a string, number, bigint or Uint8Array is accepted`)
+  return new TypeError(`${where} is ${given}; expected a string, number, bigint or Uint8Array`)
 }
 
-/** Throws TypeError, which begins with `where`. */
+/** Throws a TypeError whose message starts with `where`. */
 export function toBytes(value: Input, where: string): Buffer {
   const bytes = inputBytes(value)
   if (bytes === null) throw refusedInput(where, value)

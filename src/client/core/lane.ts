@@ -1,7 +1,7 @@
 /**
- * One StreamCommand to a node: many calls in flight on one HTTP/2 stream, answered in the order in which they were sent.
- * A call costs a fifth of what a unary one does on either side. The price is that an answer waits for those before it;
- * so only calls that a node settles by itself travel here, and a lane that stops answering is left (`retire`).
+ * A lane is one StreamCommand call to a node: many commands in flight on one HTTP/2 stream, with responses in request
+ * order. A command costs a fifth of a unary call on both sides, but each response waits for the earlier ones. Lanes
+ * therefore carry only commands that the node does not forward, and a lane that stops responding is retired.
  */
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js'
 import type { CommandRequest, CommandResponse } from '../../gen/clusterpb/cluster.ts'
@@ -18,12 +18,12 @@ export class Lane {
   private readonly waiting = new Fifo<Listener>()
   private isOver = false
   isRetired = false
-  /** When it last answered, of performance.now(). */
+  /** The time of the last response, from `performance.now()`. */
   heardMs = Number.NEGATIVE_INFINITY
   /** Called when the stream has ended. */
   onGone: () => void = () => {}
 
-  /** `onEnd`: it takes no more calls. */
+  /** `onEnd` is called when the lane stops accepting calls. */
   constructor(
     stream: ClientDuplexStream<CommandRequest, CommandResponse>,
     address: string,
@@ -47,7 +47,7 @@ export class Lane {
     this.stream.write(request)
   }
 
-  /** No more calls: those under way may still be answered, and then it goes. */
+  /** Stops accepting calls. The lane closes when the pending calls have their responses. */
   retire(): void {
     if (this.isRetired) return
     this.isRetired = true
@@ -56,7 +56,7 @@ export class Lane {
     else setTimeout(() => this.close(), retiredMsMax).unref()
   }
 
-  /** Calls that still wait fail: the stream broke off. */
+  /** Closes the stream and fails the pending calls. */
   close(): void {
     if (this.isOver) return
     this.isRetired = true
@@ -86,13 +86,13 @@ export class Lane {
   }
 
   /**
-   * Never from within a callback of the connection: a RST_STREAM that is sent while nghttp2 reads one makes Node.js write
-   * for ever (nodejs/node#52952).
+   * Cancels outside the connection's callbacks. A RST_STREAM that is sent while nghttp2 reads one makes Node.js write
+   * forever (nodejs/node#52952).
    */
   private cancel(): void {
     setImmediate(() => this.stream.cancel())
   }
 }
 
-/** Calls of a lane that was left are sent again elsewhere long before. */
+/** The calls of a retired lane have been retried elsewhere long before this. */
 const retiredMsMax = 5_000

@@ -1,12 +1,12 @@
 /**
- * Calls that are to be applied in the order in which they were made: the writes of a shard, and the reads behind them. While
- * all goes well they are under way together, since their node keeps the order of one stream. When one fails without an
- * answer, the line waits until all others have returned, and sends the oldest alone; once a leader has answered it, the
- * others are sent together again.
+ * A line holds calls that must be applied in the order they were made: the writes to one shard, and the reads after
+ * them. Normally they are all in flight together, because a node preserves the order of a stream. When one needs a
+ * retry, the line waits until all others have returned and then sends only the oldest. Once a leader has responded to
+ * it, the rest are sent together again.
  *
- *   oldest → [ under way | under way | waits | waits ]
+ * oldest → [ in flight | in flight | waiting | waiting ]
  *
- * One thing is left: a node that refuses a call and leads again at once may apply those that were behind it.
+ * One gap remains: a node that rejects a call and immediately regains leadership may apply the calls after it.
  */
 export class Line<Member extends { isWaiting: boolean }> {
   readonly place: number
@@ -28,14 +28,17 @@ export class Line<Member extends { isWaiting: boolean }> {
     this.members.add(member)
   }
 
-  /** Takes the call off the line, whatever it was doing. */
+  /** Removes the call from the line in any state. */
   remove(member: Member, wasUnderWay: boolean): void {
     if (wasUnderWay) this.underWay--
     this.wake(member)
     this.members.delete(member)
   }
 
-  /** `isAlone`: nobody may follow it, because its way does not keep the order. False: it waits from now on. */
+  /**
+   * Returns false if the call has to wait. `isAlone` means that its route does not preserve order, so no call may
+   * follow it.
+   */
   mayGo(member: Member, isAlone: boolean): boolean {
     if (isAlone) this.isCareful = true
     const [oldest] = this.members
@@ -49,7 +52,7 @@ export class Line<Member extends { isWaiting: boolean }> {
     return true
   }
 
-  /** It failed and is to go again: it waits, and so do all others. */
+  /** The call failed and will be retried. It waits, and so do all the others. */
   cameBack(member: Member): void {
     this.underWay--
     this.isCareful = true
@@ -57,12 +60,12 @@ export class Line<Member extends { isWaiting: boolean }> {
     member.isWaiting = true
   }
 
-  /** A leader answered the one that went alone. */
+  /** A leader has responded to the call that was sent alone, so calls may be sent together again. */
   trust(): void {
     if (this.underWay <= 1) this.isCareful = false
   }
 
-  /** Those of the waiting calls that may go now. */
+  /** Returns the waiting calls that may be sent now. */
   next(): readonly Member[] {
     if (this.waiting === 0) return []
     if (!this.isCareful) return [...this.members].filter(member => member.isWaiting)

@@ -1,10 +1,10 @@
 /**
- * The way to one node: lanes for what must keep its order, lanes for reads (a node runs the reads of one lane and shard one
- * after another), single calls for what may take long, and calls that stay open on connections of their own. Also what is
- * known of the node's health.
+ * The connections to one node, and what is known about its health. Ordered calls and reads use separate lanes, because
+ * a node runs the reads of one lane and shard sequentially. Slow calls are unary, and long-lived streams use their own
+ * connections.
  *
- * A connection that did not answer is given up, and the next attempt dials anew: a NAT, a firewall or a sleeping laptop may
- * have forgotten it, and TCP takes minutes to find out.
+ * A connection that does not respond is abandoned, and the next attempt opens a new one. A NAT, a firewall or a
+ * suspended laptop may have dropped it, and TCP takes minutes to notice.
  */
 import { type ClientReadableStream, Metadata } from '@grpc/grpc-js'
 import { ClusterNodeClient, type CommandRequest, type CommandResponse } from '../../gen/clusterpb/cluster.ts'
@@ -13,17 +13,17 @@ import { Lane, type Listener } from './lane.ts'
 import type { Security } from './tls.ts'
 import { type StreamMethod, type Stub, type UnaryMethod, Wire } from './wire.ts'
 
-/** By shard: an answer waits for those before it on its lane, whatever their shards. */
+/** The shard selects the lane. A response waits for all earlier ones on its lane, whatever their shards. */
 const orderedLanes = 4
-/** In turn. */
+/** Reads rotate through these lanes. */
 const readLanes = 4
-/** Lanes that were left and still have calls: beyond it the node gets none until some are answered or given up. */
+/** With more retired lanes than this still holding calls, the node is avoided until some of them finish. */
 const retiredLanesMax = 8
-/** A node that did not answer in time is asked again after this, doubled each time in a row; others before. */
+/** How long an unresponsive node is avoided. The time doubles with each consecutive failure. */
 const suspectMs = { min: 1_000, max: 10_000 }
-/** Of one connection, on which a node takes 1,000 calls: more would wait behind them, for ever. */
+/** A node accepts 1,000 calls per connection. Further calls would wait forever behind the long-lived ones. */
 const openCallsMax = 500
-/** A connection on which nothing came for so long, though something was asked, is given up. */
+/** A connection that has pending requests and stays silent for this long is abandoned. */
 const silentMsMin = 1_000
 
 export interface LinkOptions {
@@ -36,16 +36,16 @@ export class NodeLink {
   readonly address: string
   private readonly options: LinkOptions
   private wire: Wire
-  /** For calls that stay open. */
+  /** The connections for long-lived streams. */
   private followed: Wire[] = []
   private ordered: (Lane | null)[] = []
   private reads: (Lane | null)[] = []
   private readonly lanes = new Set<Lane>()
   private nextRead = 0
   private suspectMs = suspectMs.min
-  /** When it last answered, a call or a dial, of performance.now(). */
+  /** The time of the last response or successful connect, from `performance.now()`. */
   private heardMs = Number.NEGATIVE_INFINITY
-  /** Since when all that ran out of time went unanswered. */
+  /** The start of the period in which calls have timed out and nothing has been received. */
   private silentSinceMs = Number.POSITIVE_INFINITY
   private suspectUntil = Number.NEGATIVE_INFINITY
 
@@ -59,22 +59,24 @@ export class NodeLink {
     return this.wire.isReady
   }
 
-  /** It failed to answer or to be reached a moment ago. */
+  /** True if the node recently failed to respond or could not be reached. */
   get isSuspect(): boolean {
     return (
       performance.now() < this.suspectUntil || this.lanes.size > retiredLanesMax + readLanes + orderedLanes
     )
   }
 
-  /** It did not answer, or can't be reached. */
+  /** Records that the node did not respond or could not be reached. */
   suspect(): void {
-    // Calls that fail together are one failure.
+    // Calls that fail together count as one failure.
     if (this.isSuspect) return
     this.suspectUntil = performance.now() + this.suspectMs
     this.suspectMs = Math.min(suspectMs.max, 2 * this.suspectMs)
   }
 
-  /** What it was asked at `askedMs` ran out of time. Where nothing else was answered since, the next call dials anew. */
+  /**
+   * Records that a request sent at `askedMs` timed out. If nothing was received since then, the next call reconnects.
+   */
   timedOut(askedMs: number): void {
     this.silentSinceMs = Math.min(this.silentSinceMs, Math.max(askedMs, this.heardMs))
     if (performance.now() - this.silentSinceMs < Math.min(silentMsMin, this.options.retry.attemptMs) - 2)
@@ -83,14 +85,14 @@ export class NodeLink {
     this.suspect()
   }
 
-  /** It answered: whatever is slow, the node is there. */
+  /** Records a response: the node is alive, even if some calls are slow. */
   heard(): void {
     this.heardMs = performance.now()
     this.silentSinceMs = Number.POSITIVE_INFINITY
     this.suspectMs = suspectMs.min
   }
 
-  /** False: nobody listens there, or does not answer. */
+  /** Returns false if the connection is refused or times out. */
   async ready(): Promise<boolean> {
     if (this.isReady) return true
     const isReady = await this.wire.ready()
@@ -101,7 +103,7 @@ export class NodeLink {
     return isReady
   }
 
-  /** In order with all that were sent this way before for the same place. */
+  /** Sends a command in order with all earlier ones that were sent this way to the same shard. */
   sendOrdered(place: number, request: CommandRequest, settle: Listener): Lane {
     return this.sendOn(this.ordered, place % orderedLanes, request, settle)
   }
@@ -110,7 +112,7 @@ export class NodeLink {
     return this.sendOn(this.reads, this.nextRead++ % readLanes, request, settle)
   }
 
-  /** A command that may take long. `timeoutMs`: the timeout that the node gets. */
+  /** Sends a command that may be slow as a unary call. `timeoutMs` is the deadline that the node receives. */
   async sendAlone(
     request: CommandRequest,
     timeoutMs: number,
@@ -122,7 +124,7 @@ export class NodeLink {
       : attempt
   }
 
-  /** Resolves when it is over, or at once when it is aborted. */
+  /** Resolves when the call ends, or immediately when it is aborted. */
   call<Service, Request, Answer>(
     service: Stub<Service>,
     method: (service: Service) => UnaryMethod<Request, Answer>,
@@ -135,7 +137,7 @@ export class NodeLink {
     return new Promise(resolve => {
       const onAbort = () => {
         resolve({ ok: false, failure: brokenOff(address, 'it was aborted') })
-        // Never from within a callback of the connection, see Lane.
+        // Cancel outside the connection's callbacks; see `Lane.cancel`.
         setImmediate(() => call.cancel())
       }
       const options = { deadline: Date.now() + timeoutMs }
@@ -149,7 +151,7 @@ export class NodeLink {
     })
   }
 
-  /** A call that brings messages until it is ended. */
+  /** Opens a server-streaming call. */
   open<Service, Request, Answer>(
     service: Stub<Service>,
     method: (service: Service) => StreamMethod<Request, Answer>,
@@ -178,7 +180,7 @@ export class NodeLink {
     return new Wire(this.address, this.options.security, this.options.userAgent)
   }
 
-  /** What is under way may still be answered, and then its connection goes. */
+  /** Opens a new connection. The old ones close when their pending calls have ended. */
   private redial(): void {
     const [wire, ...others] = [this.wire, ...this.followed]
     this.wire = this.dial()

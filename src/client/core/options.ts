@@ -1,19 +1,20 @@
 /**
- * Options as callers name them. Case does not matter (`NX`, `MATCH`), `undefined` is as if not given, and a name that is not
- * known is refused: an option that is passed over in silence is a lock without its time, or a stream that grows for ever.
+ * Validates the options of client methods. Names are case-insensitive (`NX`, `MATCH`), and `undefined` is the same as
+ * omitting an option. An unknown name is an error, because ignoring it could leave a lock without an expiry or a stream
+ * without retention.
  */
 import { parseAge, parseSize } from '../../lib/units.ts'
 import type { Input } from './input.ts'
 
-/** What an option may be. */
+/** The values that an option accepts. */
 export interface Kind<Value> {
-  /** Completes "… is accepted". */
+  /** Completes "expected …" in an error. */
   readonly accepted: string
-  /** undefined: it is none. */
+  /** Returns undefined for an invalid value. */
   read(value: unknown): Value | undefined
-  /** Other names that mean this one. */
+  /** Another name for the option. */
   readonly alias?: string
-  /** What a command calls it, where that is another word than its name. */
+  /** The option's word in the command, if it differs from its name. */
   readonly word?: string
   /** True if the value is a list of arguments that follow the option's word. An empty list omits the option. */
   readonly isList?: true
@@ -31,22 +32,22 @@ export type Options<Known extends Kinds> = {
 
 const plain = (name: string) => name.toLowerCase().replaceAll(/[-_]/g, '')
 
-/** Throws TypeError, which begins with `where`. */
+/** Throws a TypeError whose message starts with `where`. */
 export function optionsOf<Known extends Kinds>(given: unknown, known: Known, where: string): Options<Known> {
   if (given === undefined) return {}
   const refuse = (what: string) =>
-    new TypeError(`${where}: options are ${Object.keys(known).join(', ')}${what}`)
+    new TypeError(`${where}: ${what}; the options are ${Object.keys(known).join(', ')}`)
   if (typeof given !== 'object' || given === null || Array.isArray(given))
-    throw refuse(`, in an object; not ${JSON.stringify(given)}`)
+    throw refuse(`expected an object, got ${JSON.stringify(given)}`)
   const found: Record<string, unknown> = {}
   for (const [key, value] of Object.entries(given)) {
     if (value === undefined) continue
     const name = Object.hasOwn(known, key) ? key : nameOf(key, known)
-    if (name === undefined) throw refuse(`; not ${key}`)
+    if (name === undefined) throw refuse(`unknown option ${key}`)
     const { read, accepted } = known[name]!
     const option = read(value)
     if (option === undefined)
-      throw new TypeError(`${where}: ${key}: ${accepted} is accepted, not ${JSON.stringify(value)}`)
+      throw new TypeError(`${where}: ${key}: expected ${accepted}, got ${JSON.stringify(value)}`)
     found[name] = option
   }
   return found as Options<Known>
@@ -59,11 +60,13 @@ function nameOf(key: string, known: Kinds): string | undefined {
   return name
 }
 
-/** As arguments of a command: `{ ex: 10, nx: true }`, or the words as Redis has them, → EX 10 NX. Throws TypeError. */
+/**
+ * Converts `{ ex: 10, nx: true }`, or the same options as Redis words, to the arguments `EX 10 NX`. Throws TypeError.
+ */
 export function wordsOf(given: readonly unknown[], known: Kinds, where: string): Input[] {
   if (given[0] === undefined && given.length < 2) return []
   const isWords = typeof given[0] === 'string'
-  if (!isWords && given.length > 1) throw new TypeError(`${where}: options come in one object`)
+  if (!isWords && given.length > 1) throw new TypeError(`${where}: pass all options in one object`)
   const options = optionsOf(isWords ? fromWords(given, known) : given[0], known, where)
   return Object.entries(known).flatMap(([name, { word = name, isList }]) => {
     const value = options[name]
@@ -96,7 +99,7 @@ export const text: Kind<string> = {
   read: value => (typeof value === 'string' ? value : undefined),
 }
 
-/** Whatever is given: who uses it says what is wrong with it. */
+/** Accepts any value. The code that uses it validates it. */
 export function any<Value>(): Kind<Value> {
   return { accepted: 'a value', read: value => value as Value }
 }
@@ -108,7 +111,7 @@ export function oneOf<Value extends string>(...values: readonly Value[]): Kind<V
 export function integer(min: number, max = Number.MAX_SAFE_INTEGER): Kind<number> {
   return {
     accepted:
-      max === Number.MAX_SAFE_INTEGER ? `an integer from ${min} up` : `an integer from ${min} to ${max}`,
+      max === Number.MAX_SAFE_INTEGER ? `an integer of at least ${min}` : `an integer from ${min} to ${max}`,
     read: value =>
       Number.isSafeInteger(value) && within(value as number, min, max) ? (value as number) : undefined,
   }
@@ -116,13 +119,13 @@ export function integer(min: number, max = Number.MAX_SAFE_INTEGER): Kind<number
 
 const within = (value: number, min: number, max: number) => value >= min && value <= max
 
-/** A number of `unitMs`, or a text such as `7d` or `1h30m`. */
+/** A number in units of `unitMs`, or a string such as `7d` or `1h30m`. */
 export function duration(unitMs: 1 | 1_000, min = 1, max = Number.MAX_SAFE_INTEGER): Kind<number> {
   const unit = unitMs === 1 ? 'milliseconds' : 'seconds'
-  const range = max === Number.MAX_SAFE_INTEGER ? `from ${min} up` : `from ${min} to ${max}`
+  const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`
   const whole = integer(min, max)
   return {
-    accepted: `an integer ${range} (${unit}), or a text such as 90s or 7d,`,
+    accepted: `an integer ${range} (${unit}) or a string such as 90s or 7d`,
     read: value => {
       const ms = typeof value === 'string' ? parseAge(value) : undefined
       return whole.read(ms === undefined ? value : Math.ceil(ms / unitMs))
@@ -130,18 +133,18 @@ export function duration(unitMs: 1 | 1_000, min = 1, max = Number.MAX_SAFE_INTEG
   }
 }
 
-/** The same for commands, whose nodes say what is too little. */
+/** Like `duration`, but for a command argument, whose range the node validates. */
 export function amount(unitMs: 1 | 1_000): Kind<number> {
   return {
-    accepted: `a number of ${unitMs === 1 ? 'milliseconds' : 'seconds'}, or a text such as 90s or 7d,`,
+    accepted: `a number of ${unitMs === 1 ? 'milliseconds' : 'seconds'} or a string such as 90s or 7d`,
     read: value => (typeof value === 'number' ? value : duration(unitMs, 0).read(value)),
   }
 }
 
-/** A moment: a Date, or a number of `unitMs` since 1970. */
+/** A point in time: a Date, or Unix time in units of `unitMs`. */
 export function moment(unitMs: 1 | 1_000): Kind<number> {
   return {
-    accepted: `a Date, or ${unitMs === 1 ? 'milliseconds' : 'seconds'} since 1970`,
+    accepted: `a Date or ${unitMs === 1 ? 'milliseconds' : 'seconds'} since 1970`,
     read: value =>
       value instanceof Date
         ? Math.ceil(value.getTime() / unitMs)
@@ -151,16 +154,16 @@ export function moment(unitMs: 1 | 1_000): Kind<number> {
   }
 }
 
-/** Bytes, or a text such as `64MiB`. */
+/** A number of bytes, or a string such as `64MiB`. */
 export function size(min: number, max = Number.MAX_SAFE_INTEGER): Kind<number> {
   const whole = integer(min, max)
   return {
-    accepted: `${whole.accepted} (bytes), or a text such as 64MiB,`,
+    accepted: `${whole.accepted} (bytes) or a string such as 64MiB`,
     read: value => whole.read(typeof value === 'string' ? parseSize(value) : value),
   }
 }
 
-/** Or null: none. */
+/** Also accepts null. */
 export function orNull<Value>(kind: Kind<Value>): Kind<Value | null> {
   return { ...kind, read: value => (value === null ? null : kind.read(value)) }
 }

@@ -1,7 +1,7 @@
 /**
- * A request that travels alone, in a call of its own: to the leader of its key first, then to nodes that answer, until its
- * time is up. Nodes pass on what is not theirs. What may not be sent twice (it is neither a read, nor under a session) is
- * given up as unknown when a call breaks off.
+ * Sends a request as a unary call: first to the leader of its key, then to other nodes, until its timeout. Nodes
+ * forward requests as needed. A write without a session is not retried after an interrupted call, and its outcome is
+ * then unknown.
  */
 
 import type { SequenceNumber } from '../../api/sessions.ts'
@@ -17,25 +17,25 @@ import type { Stub, UnaryMethod } from './wire.ts'
 type Send<Answer> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) => Promise<Attempt<Answer>>
 
 export interface PendingCall<Answer> {
-  /** For errors, upper case; empty: none. */
+  /** The name in errors, in uppercase. It may be empty. */
   readonly name: string
-  /** Whose leader is asked first. null: any node is as good. */
+  /** The key whose leader is tried first, or null for any node. */
   readonly key: Buffer | null
   readonly access: 'read' | 'write'
   readonly isRepeatable: boolean
-  /** When a node that does not answer is given up; that of the client by default. */
+  /** How long to wait for a node before trying another one. The default is the client's setting. */
   readonly attemptMs?: number
   readonly deadlineMs: number
   readonly signal: AbortSignal
   readonly send: Send<Answer>
 }
 
-/** How a call came out, for those who decide what that means. */
+/** The result of a call, for callers that build their own errors. */
 export type Outcome<Answer> =
   | { readonly ok: true; readonly answer: Answer }
   | { readonly ok: false; readonly tried: AttemptResult }
 
-/** Rejects with what `send` throws alone. An aborted one ends soon after, whatever was learnt. */
+/** Rejects only if `send` throws. An aborted call ends soon after the abort, with whatever is known by then. */
 export async function deliver<Answer>(
   engine: Engine,
   { name, key, access, isRepeatable, deadlineMs, signal, send, ...options }: PendingCall<Answer>,
@@ -58,7 +58,7 @@ export async function deliver<Answer>(
     if (link !== null) {
       address = link.address
       tried.attempts++
-      // What can't be tried again is waited for: an election takes longer than one attempt.
+      // A call that cannot be retried gets the whole timeout, because an election outlasts one attempt.
       const waitMs = isRepeatable ? Math.min(attemptMs, leftMs) : leftMs
       const attempt = await send(link, Math.max(1, waitMs), signal)
       if (attempt.ok) {
@@ -87,15 +87,15 @@ export interface Deadline {
 
 export interface AskFacts extends Deadline, Pick<PendingCall<unknown>, 'name' | 'access' | 'attemptMs'> {
   readonly key?: Buffer | null
-  /** Of a write: twice is as good as once. */
+  /** For a write: true if it is idempotent. */
   readonly isRepeatable?: boolean
   readonly bytes?: number
 }
 
-/** Of all clients: a signal may be given to several. */
+/** Shared by all clients, because one signal may be passed to several. */
 const aborts = new Aborts()
 
-/** One call of one caller. Rejects with CallError. */
+/** Sends one request within the client's limits. Rejects with CallError. */
 export async function ask<Answer>(
   engine: Engine,
   { key = null, isRepeatable = true, bytes = 0, timeoutMs, signal, ...facts }: AskFacts,
@@ -121,7 +121,7 @@ export async function ask<Answer>(
     if (outcome.ok) return outcome.answer
     const { tried } = outcome
     const ending = { access, isSent: false, ...tried }
-    // What it was refused with for good is known, whatever came meanwhile.
+    // A final error is reported even if the call was aborted meanwhile.
     const isRefused = tried.last?.retry === 'never' && tried.undecided === null
     if (isDestroyed && !isRefused) throw cutOff(ending)
     if (signal?.aborted && !isRefused) throw aborted(name, signal, ending)
@@ -132,7 +132,7 @@ export async function ask<Answer>(
   }
 }
 
-/** For `ask`: a call as it is, to whichever node. */
+/** For `ask`: sends the same request to whichever node is selected. */
 export function unary<Service, Request, Answer>(
   service: Stub<Service>,
   method: (service: Service) => UnaryMethod<Request, Answer>,
@@ -142,8 +142,8 @@ export function unary<Service, Request, Answer>(
 }
 
 /**
- * A write to one shard under a session, so that it may be repeated. Where it is refused for its session alone it was not
- * applied, and goes without one: once.
+ * Sends a write to one shard under a session, so that it can be retried. If it is rejected only because of the session,
+ * it was not applied, and it is sent once more without a session.
  */
 export async function askOnce<Answer>(
   engine: Engine,

@@ -1,6 +1,6 @@
 /**
- * Explains why a node can't be reached. gRPC says that there is no connection; a person wants to know whether the port is
- * wrong, the name unknown, or TLS configured on one side only. So it is tried once more by hand.
+ * Explains why a node cannot be reached. gRPC reports only that there is no connection, so this connects directly to
+ * find out whether the port is wrong, the name is unknown, or only one side uses TLS.
  */
 import { connect } from 'node:net'
 import { splitAddress } from '../../net/address.ts'
@@ -10,9 +10,9 @@ import { tlsProblem } from '../../net/tls/problem.ts'
 const probeMsMax = 1_000
 
 const words: Readonly<Record<string, string>> = {
-  ECONNREFUSED: 'connection refused: nobody listens there',
+  ECONNREFUSED: 'connection refused: nothing is listening on this port',
   ENOTFOUND: 'no such host',
-  EAI_AGAIN: 'its name could not be looked up',
+  EAI_AGAIN: 'the host name could not be resolved',
   EHOSTUNREACH: 'no route to the host',
   ENETUNREACH: 'no route to the network',
 }
@@ -20,9 +20,9 @@ const words: Readonly<Record<string, string>> = {
 export interface Trouble {
   readonly address: string
   readonly text: string
-  /** Its name stands for no address. */
+  /** True if the host name could not be resolved. */
   readonly isName: boolean
-  /** Where TLS is why: as `tlsProblem` says it, with advice for the shell. */
+  /** If TLS is the cause, the message of `tlsProblem`, including its advice for the CLI. */
   readonly tls: string | null
 }
 
@@ -45,11 +45,11 @@ export async function probe(address: string, tls: Certificates | null): Promise<
     return { ...found, isName, text: words[refusal.code ?? ''] ?? refusal.message }
   }
   const trouble = await tlsProblem(host, port, tls)
-  if (trouble === null) return { ...found, text: 'something listens there that does not speak gRPC' }
-  // What follows the semicolon is advice for the shell.
+  if (trouble === null) return { ...found, text: 'the server on this port does not speak gRPC' }
+  // The text after the semicolon is advice for the CLI.
   const text =
     tls === null
-      ? "it speaks TLS: give connect the option tls, with the nodes' CA and, where they ask for one, your certificate"
+      ? "the node requires TLS: pass the tls option to connect, with the cluster's CA and, if required, your certificate"
       : trouble.split('; ')[0]!
   return { ...found, text, tls: trouble }
 }

@@ -1,7 +1,7 @@
 /**
- * Which node leads a key's shard, as far as this client knows. A map of all shards comes from a node when the client
- * connects and when it has reason to doubt; between two maps, what refusals say of leaders wins. Without a map (a node
- * of another release may not give it) leaders are learnt slot by slot, by the same refusals.
+ * The leader of each shard, as far as this client knows. The client fetches a map of all shards when it connects and
+ * after failures. Between two maps, redirects take precedence. Without a map, which a node of another release may not
+ * provide, the client learns the leader of each slot from redirects.
  */
 
 import { isShardCount, shardOfSlot, slotOf } from '../../api/slot.ts'
@@ -15,22 +15,22 @@ interface Member {
 
 interface Hint {
   readonly address: string
-  /** When it was learnt, in the order of this client's events. */
+  /** When the hint was received, as a position in this client's sequence of events. */
   readonly at: number
 }
 
 const goneStates = ['dead', 'left']
 
 export class ShardMap {
-  /** Nodes that were named. */
+  /** The addresses that the caller gave. */
   seeds: readonly string[]
   private readonly seen = { epoch: 0n, shardCount: 0, events: 0 }
   private members: readonly Member[] = []
-  /** By shard; an address or null. */
+  /** The leader's address for each shard, or null. */
   private leaders: readonly (string | null)[] = []
-  /** By place. At most as many as there are slots. */
+  /** Keyed by `placeOf`, so there is at most one per slot. */
   private readonly hints = new Map<number, Hint>()
-  /** Whether the seeds are nodes' addresses for peers: then the others are reached by that kind, too. */
+  /** True if the seeds are peer addresses. The other nodes are then reached by their peer addresses too. */
   private usesPeerAddresses = false
 
   constructor(seeds: readonly string[]) {
@@ -41,18 +41,18 @@ export class ShardMap {
     return this.seen.shardCount > 0
   }
 
-  /** What keys have in common that one node leads: the shard, or without a map the slot. */
+  /** Returns the unit of routing for a key: its shard, or its slot if there is no map. */
   placeOf(key: Uint8Array): number {
     const slot = slotOf(key)
     return this.isKnown ? shardOfSlot(slot, this.seen.shardCount) : slot
   }
 
-  /** host:port, or null. */
+  /** Returns `host:port`, or null if the leader is unknown. */
   leaderOf(place: number): string | null {
     return this.hints.get(place)?.address ?? this.leaders[place] ?? null
   }
 
-  /** Members that may answer first, then the seeds. */
+  /** Returns the live members, followed by the seeds. */
   addresses(): string[] {
     return [...new Set([...this.members.map(member => this.addressOf(member)), ...this.seeds])]
   }
@@ -61,7 +61,7 @@ export class ShardMap {
     this.seeds = [...new Set([...this.seeds, ...addresses])]
   }
 
-  /** A node said that `address` leads. It may say so by either kind of address. */
+  /** Records a redirect to `address`, which may be a client address or a peer address. */
   learn(place: number, address: string): string {
     const member = this.members.find(each => each.clientAddress === address || each.address === address)
     const known = member === undefined ? address : this.addressOf(member)
@@ -69,18 +69,21 @@ export class ShardMap {
     return known
   }
 
-  /** `address` does not lead, or does not answer. */
+  /** Records that `address` is not the leader or does not respond. */
   forget(place: number, address: string): void {
     if (this.hints.get(place)?.address === address) this.hints.delete(place)
     if (this.leaders[place] === address) this.leaders = this.leaders.with(place, null)
   }
 
-  /** For `take`: what is learnt while a map is on its way is newer than the map. */
+  /**
+   * Call this before requesting a map and pass the result to `take`: hints that arrive meanwhile are newer than the
+   * map.
+   */
   mark(): number {
     return this.seen.events
   }
 
-  /** False where the map is older than the one that is known. */
+  /** Returns false if the map is older than the current one. */
   take(map: MapResponse, askedAt: number): boolean {
     const { epoch, shardCount, nodes, leaders } = map
     if (!isShardCount(shardCount) || epoch < this.seen.epoch) return false

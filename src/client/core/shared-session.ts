@@ -1,35 +1,36 @@
 /**
- * Writes that come alone, one a process: `roundhouse set` in a loop.
+ * Sessions for processes that make a single write, such as `roundhouse set` in a loop.
  *
- * A session of its own for each would be a row in the shard for an hour, and ten thousand of them fill its table for
- * everybody. So all processes of one user on one machine share a session, a new one each half hour, without speaking to
- * each other: its id is made of the half hour, the machine's name and the user, and a sequence is the moment, with enough
- * beside it that no two are the same.
+ * A session per process would occupy a row in the shard for an hour, and ten thousand of them would fill its session
+ * table. All processes of one user on one machine therefore share a session, without communicating. It changes every
+ * half hour.
  *
- *   session   the half hour, ms since 1970 (48 bits) · 80 bits of SHA-256 over it, host name and user id
- *   sequence  1 + ms within the half hour (21 bits) · random (32 bits)
+ * | field | contents |
+ * |---|---|
+ * | session | start of the half hour in Unix ms (48 bits), 80 bits of SHA-256 over it, the host name and the user ID |
+ * | sequence | 1 + ms within the half hour (21 bits), random (32 bits) |
  *
- * What a minute ago was begun is given up by now: no process that shares a session retries for longer. So a write
- * acknowledges all that is older, and a shard keeps the answers of a minute. One that comes late after all (its process was
- * frozen) is refused as stale and never applied.
+ * No process that shares a session retries for longer than a minute. A write therefore acknowledges everything older,
+ * and a shard stores one minute of replies. A write that arrives later anyway, because its process was frozen, is
+ * rejected as stale and never applied.
  *
- * Where the session has no room (a thousand writes a minute to one shard), or a clock has stepped, a command goes without
- * one: once, for without a session it may not be sent again. Records that are refused so go on under a session of the process.
+ * If the session is full (a thousand writes per minute to one shard) or a clock has jumped, a command is sent once
+ * without a session. Records that are rejected for these reasons continue under a session of the process.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
 import { type SequenceNumber, Sessions, sessionId } from '../../api/sessions.ts'
 
 const periodMs = 30 * 60_000
-/** Calls that may take longer get a session of their own. */
+/** Calls with a longer timeout get their own session. */
 const sharedTimeoutMsMax = 30_000
-/** No write is retried for longer. */
+/** No write is retried for longer than this. */
 const givenUpMs = 60_000
 const randomRange = 2 ** 32
-/** A process that makes more writes takes a session of its own. */
+/** A process that makes more writes than this gets its own session. */
 const sharedMax = 4
 
-/** `place`: whose processes share it. */
+/** `place` identifies the machine and the user whose processes share the session. */
 export function sharedSequence(
   wallMs: number,
   place = `${hostname()} ${process.getuid?.() ?? 0}`,
@@ -47,7 +48,7 @@ export function sharedSequence(
   }
 }
 
-/** For a process that may make one write and end. `timeoutMs`: how long each is tried. */
+/** Sessions for a process that may make one write and exit. `timeoutMs` is the timeout of each write. */
 export class ProcessSessions extends Sessions {
   private sharedLeft: number
 

@@ -1,29 +1,29 @@
-/** Certificates of the client: from files, or as PEM in memory. */
+/** The client's TLS certificates, from files or from PEM in memory, and its credentials. */
 import { createSecureContext } from 'node:tls'
 import { type ChannelCredentials, credentials } from '@grpc/grpc-js'
 import { type Certificates, loadCertificates } from '../../net/tls/certificates.ts'
 import { TlsChannelCredentials } from '../../net/tls/channel.ts'
 
 export interface TlsOptions {
-  /** Path of a PEM file, or PEM itself: the CA of the nodes. Without it, the authorities that Node.js brings. */
+  /** The CA of the nodes, as a path or as PEM. The default is the certificate authorities that Node.js trusts. */
   readonly ca?: string | Buffer
-  /** The own certificate, for clusters that ask for one. */
+  /** The client certificate, for clusters that require one. */
   readonly cert?: string | Buffer
   readonly key?: string | Buffer
 }
 
-/** Files are looked at again before a connect, but not more often. */
+/** The files are read again before a new connection, but at most this often. */
 const rereadMs = 10_000
 
 export interface Security {
   readonly credentials: ChannelCredentials
-  /** User and password, as each call says them; null: the certificate names the user, if anything does. */
+  /** The authorization header with the user and password. If it is null, only a certificate can identify the user. */
   readonly authorization: string | null
-  /** null: plain connections. */
+  /** Returns null for plaintext connections. */
   certificates(): Certificates | null
 }
 
-/** Throws TypeError with all that is wrong. */
+/** Throws a TypeError that lists all problems. */
 export function securityOf(
   tls: TlsOptions | boolean | undefined,
   authorization: string | null = null,
@@ -38,14 +38,14 @@ export function securityOf(
     try {
       current = load(options)
     } catch {
-      // Half written, or expired by now: what was good before is still the better try.
+      // The files are half written or expired, so the last good certificates are more likely to work.
     }
     return current
   }
   return securityWith(certificates, authorization)
 }
 
-/** `certificates`: those that are current; null: plain connections. */
+/** `certificates` returns the current certificates, or null for plaintext connections. */
 export function securityWith(
   certificates: () => Certificates | null,
   authorization: string | null = null,
@@ -58,7 +58,7 @@ export function securityWith(
   }
 }
 
-/** From the variables ROUNDHOUSE_USER and ROUNDHOUSE_PASSWORD where nothing is given; null: nobody is named. */
+/** Falls back to ROUNDHOUSE_USER and ROUNDHOUSE_PASSWORD. Returns null if no user is given. */
 export function authorizationOf(
   env: Readonly<Record<string, string | undefined>>,
   user: string | undefined = env.ROUNDHOUSE_USER,
@@ -78,7 +78,7 @@ function load({ ca = '', cert = '', key = '' }: TlsOptions): Certificates {
     return loaded.value
   }
   if (!parts.every(part => part.length === 0 || isPem(part)))
-    throw new TypeError('tls: ca, cert and key are all paths, or all PEM')
+    throw new TypeError('tls: ca, cert and key must be all paths or all PEM')
   const [caPem, chainPem, keyPem] = parts.map(part => (part.length === 0 ? null : Buffer.from(part)))
   try {
     createSecureContext({

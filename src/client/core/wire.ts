@@ -1,4 +1,4 @@
-/** One connection to a node, with the clients of its services. It is closed when it was left and its last call has ended. */
+/** One connection to a node, with its service clients. It closes after `leave`, when its last call has ended. */
 import {
   type CallOptions,
   Channel,
@@ -21,7 +21,7 @@ export type Stub<Service> = new (
   options?: Partial<ClientOptions>,
 ) => Service
 
-/** Its methods, as ts-proto makes them. */
+/** A unary method as ts-proto generates it. */
 export type UnaryMethod<Request, Answer> = (
   request: Request,
   metadata: Metadata,
@@ -30,15 +30,15 @@ export type UnaryMethod<Request, Answer> = (
 ) => ClientUnaryCall
 export type StreamMethod<Request, Answer> = (request: Request) => ClientReadableStream<Answer>
 
-/** A node that is stopped or cut off accepts no connection in this time; another one is asked. */
+/** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
 const connectMsMax = 1_500
-/** A reply, or a command, is 8 MiB at most; its frame needs some more. */
+/** A reply or a command is at most 8 MiB, and its encoding adds overhead. */
 const messageBytesMax = 32 * 2 ** 20
-/** HTTP/2's 64 KiB would be a round trip for every one of them, and a stream of records has many. */
+/** HTTP/2's default window would cost a round trip per 64 KiB, which is too slow for a stream of records. */
 const receiveWindowBytes = 2 * 2 ** 20
 
 export class Wire {
-  /** Calls that have not ended. */
+  /** The number of calls that have not ended. */
   openCalls = 0
   private readonly address: string
   private readonly credentials: ChannelCredentials
@@ -57,12 +57,12 @@ export class Wire {
       'grpc.max_receive_message_length': messageBytesMax,
       'grpc.max_send_message_length': messageBytesMax,
       'grpc-node.flow_control_window': receiveWindowBytes,
-      // The pool of the process remembers a failed dial and would hold back the next for a second.
+      // The process-wide pool remembers a failed connect and would delay the next one by a second.
       'grpc.use_local_subchannel_pool': 1,
       'grpc.initial_reconnect_backoff_ms': 50,
       'grpc.min_reconnect_backoff_ms': 50,
       'grpc.max_reconnect_backoff_ms': 1_000,
-      // A stream that is followed may be quiet for long: only a ping shows that the node, or the network, is gone.
+      // A followed stream can be idle for a long time, so only a ping reveals that the node or the network is gone.
       'grpc.keepalive_time_ms': 10_000,
       'grpc.keepalive_timeout_ms': 5_000,
       'grpc.enable_channelz': 0,
@@ -73,7 +73,7 @@ export class Wire {
     return this.channel.getConnectivityState(false) === connectivityState.READY
   }
 
-  /** False: nobody listens there, or does not answer. Callers that wait together resume in the order they came. */
+  /** Returns false if the connection is refused or times out. Concurrent callers resume in the order they called. */
   ready(): Promise<boolean> {
     if (this.isReady) return Promise.resolve(true)
     this.connecting ??= this.connect().finally(() => {
@@ -99,14 +99,14 @@ export class Wire {
     if (this.isLeft && this.openCalls === 0) this.close()
   }
 
-  /** It gets no more calls. */
+  /** Marks the connection as no longer used for new calls. */
   leave(): void {
     if (this.isLeft) return
     this.isLeft = true
     if (this.openCalls === 0) this.close()
   }
 
-  /** Also with calls under way. Never from within a callback of the connection, see Lane. */
+  /** Closes even with calls in flight. It does so outside the connection's callbacks; see `Lane.cancel`. */
   close(): void {
     setImmediate(() => this.channel.close())
   }

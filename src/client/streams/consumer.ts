@@ -491,10 +491,12 @@ function checked(asked: ConsumeOptions) {
       : typeof from === 'object' && from !== null && Object.values(from).every(isOffset))
   if (!isRight)
     throw new TypeError(
-      `from: earliest, latest, an offset, a Date or a consumer's positions are accepted, not ${JSON.stringify(from)}`,
+      `from: expected earliest, latest, an offset, a Date or a consumer's positions, got ${JSON.stringify(from)}`,
     )
   if (options.group !== undefined && options.partition !== undefined)
-    throw new TypeError(`${name}: partition and group are given: the group says who reads which partition`)
+    throw new TypeError(
+      `${name}: partition cannot be combined with group, because the group assigns the partitions`,
+    )
   if (options.group === undefined && (options.autoCommit !== undefined || options.onRevoke !== undefined))
     throw new TypeError(`${name}: autoCommit and onRevoke require a group`)
   return options

@@ -1,4 +1,4 @@
-/** The records of one partition: one call at a time, to one node after another, each taken up behind the last record. */
+/** Reads one partition with one call at a time. After a failure it resumes at another node, after the last record. */
 
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
 import {
@@ -25,34 +25,34 @@ export interface ReaderOptions {
   readonly engine: Engine
   readonly stream: string
   readonly partition: number
-  /** Lies where the partition does. */
+  /** A key that is in the same shard as the partition. */
   readonly key: Buffer
   readonly start: Start
-  /** Records before it are passed over: the partition may not have come so far yet. */
+  /** Records before this offset are skipped. The partition may not have reached it yet. */
   readonly from: number
-  /** What its group knows; null: nothing. */
+  /** The group's committed offset, or null if there is none. */
   readonly committed: number | null
-  /** Of the stream that `start` is a place in; 0: it is not known. */
+  /** The ID of the stream that `start` refers to, or 0 if it is unknown. */
   readonly streamId: number
   readonly isFollowing: boolean
-  /** How long a node is looked for. */
+  /** How long to keep trying to reach a node. */
   readonly timeoutMs: number
   readonly wake: () => void
 }
 
 const limits = {
-  /** Of one message. gRPC reads up to sixteen ahead. */
+  /** The size limit of one message. gRPC reads up to sixteen messages ahead. */
   messageBytes: 128 * 1024,
-  /** A node that sends nothing for so long, although it should, counts as down. */
+  /** A node that should be sending but is silent for this long counts as down. */
   silenceMs: 15_000,
 } as const
 
 export class PartitionReader {
   readonly partition: number
-  /** It is at its end, and does not follow. */
+  /** True when the reader has reached the end and does not follow. */
   isDone = false
   error: CallError | null = null
-  /** Behind the last record that its consumer has dealt with; null: none yet. */
+  /** The offset after the last record that the consumer has processed, or null if there is none yet. */
   read: number | null = null
   committed: number | null
   readonly from: number
@@ -63,11 +63,11 @@ export class PartitionReader {
   private isClosed = false
   /** Ends the attempt or the pause. */
   private end: (failure: Failure | null) => void = () => {}
-  /** Since when it waits for the node; 0: it does not. */
+  /** When the reader started waiting for the node, or 0 if it is not waiting. */
   private waitsSinceMs = 0
-  /** When a node was last seen to do well. */
+  /** When a node last delivered a message. */
   private lastSuccessMs = performance.now()
-  /** Whose offsets these are; 0: of whichever has the name. */
+  /** The ID of the stream that the offsets belong to. 0 means whichever stream has the name. */
   private streamId: bigint
 
   constructor(options: ReaderOptions) {
@@ -79,12 +79,12 @@ export class PartitionReader {
     this.streamId = BigInt(options.streamId)
   }
 
-  /** The next offset; null: where a time is, or the first record. */
+  /** The next offset, or null if the reader starts at a time or at the first record. */
   get position(): number | null {
     return this.next.kind === 'offset' ? this.next.offset : null
   }
 
-  /** What has come, and is dealt with from now on; null: nothing. It begins with the first question. */
+  /** Returns the next records that have arrived, or null. The first call starts the reader. */
   take(): readonly WireRecord[] | null {
     if (this.isDone && !this.isBegun) return null
     if (!this.isBegun) {
@@ -95,9 +95,9 @@ export class PartitionReader {
     const now = performance.now()
     if (message === null || message === undefined) {
       if (this.waitsSinceMs === 0) this.waitsSinceMs = now
-      // One that follows may have nothing to wait for; that its node is gone the connection finds out.
+      // A follower may have nothing to receive. Keepalive pings detect that its node is gone.
       const isSilent = !this.options.isFollowing && now - this.waitsSinceMs > limits.silenceMs
-      if (isSilent && this.call !== null) this.end(brokenOff('the node', 'it fell silent'))
+      if (isSilent && this.call !== null) this.end(brokenOff('the node', 'it stopped responding'))
       return null
     }
     this.waitsSinceMs = 0
@@ -148,7 +148,7 @@ export class PartitionReader {
     }
   }
 
-  /** Resolves with why it is over; null: there is no more. */
+  /** Resolves with the failure that ended the call, or with null at the end of the partition. */
   private async attempt(link: NodeLink): Promise<Failure | null> {
     const { wake } = this.options
     const call = link.open(LogClient, log => log.consumeStream, this.request())
@@ -163,10 +163,10 @@ export class PartitionReader {
         wake()
       })
     } finally {
-      // What was not taken from it comes again.
+      // Records that were not taken from the call are requested again.
       this.call = null
       this.end = () => {}
-      // Never from within a callback of the connection, see Lane.
+      // Cancel outside the connection's callbacks; see `Lane.cancel`.
       setImmediate(() => call.cancel())
     }
   }
@@ -186,7 +186,8 @@ export class PartitionReader {
     const { next, streamId } = this
     return ConsumeRequestType.fromPartial({
       ...{ stream, streamId, partition, batches: true, maxBytes: limits.messageBytes },
-      // Without `follow` all that was acknowledged before the call must come; with it, a record may come a little later.
+      // Without `follow`, every record acknowledged before the call must be returned. With it, a record may arrive
+      // later.
       linearizable: !isFollowing,
       ...(isFollowing ? {} : { idleMs: 0 }),
       ...(next.kind === 'offset'

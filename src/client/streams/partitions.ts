@@ -1,6 +1,6 @@
 /**
- * Into how many partitions streams fall, and where records go. The number of a stream never changes; but one that is
- * recreated under its name may have another, so what is known is looked up again from time to time.
+ * Caches the partitions of streams, and selects the partition for a record. A stream that is recreated under the same
+ * name can have a different number of partitions, so entries are refreshed periodically.
  */
 import xxhash from 'xxhash-wasm'
 import { tagOfSlot } from '../../api/slot.ts'
@@ -10,30 +10,30 @@ import type { Engine } from '../core/engine.ts'
 import { ask, type Deadline, unary } from '../core/pending-call.ts'
 
 const ageMsMax = 60_000
-/** Streams that are cached; beyond that the oldest entry is dropped. */
+/** The maximum number of cached streams. Beyond it, the oldest entry is dropped. */
 const knownMax = 10_000
 const defaultStream = 'default'
 
-/** Where a partition lies when nothing more is known of its stream: at worst a node forwards the call. */
+/** The routing key of a partition whose slot is unknown. If it is wrong, a node forwards the call. */
 export function partitionKey(stream: string, partition: number): Buffer {
   return Buffer.from(`${nameOf(stream)}/${partition}`, 'utf8')
 }
 
-/** Without a name it is `default`. */
+/** An empty name means `default`. */
 export function nameOf(stream: string): string {
   return stream === '' ? defaultStream : stream
 }
 
 interface Known {
   readonly count: number
-  /** Of each partition; none: those of their names. */
+  /** The slot of each partition. If the list is empty, the slots follow from the partitions' names. */
   readonly slots: readonly number[]
   readonly atMs: number
 }
 
 export class Partitions {
   private readonly engine: Engine
-  /** Loading it takes a moment, as asking does. */
+  /** Loaded asynchronously, together with the first lookup. */
   private hash64: ((text: string) => bigint) | null = null
   private readonly known = new Map<string, Known>()
 
@@ -41,18 +41,20 @@ export class Partitions {
     this.engine = engine
   }
 
-  /** null: it has to be asked for. */
+  /** Returns null if the count has to be looked up. */
   countOf(stream: string): number | null {
     const found = this.known.get(stream)
     return found !== undefined && performance.now() - found.atMs < ageMsMax ? found.count : null
   }
 
-  /** As docs/guides/streams.md says, so that all producers find the same one. Once a number was asked for. */
+  /**
+   * The hash that docs/guides/streams.md specifies, so that all producers agree. It requires an earlier call to `ask`.
+   */
   ofKey(key: Buffer, count: number): number {
     return Number(this.hash64!(key.toString('utf8')) % BigInt(count))
   }
 
-  /** A key that lies where the partition does. */
+  /** Returns a key that is in the same shard as the partition. */
   keyOf(stream: string, partition: number): Buffer {
     const slot = this.known.get(stream)?.slots[partition]
     return slot === undefined ? partitionKey(stream, partition) : Buffer.from(tagOfSlot(slot))
@@ -62,7 +64,7 @@ export class Partitions {
     this.known.delete(stream)
   }
 
-  /** Rejects with CallError, NO_SUCH_STREAM among them. */
+  /** Looks up a stream. Rejects with CallError, for example NO_SUCH_STREAM. */
   async ask(stream: string, deadline: Deadline): Promise<number> {
     const found = (await this.listed(stream, deadline)) ?? (await this.described(stream, deadline))
     const { partitions: count, slots } = found ?? { partitions: 1, slots: [] }
@@ -72,7 +74,7 @@ export class Partitions {
     return count
   }
 
-  /** What any node knows; null: it may not know it yet. */
+  /** Queries any node's copy of the catalog. Returns null if that node does not know the stream yet. */
   private async listed(stream: string, deadline: Deadline): Promise<Stream | null> {
     const { streams } = await ask(
       this.engine,
@@ -82,7 +84,7 @@ export class Partitions {
     return streams.find(({ name }) => name === nameOf(stream)) ?? null
   }
 
-  /** null: it is made, with one partition, when it is first used. */
+  /** Returns null for a stream that is created with one partition on first use. */
   private async described(stream: string, deadline: Deadline): Promise<Stream | null> {
     const describe = unary(StreamsClient, each => each.describe, { name: nameOf(stream) })
     try {

@@ -1,12 +1,11 @@
 /**
- * Records on their way. Those of one partition go in the order in which they were given: one batch is under way, what is
- * given meanwhile is the next one. So nothing has to be waited for to make batches, and what is sent again after a
- * failure can't come behind what was given later.
+ * Batches and sends records. Each partition has one batch in flight, and records that arrive meanwhile form the next
+ * one. Batching therefore adds no delay, and a retried batch cannot be appended after later records.
  *
- *   produce → units by partition → [ batch: whole units ] → one entry of the partition's shard → places
+ * produce → units by partition → [ batch of whole units ] → one entry in the partition's shard → positions
  *
- * A unit is what one call has for one partition: it is appended as a whole or not at all. A batch that is refused is sent
- * once more unit by unit, so that one call's bad records do not fail another's.
+ * A unit is the records of one call for one partition, and is appended atomically. A rejected batch is sent again unit
+ * by unit, so that the invalid records of one call do not fail another call.
  */
 import {
   LogClient,
@@ -26,10 +25,12 @@ import { bytesOf } from './record.ts'
 
 const name = 'PRODUCE'
 
-/** Of a batch of several units. A unit that is larger by itself goes alone, and the node says whether it may. */
+/**
+ * The limits of a batch with several units. A larger unit is sent alone, and the node decides whether it is too large.
+ */
 const batchLimits = { recordsMax: 2_000, bytesMax: 512 * 1024 } as const
 
-/** Where a record is. */
+/** The position of an appended record. */
 export interface Produced {
   readonly partition: number
   readonly offset: number
@@ -38,7 +39,7 @@ export interface Produced {
 export interface ProduceInput extends Deadline {
   readonly stream: string
   readonly records: readonly WireRecord[]
-  /** null: by key, or whichever. */
+  /** null selects the partition by key, or any partition for a record without a key. */
   readonly partition: number | null
 }
 
@@ -47,7 +48,7 @@ export class Producer {
   private readonly partitions: Partitions
   private readonly aborts = new Aborts()
   private readonly streams = new Map<string, StreamProducer>()
-  /** Where a stream's first record without key goes: one call after another goes round, too. */
+  /** The partition for a stream's first record without a key. It rotates, so that sequential calls are spread too. */
   private turn = Math.floor(Math.random() * 1024)
 
   constructor(engine: Engine, partitions: Partitions) {
@@ -55,7 +56,7 @@ export class Producer {
     this.partitions = partitions
   }
 
-  /** A place for each record. Rejects with CallError. */
+  /** Returns the position of each record. Rejects with CallError. */
   produce(options: ProduceInput): Promise<readonly Produced[]> {
     return new Promise((resolve, reject) => {
       const bytes = options.records.reduce((sum, record) => sum + bytesOf(record), 0)
@@ -86,16 +87,16 @@ export class Producer {
   }
 }
 
-/** The records of one stream. It goes when it has none. */
+/** The pending records of one stream. It is discarded when it has none. */
 class StreamProducer {
   readonly name: string
   readonly engine: Engine
   readonly partitions: Partitions
   private readonly onIdle: () => void
-  /** Until it is known how many partitions there are. */
+  /** Calls that wait until the number of partitions is known. */
   private waiting: ProduceCall[] = []
   private readonly lines = new Map<number, PartitionLine>()
-  /** Where records without key go. */
+  /** The partition for records without a key. */
   private turn: number
 
   constructor(name: string, engine: Engine, partitions: Partitions, turn: number, onIdle: () => void) {
@@ -118,7 +119,7 @@ class StreamProducer {
   }
 
   private async ask(): Promise<void> {
-    // The first one's time is that of all; who comes while it is asked asks again.
+    // The lookup uses the first call's timeout. Calls that arrive during it cause another lookup.
     const [{ options }] = this.waiting as [ProduceCall]
     const asked = this.waiting.length
     let count: number | null = null
@@ -158,7 +159,7 @@ class StreamProducer {
     for (const [place, unit] of units) this.line(place).add(unit)
   }
 
-  /** A batch that waits is filled before another one begins. */
+  /** A waiting batch is filled before another one is started. */
   private nextTurn(count: number): number {
     if (this.lines.get(this.turn % count)?.hasWaiting !== true) this.turn++
     return this.turn % count
@@ -182,7 +183,7 @@ class StreamProducer {
   }
 }
 
-/** The records of one partition, one batch after another. */
+/** Sends the records of one partition, one batch at a time. */
 class PartitionLine {
   private readonly stream: StreamProducer
   private readonly partition: number
@@ -204,7 +205,7 @@ class PartitionLine {
     this.units.push(unit)
     if (this.isRunning) return
     this.isRunning = true
-    // Records of one turn of the event loop go together.
+    // Records from the same turn of the event loop share a batch.
     queueMicrotask(() => void this.run())
   }
 
@@ -226,7 +227,7 @@ class PartitionLine {
     else this.failed([unit], outcome.tried)
   }
 
-  /** As many as fit, and at least one. Calls that have given up by now are left out. */
+  /** Takes as many units as fit, and at least one. Calls that have already failed are skipped. */
   private next(): Unit[] {
     const batch: Unit[] = []
     let records = 0
@@ -245,7 +246,7 @@ class PartitionLine {
     return batch
   }
 
-  /** One entry. It is tried until all who wait for it have given up. */
+  /** Sends one entry, and retries until every call that waits for it has ended. */
   private async send(batch: readonly Unit[]): Promise<Outcome<ProduceResponse>> {
     const end = new AbortController()
     let left = batch.length
@@ -258,7 +259,8 @@ class PartitionLine {
     }
     try {
       const outcome = await this.attempt(batch, end.signal, false)
-      // Refused for its session alone: nothing of it was appended. A session of its own may have room.
+      // The batch was rejected only because of its session, so nothing was appended. A separate session may have
+      // capacity.
       const goesOn =
         !outcome.ok && outcome.tried.undecided === null && isOfSession(outcome.tried.last ?? { code: '' })
       return goesOn ? await this.attempt(batch, end.signal, true) : outcome
@@ -323,16 +325,16 @@ class PartitionLine {
 
 const untried: AttemptResult = { command: name, startedMs: 0, attempts: 0, last: null, undecided: null }
 
-/** Certainly nothing of it was appended. */
+/** True if it is certain that nothing was appended. */
 function isRefusal({ last, undecided }: AttemptResult): boolean {
   return last !== null && last.retry === 'never' && (undecided === null || last.isAnswer)
 }
 
-/** What one call has for one partition. */
+/** The records of one call for one partition. */
 interface Unit {
   readonly call: ProduceCall
   readonly records: WireRecord[]
-  /** Places of the records in the call. */
+  /** The indexes of the records in the call. */
   readonly indexes: readonly number[]
   readonly bytes: number
 }
@@ -341,10 +343,10 @@ class ProduceCall implements ActiveCall {
   readonly options: ProduceInput
   deadlineMs = 0
   isSettled = false
-  /** Sent units, those that were sent again counted again. */
+  /** The number of units sent, including retries. */
   attempts = 0
   onSettled: () => void = () => {}
-  /** Called when it is settled before its units are. */
+  /** Called if the call settles before its units do. */
   readonly gaveUp: (() => void)[] = []
   private startedMs = 0
   private readonly resolve: (places: readonly Produced[]) => void
@@ -367,7 +369,7 @@ class ProduceCall implements ActiveCall {
     this.places = new Array(options.records.length)
   }
 
-  /** Its time begins when the first of it is sent. */
+  /** The timeout starts when the first unit is sent. */
   begin(): void {
     if (this.timer !== null) return
     const { timeoutMs } = this.options
@@ -429,7 +431,7 @@ class ProduceCall implements ActiveCall {
   }
 
   private late(): void {
-    const why = this.attempts === 0 ? 'it was not sent in time' : 'nobody answered'
+    const why = this.attempts === 0 ? 'it was not sent in time' : 'no node responded'
     const failure = { ...lateFailure(why), outcome: this.attempts === 0 ? 'refused' : 'unknown' } as const
     this.fail(
       givenUp({

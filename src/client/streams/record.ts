@@ -1,4 +1,4 @@
-/** Records as people give and get them, and as they travel. */
+/** Converts records between the forms that callers use and the form that is sent. */
 import type { Record as WireRecord } from '../../gen/log/v1/log.ts'
 import type { Decode } from '../commands/reply.ts'
 import type { Input } from '../commands/table.ts'
@@ -8,10 +8,10 @@ import { any, integer, optionsOf } from '../core/options.ts'
 export type HeadersInput = Readonly<Record<string, Input>> | Iterable<readonly [name: string, value: Input]>
 
 export interface RecordOptions {
-  /** Records of one key are in one partition, in order. */
+  /** Records with the same key go to the same partition and keep their order. */
   readonly key?: Input | undefined
   readonly headers?: HeadersInput | undefined
-  /** Whatever it means to you: 0 to 2^32 - 1. */
+  /** An application-defined number from 0 to 2^32 - 1. */
   readonly type?: number | undefined
 }
 
@@ -23,23 +23,23 @@ export interface NewRecord extends RecordOptions {
   readonly value: Input
 }
 
-/** A record as it is read. */
+/** A record as a consumer receives it. */
 export interface StreamRecord<Data> {
   readonly partition: number
   readonly offset: number
   readonly value: Data
   readonly key: Data | null
-  /** In the order in which they were given; a name may come twice. */
+  /** In the order they were given. A name can occur more than once. */
   readonly headers: readonly (readonly [name: string, value: Data])[]
   readonly type: number
-  /** By the clock of the partition's shard, ms since 1970; never less than that of the record before. */
+  /** Unix milliseconds on the shard's clock. It never decreases within a partition. */
   readonly timestampMs: number
 }
 
-/** What a record costs beside its bytes, about. */
+/** The approximate overhead of a record. */
 const recordBytes = 64
 
-/** Throws TypeError. `where` is for its message. */
+/** Throws a TypeError whose message starts with `where`. */
 export function wireRecord(given: Input | NewRecord, common: RecordOptions, where: string): WireRecord {
   const record: NewRecord =
     typeof given === 'object' && given !== null && !(given instanceof Uint8Array) ? given : { value: given }
@@ -62,7 +62,7 @@ function wireHeaders(headers: HeadersInput, where: string): WireRecord['headers'
   return pairs.map(([name, value]) => ({ name, value: toBytes(value, `${where}: header ${name}`) }))
 }
 
-/** Of memory and of the wire, about. */
+/** Returns the approximate size of a record in memory and on the network. */
 export function bytesOf({ value, key, headers }: WireRecord): number {
   let bytes = recordBytes + value.byteLength + (key?.byteLength ?? 0)
   for (const header of headers) bytes += recordBytes + header.name.length + header.value.byteLength

@@ -1,4 +1,4 @@
-/** The catalogue of streams: what `client.streams` does. */
+/** `client.streams`: manages the catalog of streams. */
 import {
   StreamsClient,
   type StreamPartition as WirePartition,
@@ -13,32 +13,32 @@ import type { UnaryMethod } from '../core/wire.ts'
 import type { Partitions } from './partitions.ts'
 
 export interface Retention {
-  /** How long records stay, ms, or such as `7d`; null: for ever. */
+  /** How long records are retained, in ms or as a string such as `7d`. null means forever. */
   readonly retentionMs?: Duration | null | undefined
-  /** How much of a partition stays, bytes, or such as `1GiB`; null: any size. */
+  /** The size limit of each partition, in bytes or as a string such as `1GiB`. null means no limit. */
   readonly retentionBytes?: number | string | null | undefined
 }
 
 export interface CreateOptions extends Retention {
-  /** 1 by default; it can't be changed later. */
+  /** The default is 1. */
   readonly partitions?: number | undefined
-  /** A stream of that name that is there is as good. */
+  /** Succeed if a stream with this name already exists. */
   readonly ifMissing?: boolean | undefined
   /**
-   * Of the records of a key the last stays, and others go when they are so old, ms, or such as `1m`. Every record needs a key
-   * then, and one without value deletes its key. By default all stay.
+   * Enables compaction: a record that is not the latest for its key is deleted at this age, in ms or as a string such
+   * as `1m`. Every record then needs a key, and one without a value deletes its key. By default nothing is compacted.
    */
   readonly compactAfterMs?: Duration | null | undefined
 }
 
 export interface StreamInfo {
   readonly name: string
-  /** Never used again, also when the name is. */
+  /** An ID is never reused, even if the name is. */
   readonly id: number
   readonly partitions: number
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
-  /** null: all records of a key stay. */
+  /** null if the stream is not compacted. */
   readonly compactAfterMs: number | null
   readonly createdMs: number
 }
@@ -46,17 +46,17 @@ export interface StreamInfo {
 export interface PartitionInfo {
   readonly partition: number
   readonly shard: number
-  /** A node id; null: none is known. */
+  /** The leader's node ID, or null if it is unknown. */
   readonly leader: string | null
   readonly replicas: readonly string[]
-  /** The first offset, and the one that the next record gets; null: `error` says why that is not known. */
+  /** The first offset, and the offset of the next record. They are null if unknown, and `error` then says why. */
   readonly start: number | null
   readonly end: number | null
-  /** Of the last record; null: there was none. */
+  /** The timestamp of the last record, or null if there has been none. */
   readonly lastMs: number | null
-  /** On one replica's disk, about. */
+  /** The approximate size on one replica's disk. */
   readonly bytes: number | null
-  /** Fewer than there are offsets where the partition was compacted. */
+  /** In a compacted partition, this is less than the number of offsets. */
   readonly records: number | null
   readonly error: string | null
 }
@@ -89,7 +89,7 @@ export class Streams {
       ...{ name, partitions, ifMissing, ...wireRetention(kept, undefined) },
       ...(compactAfterMs == null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
     }
-    // A second try would find what the first one made, and call it another's.
+    // A retry would find the stream that the first attempt created, and report that it already exists.
     const { stream } = await this.write(create, each => each.create, request, ifMissing)
     this.partitions.forget(name)
     return infoOf(stream)
@@ -105,7 +105,7 @@ export class Streams {
     return streams.map(infoOf)
   }
 
-  /** With its partitions: where they are, what they hold. */
+  /** Describes a stream, including the location and contents of each partition. */
   async describe(name: string): Promise<StreamDescription> {
     const facts = { name: 'STREAM DESCRIBE', access: 'read', ...this.deadline } as const
     const call = unary(StreamsClient, each => each.describe, { name })
@@ -113,21 +113,21 @@ export class Streams {
     return { ...infoOf(stream), parts: partitions.map(partOf) }
   }
 
-  /** Changes what is given. */
+  /** Changes the given settings and keeps the others. */
   async change(name: string, options: Retention): Promise<StreamInfo> {
     const kept = optionsOf(options, retention, change)
     const { stream } = await this.write(change, each => each.change, { name, ...wireRetention(kept, 0n) })
     return infoOf(stream)
   }
 
-  /** With all its records. */
+  /** Deletes a stream with all its records. */
   async delete(name: string): Promise<void> {
-    // A second try would not find what the first one deleted.
+    // A retry would not find the stream that the first attempt deleted.
     await this.write('STREAM DELETE', each => each.delete, { name }, false)
     this.partitions.forget(name)
   }
 
-  /** Removes the records before an offset; answers the first that is left. */
+  /** Deletes the records before an offset and returns the first remaining offset. */
   async truncate(name: string, options: TruncateOptions): Promise<number> {
     const { before, partition = 0 } = optionsOf(
       options,
@@ -135,7 +135,7 @@ export class Streams {
       truncate,
     )
     if (before === undefined)
-      throw new TypeError(`${truncate}: before is missing: the first offset that stays`)
+      throw new TypeError(`${truncate}: the option before is required: the first offset to keep`)
     const request = { name, partition, beforeOffset: BigInt(before) }
     return Number((await this.write(truncate, each => each.truncate, request)).startOffset)
   }
@@ -154,13 +154,13 @@ export class Streams {
 const [create, change, truncate] = ['STREAM CREATE', 'STREAM CHANGE', 'STREAM TRUNCATE'] as const
 
 export interface TruncateOptions {
-  /** The first offset that stays. */
+  /** The first offset to keep. */
   readonly before: number
-  /** 0 by default. */
+  /** The default is 0. */
   readonly partition?: number | undefined
 }
 
-/** `none` stands for "no limit". */
+/** `none` means no limit. */
 function wireRetention({ retentionMs, retentionBytes }: Options<typeof retention>, none: bigint | undefined) {
   const wire = (value: number | null | undefined) =>
     value === undefined ? undefined : value === null ? none : BigInt(value)

@@ -1,6 +1,7 @@
 /**
- * What a watch has received, whichever node it came from: messages become changes, whole entries only, and the cursor that
- * another node is asked to go on from. Of an entry that was cut off the part that came is forgotten: it comes again.
+ * Tracks what a watch has received from any node. It turns messages into changes, releasing only whole entries, and
+ * maintains the cursor to resume from. A partly received entry is discarded when the call is interrupted, because it is
+ * sent again.
  */
 
 import type { WatchCursor } from '../../api/watch-cursor.ts'
@@ -10,23 +11,23 @@ export type ChangeKind = 'set' | 'delete' | 'expire'
 
 export interface ReceivedChange {
   readonly shard: number
-  /** Raft index of the entry, which is the key's revision. */
+  /** The revision of the entry, which is also the key's revision. */
   readonly index: number
-  /** Within the entry, from 0. */
+  /** The position within the entry, starting at 0. */
   readonly number: number
   readonly kind: ChangeKind
   readonly key: Buffer
   readonly type: string
-  /** By the shard's log clock, ms since 1970. */
+  /** Unix milliseconds on the shard's log clock. */
   readonly timestampMs: number
   readonly value: Buffer | null
-  /** The cursor of the shard once it is dealt with; null: the entry has more changes. */
+  /** The shard's cursor after this change, or null if the entry has more changes. */
   readonly place: number | null
 }
 
-/** Of a COMPACTED whose status did not come. */
+/** The message for a COMPACTED error whose status did not arrive. */
 export const compactedText =
-  'COMPACTED what came after the cursor is not kept any more: read the keys anew, and watch on from the cursor that comes with this'
+  'COMPACTED the changes after the cursor are no longer retained: read the keys again, and watch from the cursor of this error'
 
 const kinds: Readonly<Record<WatchChange_Kind, ChangeKind>> = {
   [WatchChange_Kind.SET]: 'set',
@@ -36,10 +37,10 @@ const kinds: Readonly<Record<WatchChange_Kind, ChangeKind>> = {
 
 export class WatchState {
   private readonly places = new Map<number, number>()
-  /** Of the entry whose rest has not come. */
+  /** The changes of an entry that has not arrived completely. */
   private cut: WatchChange[] = []
   isCreated = false
-  /** The node said that it is over, and `cursor` is where to go on. */
+  /** True if the node reported a gap in the history. `cursor` is then where to continue. */
   isCompacted = false
 
   constructor(from: WatchCursor | null) {
@@ -50,19 +51,19 @@ export class WatchState {
     return Object.fromEntries(this.places)
   }
 
-  /** For the wire. */
+  /** The cursor in the form of the request. */
   get asked(): { [shard: number]: bigint } {
     return Object.fromEntries([...this.places].map(([shard, place]) => [shard, BigInt(place)]))
   }
 
-  /** The call broke off. */
+  /** Called when the call is interrupted. */
   broken(): void {
     this.cut = []
   }
 
-  /** What a message brought; `progress` moves the cursor alone. */
+  /** Returns the changes in a message. A `progress` message only advances the cursor. */
   take({ news }: WatchResponse): readonly ReceivedChange[] {
-    // Of a release that knows more kinds.
+    // A newer release may send kinds of message that this client does not know.
     if (news === undefined) return []
     switch (news.$case) {
       case 'changes': {

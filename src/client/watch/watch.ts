@@ -1,11 +1,11 @@
 /**
- * A watch as people hold it: an async iterable of changes that outlives the nodes it comes from. A call that breaks off is
- * taken up at another node from the cursor, so nothing is missed and nothing comes twice; only what no node keeps any
- * more ends it, with CompactedError. It reads on when its consumer does.
+ * A watch is an async iterable of changes that survives node failures. An interrupted call resumes from its cursor at
+ * another node, so no change is missed or repeated. If no node retains the changes after the cursor, the watch throws
+ * CompactedError. It reads only as fast as the caller iterates.
  *
- * The cursor of that error is in the last message of the call, before the status. grpc-js hands out an error status at
- * once and drops the messages that nobody had room for yet, the last one among them for a consumer that is slow. Then the
- * cursor is that of a watch begun anew: the consumer reads all keys again, after it got that one.
+ * The cursor of that error is in the call's last message, before the status. grpc-js reports an error status
+ * immediately and drops unread messages, so a slow consumer can lose that message. The cursor then comes from a new
+ * watch. That is safe because the consumer rereads all keys after it receives the cursor.
  */
 
 import type { ServiceError } from '@grpc/grpc-js'
@@ -24,11 +24,11 @@ import { type ChangeKind, compactedText, type ReceivedChange, WatchState } from 
 
 export interface WatchOptions {
   /**
-   * Where to begin: the cursor of an earlier watch, as an object or a text; for a key also a revision from a reply. By
-   * default after all that was acknowledged before the watch is ready.
+   * Where to start: the cursor of an earlier watch, as an object or a string, or for a single key a revision. By
+   * default the watch starts after all writes that were acknowledged before it is ready.
    */
   readonly from?: WatchCursor | string | number | undefined
-  /** false: changes come without values, which spares the network. */
+  /** `false` omits the values from the changes, which saves bandwidth. */
   readonly values?: boolean | undefined
   readonly signal?: AbortSignal | undefined
 }
@@ -38,29 +38,29 @@ export const watchOptions = {
   ...{ values: flag, signal: any<AbortSignal>() },
 }
 
-/** One key, or all keys that begin so (with an empty prefix, all). */
+/** One key, or all keys with a prefix. An empty prefix matches every key. */
 export type WatchTarget =
   | { readonly key: Input; readonly prefix?: never }
   | { readonly prefix: Input; readonly key?: never }
 
 export interface WatchEvent<Data> {
-  /** expire: its time was over. */
+  /** `expire` means that the key's time to live ended. */
   readonly kind: ChangeKind
   readonly key: Data
-  /** Of what the key holds now, or held: string, hash, list, set or zset. */
+  /** The current or last type of the key: string, hash, list, set or zset. */
   readonly type: string
-  /** What a string was set to; null where there is none, it is over 64 KiB, or the node had to let it go. */
+  /** The new value of a string. It is null if there is none, if it exceeds 64 KiB, or if the node no longer has it. */
   readonly value: Data | null
-  /** Of the key after this change. Changes of one entry (MSET, an atomic batch) have the same one. */
+  /** The key's revision after this change. All changes of one entry (MSET, an atomic batch) have the same revision. */
   readonly revision: number
-  /** Within the entry, from 0. */
+  /** The position within the entry, starting at 0. */
   readonly number: number
   readonly shard: number
-  /** By the shard's clock, ms since 1970. */
+  /** Unix milliseconds on the shard's clock. */
   readonly timestampMs: number
 }
 
-/** What came after the cursor is not kept any more: read the keys again, and watch on from `cursor`. */
+/** The changes after the watch's cursor are no longer retained. Read the keys again, and watch from `cursor`. */
 export class CompactedError extends CallError {
   readonly cursor: WatchCursor
 
@@ -71,7 +71,7 @@ export class CompactedError extends CallError {
   }
 }
 
-/** Requested from the node; one that sends nothing for three times as long counts as down. */
+/** The requested interval of progress messages. A node that is silent for three intervals counts as down. */
 const progressMs = 5_000
 const silenceMsMax = 3 * progressMs
 
@@ -79,11 +79,11 @@ export interface WatcherOptions<Data> {
   readonly engine: Engine
   readonly key: Buffer | null
   readonly prefix: Buffer | null
-  /** Of a namespace of located things in place of keys; the area in the words of GEO.WITHIN. */
+  /** Watches the geo objects of a namespace instead of keys. `area` holds the arguments of GEO.WITHIN. */
   readonly things?: { readonly namespace: Buffer; readonly area: readonly Buffer[] }
   readonly from: WatchCursor | number | null
   readonly hasValues: boolean
-  /** Until the watch is ready for the first time. */
+  /** The time limit for the watch to become ready for the first time. */
   readonly timeoutMs: number
   readonly signal: AbortSignal | null
   readonly decode: Decode<Data>
@@ -92,9 +92,9 @@ export interface WatcherOptions<Data> {
 export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   private readonly options: WatcherOptions<Data>
   private state: WatchState
-  /** What ended it as COMPACTED while the message with the cursor did not come; a watch begun anew tells one. */
+  /** A COMPACTED failure whose cursor message was lost. A new watch is started to obtain a cursor. */
   private overtaken: Failure | null = null
-  /** A node watched, at least once. */
+  /** True once a node has started the watch. */
   private isReady = false
   private places: WatchCursor
   private readonly changes: AsyncGenerator<ReceivedChange | null, void, void>
@@ -102,11 +102,11 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   private isIterated = false
   private isClosed = false
   private isOver = false
-  /** Ends whatever is waited for. */
+  /** Ends the current wait. */
   private wake: () => void = () => {}
   private readonly onAbort = () => this.wake()
 
-  /** `Client.watch` makes one. */
+  /** Use `Client.watch` to create a watch. */
   constructor(options: WatcherOptions<Data>) {
     this.options = options
     this.state = new WatchState(typeof options.from === 'number' ? null : options.from)
@@ -115,8 +115,8 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   }
 
   /**
-   * Resolves when a node watches: what is acknowledged from then on will come. Rejects when none does within the client's
-   * timeout. Iterating waits for it as well.
+   * Resolves when a node has started the watch; every write acknowledged after that is delivered. Rejects if that does
+   * not happen within the client's timeout. Iterating also waits for it.
    */
   async ready(): Promise<void> {
     this.first ??= this.changes.next()
@@ -124,15 +124,16 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
   }
 
   /**
-   * Where to go on after the events that were given out. Of an entry with several changes all must have been: until then
-   * it stands before the entry.
+   * The position after the events delivered so far. It stays before an entry with several changes until all of them
+   * have been delivered.
    */
   get cursor(): WatchCursor {
     return this.places
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<WatchEvent<Data>, void, void> {
-    if (this.isIterated) throw new TypeError('a watch is iterated once; make another one from its cursor')
+    if (this.isIterated)
+      throw new TypeError('a watch can be iterated only once; create another one from its cursor')
     this.isIterated = true
     try {
       await this.ready()
@@ -154,12 +155,12 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     }
   }
 
-  /** The iteration ends with what it was given already. */
+  /** Ends the iteration after the events that were already delivered. */
   close(): void {
     if (this.isClosed) return
     this.isClosed = true
     this.wake()
-    // Where nobody waits in it, nobody would come to its end.
+    // If no caller is waiting on the generator, it would otherwise never run its cleanup.
     if (!this.isOver) this.changes.return().catch(() => {})
   }
 
@@ -167,7 +168,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     this.close()
   }
 
-  /** Changes, from node after node; null: something else was learnt. */
+  /** Yields the changes from one node after another. null signals progress without a change. */
   private async *receive(): AsyncGenerator<ReceivedChange | null, void, void> {
     const { engine, key, timeoutMs, signal } = this.options
     const deadlineMs = performance.now() + timeoutMs
@@ -185,7 +186,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         const failure = link === null ? unreachable('any node', 'no connection') : yield* this.attempt(link)
         this.isReady ||= this.state.isCreated
         if (isClosed()) break
-        // Also where the call broke off between the message and its status: from the new cursor on there is a gap.
+        // This also covers a call interrupted between the message and its status: there is a gap before the new cursor.
         if (this.state.isCompacted || failure === this.overtaken) {
           this.places = this.state.cursor
           throw new CompactedError(failure.code === 'COMPACTED' ? failure.text : compactedText, this.places)
@@ -206,7 +207,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     }
   }
 
-  /** One call to one node; answers why it is over. */
+  /** Makes one call to one node and returns why it ended. */
   private async *attempt(link: NodeLink): AsyncGenerator<ReceivedChange | null, Failure, void> {
     const call = link.open(WatchClient, each => each.watch, this.request())
     let error: ServiceError | null = null
@@ -230,12 +231,12 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
             continue
           }
           if (changes.length === 0 && !this.state.isCompacted) {
-            // All that came before was given out.
+            // All earlier changes have been delivered.
             this.places = this.state.cursor
             yield null
           }
           yield* changes
-          // The consumer's time is not the node's.
+          // Time spent in the consumer does not count as silence of the node.
           heardMs = performance.now()
           continue
         }
@@ -244,13 +245,13 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
         const leftMs = heardMs + silenceMsMax - performance.now()
         if (leftMs <= 0) {
           link.timedOut(heardMs)
-          return brokenOff(link.address, 'it fell silent')
+          return brokenOff(link.address, 'the node stopped responding')
         }
         await this.until(leftMs)
       }
     } finally {
       this.state.broken()
-      // Never from within a callback of the connection, see Lane.
+      // Cancel outside the connection's callbacks; see `Lane.cancel`.
       setImmediate(() => call.cancel())
     }
   }
@@ -271,7 +272,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     })
   }
 
-  /** Until something happens, or so long. */
+  /** Waits until `wake` is called, for at most `ms`. */
   private until(ms: number): Promise<void> {
     return new Promise(resolve => {
       const timer = setTimeout(resolve, ms)
@@ -298,6 +299,6 @@ export function placeOf(
   )
     return cursor
   throw new TypeError(
-    `from: a watch's cursor is accepted${isKey ? ', or a revision of the key' : ''}, not ${JSON.stringify(from)}`,
+    `from: expected the cursor of a watch${isKey ? ' or a revision of the key' : ''}, got ${JSON.stringify(from)}`,
   )
 }

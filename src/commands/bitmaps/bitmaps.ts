@@ -10,7 +10,7 @@ import { count } from '../shared/replies.ts'
 
 const setbit = write({
   name: 'SETBIT',
-  summary: "Sets a bit of the key's value, padded with zeros; answers the old bit",
+  summary: 'Sets a bit, padding the string with zeros if needed, and returns the previous bit',
   usage: 'key offset 0 | 1',
   redis: { since: '2.2.0', group: 'bitmap', flags: 'denyoom', reply: 'integer' },
   since: 3,
@@ -32,7 +32,7 @@ const setbit = write({
 
 const getbit = read({
   name: 'GETBIT',
-  summary: "A bit of the key's value; 0 past its end",
+  summary: 'Returns a bit of a string, or 0 past its end',
   usage: 'key offset',
   redis: { since: '2.2.0', group: 'bitmap', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -44,7 +44,7 @@ const onesIn = Uint8Array.from({ length: 256 }, (_, byte) => byte.toString(2).re
 
 const bitcount = read({
   name: 'BITCOUNT',
-  summary: "How many bits of the key's value are 1",
+  summary: 'Returns the number of 1 bits in a string',
   usage: 'key [start end [BYTE | BIT]]',
   arity: { min: 1, max: 4 },
   redis: { since: '2.6.0', group: 'bitmap', reply: 'integer' },
@@ -56,7 +56,7 @@ const bitcount = read({
   run(keyspace, [key, ...range]) {
     const value = stringAt(keyspace, key!)
     const { start, end } = parseBitRange(range)
-    // Both before the value's first byte count as that one, but not in the wrong order.
+    // Offsets before the string are clamped to its first byte, but a reversed negative range is empty.
     if (start < 0 && end !== null && end < 0 && start > end) return count(0)
     let [at, to] = bitsOf(value, parseBitRange(range))
     let ones = 0
@@ -72,7 +72,7 @@ const bitcount = read({
 
 const bitpos = read({
   name: 'BITPOS',
-  summary: 'The first bit that is 0, or 1; -1 where there is none',
+  summary: 'Returns the position of the first 0 or 1 bit, or -1 if there is none',
   usage: 'key 0 | 1 [start [end [BYTE | BIT]]]',
   arity: { min: 2, max: 5 },
   redis: { since: '2.8.7', group: 'bitmap', reply: 'integer' },
@@ -95,7 +95,7 @@ const bitpos = read({
       else if (bitAt(value, at) === wanted) return count(at < to ? at : -1)
       else at++
     }
-    // Zeros follow for ever where no end was given.
+    // Without an explicit end, the string counts as followed by zeros.
     return count(wanted === 0 && range.end === null ? value.length * 8 : -1)
   },
 })
@@ -109,7 +109,7 @@ const operations: Readonly<Record<string, (a: number, b: number) => number>> = {
 
 const bitop = write({
   name: 'BITOP',
-  summary: 'Stores the bitwise AND, OR, XOR or NOT of values in the same slot; answers its length in bytes',
+  summary: 'Stores the bitwise AND, OR, XOR or NOT of strings and returns its length in bytes',
   usage: 'AND | OR | XOR | NOT destination key [key …]',
   events: 'set',
   keys: 'behind-first',
@@ -118,7 +118,7 @@ const bitop = write({
   across: 'stored',
   check(args) {
     const name = nameOf(args)
-    if (!Object.hasOwn(operations, name)) refuseSyntax('AND, OR, XOR or NOT')
+    if (!Object.hasOwn(operations, name)) refuseSyntax('expected AND, OR, XOR or NOT')
     if (name === 'NOT' && args.length > 3) refuseOptions('BITOP NOT must be called with a single source key.')
   },
   run(keyspace, args) {
@@ -143,7 +143,7 @@ const nameOf = ([name]: readonly Bytes[]) => toLatin1(name!).toUpperCase()
 const bitfield = write({
   name: 'BITFIELD',
   isReplyLong: true,
-  summary: "Reads, sets and adds to integers of any width within the key's value",
+  summary: 'Reads, sets and increments integers of any width in a string',
   usage:
     'key [GET type offset | [OVERFLOW WRAP | SAT | FAIL] SET type offset value | INCRBY type offset increment] …',
   returns: 'custom',
@@ -165,7 +165,7 @@ const bitfield = write({
 
 const bitfieldRo = read({
   name: 'BITFIELD_RO',
-  summary: "Reads integers of any width within the key's value",
+  summary: 'Reads integers of any width in a string',
   usage: 'key [GET type offset …]',
   returns: 'custom',
   redis: { since: '6.0.0', group: 'bitmap', flags: 'fast', reply: 'integers' },

@@ -21,7 +21,8 @@ import {
 
 const geoadd = write({
   name: 'GEOADD',
-  summary: 'Puts places into a sorted set; answers how many are new, with CH how many moved too',
+  summary:
+    'Adds members with their positions to a sorted set and returns how many are new; CH also counts moved members',
   usage: 'key [NX | XX] [CH] longitude latitude member [longitude latitude member …]',
   returns: 'custom',
   rights: writeOnly,
@@ -49,7 +50,7 @@ function parseGeoadd([, ...args]: readonly Bytes[]) {
   }
   const places = args.slice(at)
   if (places.length === 0 || places.length % 3 !== 0)
-    refuseSyntax('longitude, latitude and member come together')
+    refuseSyntax('each member needs a longitude and a latitude')
   if (options.has('NX') && options.has('XX')) refuseOptions('syntax error')
   const pairs: [score: number, member: Bytes][] = []
   for (let i = 0; i < places.length; i += 3)
@@ -60,13 +61,13 @@ function parseGeoadd([, ...args]: readonly Bytes[]) {
 
 const geodist = read({
   name: 'GEODIST',
-  summary: 'How far two places are from each other, in metres or the unit given',
+  summary: 'Returns the distance between two members, in meters or the given unit',
   usage: 'key member1 member2 [M | KM | FT | MI]',
   returns: 'maybeFloat',
   redis: { since: '3.2.0', group: 'geo', reply: 'bulk' },
   since: 3,
   check([, , , unit, ...more]) {
-    if (more.length > 0) refuseSyntax('one unit')
+    if (more.length > 0) refuseSyntax('expected at most one unit')
     if (unit !== undefined) readUnit(unit)
   },
   run({ sortedSets }, [key, first, second, unit]) {
@@ -78,12 +79,12 @@ const geodist = read({
 })
 
 const letters = '0123456789bcdefghjkmnpqrstuvwxyz'
-/** As geohash.org has it: to the poles. */
+/** Standard geohashes cover all latitudes up to the poles, unlike the scores. */
 const wholeEarth = { ...world, south: -90, north: 90 }
 
 const geohash = read({
   name: 'GEOHASH',
-  summary: 'Places as geohash.org writes them, 11 letters each; nothing for one that is missing',
+  summary: 'Returns the 11-character geohashes of members, with nil for a missing member',
   usage: 'key [member …]',
   returns: 'values',
   redis: { since: '3.2.0', group: 'geo', reply: 'array' },
@@ -98,7 +99,7 @@ const geohash = read({
   },
 })
 
-/** Five bits a letter; of 52 bits none are left for the last. */
+/** Each character encodes five bits. The 52 bits of a score do not fill the eleventh, so it is always 0. */
 function hashOf(score: number): string {
   const bits = scoreOf(positionOf(score), wholeEarth)
   const word = Array.from({ length: 10 }, (_, i) => letters[Math.floor(bits / 2 ** (47 - 5 * i)) % 32])
@@ -107,7 +108,7 @@ function hashOf(score: number): string {
 
 const geopos = read({
   name: 'GEOPOS',
-  summary: 'Longitude and latitude of places; nothing for one that is missing',
+  summary: 'Returns the longitude and latitude of members, with nil for a missing member',
   usage: 'key [member …]',
   returns: 'positions',
   redis: {
@@ -137,7 +138,7 @@ const geopos = read({
 
 const geosearch = read({
   name: 'GEOSEARCH',
-  summary: 'Places within a circle or a box around a position or a member',
+  summary: 'Returns the members within a circle or a box around a position or a member',
   usage:
     'key FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]',
   returns: 'custom',
@@ -161,8 +162,7 @@ const parseGeosearch = (args: readonly Bytes[]) =>
 
 const geosearchstore = write({
   name: 'GEOSEARCHSTORE',
-  summary:
-    'Makes a sorted set of the places that GEOSEARCH finds in another of the same slot; answers how many',
+  summary: 'Stores the members that GEOSEARCH finds in another key and returns their number',
   usage:
     'destination source FROMMEMBER member | FROMLONLAT longitude latitude BYRADIUS radius M | KM | FT | MI | BYBOX width height M | KM | FT | MI [ASC | DESC] [COUNT count [ANY]] [STOREDIST]',
   returns: 'custom',

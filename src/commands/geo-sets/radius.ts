@@ -3,7 +3,7 @@ import type { Command } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { findPlaces, parseSearch, placesReply, placesValue, type SearchForm, storePlaces } from './search.ts'
 
-/** GEORADIUS and GEORADIUSBYMEMBER, and those of them that only read (_RO). */
+/** Defines GEORADIUS, GEORADIUSBYMEMBER and their read-only forms (_RO). */
 export function radiusCommand(name: string, begins: 'position' | 'member', redisSince: string): Command {
   const isReadOnly = name.endsWith('_RO')
   const form: SearchForm = { command: name, begins, stores: isReadOnly ? 'none' : 'key' }
@@ -11,7 +11,7 @@ export function radiusCommand(name: string, begins: 'position' | 'member', redis
   return {
     name,
     isReplyLong: true,
-    summary: `Places within a circle around a ${begins}; GEOSEARCH does the same`,
+    summary: `Returns the members within a radius of a ${begins}; an older form of GEOSEARCH`,
     usage: `key ${begins === 'member' ? 'member' : 'longitude latitude'} radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC]${isReadOnly ? '' : ' [STORE key | STOREDIST key]'}`,
     arity: { min: begins === 'member' ? 4 : 5, max: Number.POSITIVE_INFINITY },
     keys: isReadOnly ? 'first' : 'stored',

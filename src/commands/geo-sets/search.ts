@@ -18,15 +18,15 @@ import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
 import { listOf } from '../shared/replies.ts'
 import { parseScore, readScore } from '../shared/score.ts'
 
-/** Searches for members near a place: GEOSEARCH, GEORADIUS and their kin, which say the same in other words. */
+/** A search for members near a location. GEOSEARCH and the GEORADIUS commands express it in different syntax. */
 export interface PlaceSearch {
   readonly centre: Position | { readonly member: Bytes }
   readonly shape: Shape
   readonly unitMeters: number
   readonly order: 'nearest' | 'farthest' | null
-  /** 0: all. */
+  /** 0 means no limit. */
   readonly count: number
-  /** The first that are found will do. */
+  /** True if any `count` matches are enough, not necessarily the nearest. */
   readonly isAny: boolean
   readonly shows: { readonly distance: boolean; readonly hash: boolean; readonly position: boolean }
   readonly destination: Bytes | undefined
@@ -43,7 +43,7 @@ export interface FoundPlace {
 
 const units: Readonly<Record<string, number>> = { M: 1, KM: 1000, FT: 0.3048, MI: 1609.34 }
 
-/** Metres. Throws SYNTAX. */
+/** Returns the length of the unit in meters. Throws SYNTAX. */
 export function readUnit(text: Bytes): number {
   const name = toLatin1(text).toUpperCase()
   return Object.hasOwn(units, name)
@@ -68,13 +68,13 @@ function readLength(text: Bytes, what: string, negative: string): number {
 
 export interface SearchForm {
   readonly command: string
-  /** GEOSEARCH names centre and shape by options; the older ones begin with them. */
+  /** GEOSEARCH gives the center and shape as options. The older commands start with them. */
   readonly begins: 'options' | 'position' | 'member'
-  /** STORE and STOREDIST with a key; STOREDIST alone; none. */
+  /** Whether the command takes STORE or STOREDIST with a key, STOREDIST as a flag, or neither. */
   readonly stores: 'key' | 'flag' | 'none'
 }
 
-/** `args` stand behind the key or keys. Throws SYNTAX, NOT_FLOAT, NOT_INTEGER. */
+/** `args` are the arguments after the keys. Throws SYNTAX, NOT_FLOAT, NOT_INTEGER. */
 export function parseSearch(args: readonly Bytes[], { command, begins, stores }: SearchForm): PlaceSearch {
   let centre: PlaceSearch['centre'] | null = null
   let shape: Shape | null = null
@@ -118,7 +118,7 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
       )
       unitMeters = readUnit(args[at++]!)
       shape = { kind: 'box', width: sides[0]! * unitMeters, height: sides[1]! * unitMeters }
-    } else refuseSyntax(`${option.slice(0, 32)} does not fit here`)
+    } else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   const shows = {
     distance: given.has('WITHDIST'),
@@ -134,7 +134,7 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
   if (shape === null) refuseOptions(`exactly one of BYRADIUS and BYBOX can be specified for ${name}`)
   const isAny = given.has('ANY')
   if (isAny && count === 0) refuseOptions('the ANY argument requires COUNT argument')
-  // The first so many are the nearest, unless any will do.
+  // COUNT without ANY returns the nearest members.
   if (count > 0 && order === null && !isAny) order = 'nearest'
   return {
     centre,
@@ -149,7 +149,7 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
   }
 }
 
-/** Throws WRONG_TYPE, and SYNTAX where the member to begin from is missing. */
+/** Throws WRONG_TYPE, and SYNTAX if the member at the center is missing. */
 export function findPlaces(keyspace: Keyspace, key: Bytes, search: PlaceSearch): FoundPlace[] {
   const { sortedSets } = keyspace
   const { shape, unitMeters, order, count, isAny } = search
@@ -178,7 +178,7 @@ function centreOf(keyspace: Keyspace, key: Bytes, { centre }: PlaceSearch): Posi
   return score === undefined ? refuseOptions('could not decode requested zset member') : positionOf(score)
 }
 
-/** The key is a sorted set of the places: by cell, or by distance. Answers how many there are. */
+/** Replaces the destination with the members found, scored by cell or by distance, and returns their number. */
 export function storePlaces(
   keyspace: Keyspace,
   destination: Bytes,
@@ -196,7 +196,7 @@ export function storePlaces(
 
 export const degreesText = (degrees: number) => longDoubleText(fromDouble(degrees))
 
-/** A name each; with what WITHDIST, WITHHASH and WITHCOORD ask for as its value, with spaces between. */
+/** Each item's key is a member. Its value holds the fields of WITHDIST, WITHHASH and WITHCOORD, separated by spaces. */
 export function placesReply(places: readonly FoundPlace[], { shows }: PlaceSearch): Reply {
   const itemOf = ({ member, score, position, distance }: FoundPlace): ListItem => {
     const shown = [
@@ -209,7 +209,7 @@ export function placesReply(places: readonly FoundPlace[], { shows }: PlaceSearc
   return listOf(places, itemOf, 'ask for fewer with COUNT')
 }
 
-/** What Redis makes of such a reply: an array of arrays where there is more than names. */
+/** Converts the reply to Redis's form, which is an array of arrays if it has more than the members. */
 export function placesValue(reply: Reply, { shows }: PlaceSearch): RedisValue | null {
   if (reply.kind !== 'list' || !(shows.distance || shows.hash || shows.position)) return null
   const items = reply.items.map(({ key, value }): RedisValue => {

@@ -2,11 +2,11 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type KeyCursor, readKeyCursor, writeKeyCursor } from '../shared/cursor.ts'
 
 /**
- * Where an answer about an area goes on: as a scan's cursor, and behind a `~` the revision whose view it is part of
- * (keyspace/read-views.ts). `~0` asks for a view where one page is not enough.
+ * The position of an area query: a scan cursor, followed by `~` and the revision of its read view (read-views.ts). `~0`
+ * requests a view if the result needs more than one page.
  */
 export interface AreaCursor extends KeyCursor {
-  /** null: none is asked for. */
+  /** null if no view is requested. */
   readonly view: number | null
 }
 

@@ -11,7 +11,7 @@ import { refuseSyntax } from '../shared/refusals.ts'
 import { parseScore } from '../shared/score.ts'
 import { readAreaCursor } from './area-cursor.ts'
 
-/** What the commands on located things have in common: positions, areas and replies as text. */
+/** The geo commands share this parsing and formatting of positions, areas and replies. */
 
 const cornersMax = 1_000
 const thingsMax = 1_000_000
@@ -50,31 +50,34 @@ function readDegrees(what: string, text: Bytes, max: number): number {
 export function readMeters(text: Bytes): number {
   const meters = parseScore(text)
   if (meters === undefined || meters < 0)
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: `distance ${quote(text)}`, accepted: 'metres' })
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: `distance ${quote(text)}`,
+      accepted: 'a number of meters',
+    })
   return meters
 }
 
-/** From 1 up. Throws INVALID_ARGUMENT. */
+/** Parses a count of at least 1. Throws INVALID_ARGUMENT. */
 export function readThingsMax(text: Bytes): number {
   const count = parseSafeInteger(text)
   if (count === undefined || count < 1)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `number of things ${quote(text)}`,
-      accepted: 'an integer from 1 up',
+      accepted: 'a positive integer',
     })
   return Math.min(count, thingsMax)
 }
 
 export interface AreaQuery {
   readonly area: Area
-  /** null: as many as a reply holds. */
+  /** null means as many as fit in a reply. */
   readonly thingsMax: number | null
   readonly cursor: Bytes
-  /** The area's words. */
+  /** The arguments that describe the area. */
   readonly rest: readonly Bytes[]
 }
 
-/** Words behind the namespace. Throws SYNTAX, INVALID_ARGUMENT. */
+/** Parses the arguments after the namespace. Throws SYNTAX, INVALID_ARGUMENT. */
 export function readAreaQuery(args: readonly Bytes[]): AreaQuery {
   const kind = toLatin1(args[0]!).toUpperCase()
   let end = 1
@@ -83,18 +86,18 @@ export function readAreaQuery(args: readonly Bytes[]): AreaQuery {
   let thingsMax: number | null = null
   let cursor = scanEnd
   for (let at = end; at < args.length; at += 2) {
-    const value = args[at + 1] ?? refuseSyntax('LIMIT and CURSOR have a value')
+    const value = args[at + 1] ?? refuseSyntax('LIMIT and CURSOR need a value')
     const option = toLatin1(args[at]!).toUpperCase()
     if (option === 'LIMIT') thingsMax = readThingsMax(value)
     else if (option === 'CURSOR') {
       readAreaCursor(value)
       cursor = value
-    } else refuseSyntax(`${quote(args[at]!)} does not fit here`)
+    } else refuseSyntax(`unexpected argument ${quote(args[at]!)}`)
   }
   return { area, thingsMax, cursor, rest: args.slice(0, end) }
 }
 
-/** Of late, by their words: a query asks each shard of a node for the same area. */
+/** Recently parsed areas by their arguments, because a query passes the same area to every shard on a node. */
 const areas = new Map<string, Area>()
 const areasMax = 16
 const areaBytesMax = 1_024
@@ -122,27 +125,27 @@ export function readShape(kind: string, words: readonly Bytes[]): Shape {
     for (let at = 0; at < words.length; at += 2)
       corners.push({
         latitude: readDegrees('latitude', words[at]!, 90),
-        // One over the antimeridian goes past it.
+        // A polygon that crosses the antimeridian has longitudes beyond 180 degrees.
         longitude: readDegrees('longitude', words[at + 1]!, 360),
       })
     return { kind: 'polygon', corners }
   }
   return refuseSyntax(
-    `an area is BOX lat lon lat lon, CIRCLE lat lon metres, or POLYGON with 3 to ${cornersMax} times lat lon`,
+    `expected BOX lat lon lat lon, CIRCLE lat lon meters, or POLYGON with 3 to ${cornersMax} pairs of lat lon`,
   )
 }
 
-/** The fewest digits that give the same double back. */
+/** Formats degrees with the fewest digits that round-trip. */
 export function degreesText(degrees: number): string {
   return Object.is(degrees, -0) ? '-0' : String(degrees)
 }
 
-/** `latitude longitude`. */
+/** Formats a position as `latitude longitude`. */
 export function positionText({ latitude, longitude }: Position): string {
   return `${degreesText(latitude)} ${degreesText(longitude)}`
 }
 
-/** All texts share one buffer: to make one for each took longer than to write their digits. */
+/** All items share one buffer, because allocating one for each took longer than formatting the digits. */
 export function itemsOf(things: readonly FoundThing[]): ListItem[] {
   const values = things.map(({ position }) => positionText(position))
   const { buffer, byteOffset } = fromLatin1(things.map(({ id }, i) => id + values[i]!).join(''))

@@ -6,9 +6,9 @@ import type { Command } from '../command.ts'
 import { refuseSyntax } from '../shared/refusals.ts'
 import { checkNamespace, readShape } from './arguments.ts'
 
-/** What the commands on fences ask of the catalogue, which runs them (node/fences.ts). */
+/** A geofence to create. The fence commands run against the catalog, not on a shard (node/geo/fences.ts). */
 export interface FenceRequest {
-  /** A char a byte. */
+  /** One character per byte. */
   readonly namespace: string
   readonly name: string
   readonly stream: string
@@ -19,7 +19,7 @@ export interface FenceRequest {
 
 const nameBytesMax = 255
 
-/** What they have in common. */
+/** The part of the definition that all fence commands share. */
 export const ofCatalogue = {
   keys: 'catalogue',
   since: 3,
@@ -53,7 +53,7 @@ export function readFenceRequest([
   kind,
   ...words
 ]: readonly Bytes[]): FenceRequest & {
-  /** The stream gets partitions in shards where it has none. */
+  /** True if the stream gets a partition in each shard where it has none. */
   readonly isSpread: boolean
 } {
   let end = 0
@@ -67,7 +67,7 @@ export function readFenceRequest([
     if (option === 'INITIAL') isInitial = true
     else if (option === 'SPREAD') isSpread = true
     else if (option === 'DETECT') detect = readEvents(words[++at])
-    else refuseSyntax(`${quote(words[at]!)} does not fit here`)
+    else refuseSyntax(`unexpected argument ${quote(words[at]!)}`)
   }
   const request = { stream: toUtf8(stream!), shape, detect, isInitial, isSpread }
   return { ...readFenceName(namespace!, name!), ...request }
@@ -77,6 +77,6 @@ function readEvents(bytes: Bytes | undefined): readonly FenceEvent[] {
   const names = bytes === undefined ? [] : toLatin1(bytes).toLowerCase().split(',')
   const found = fenceEvents.filter(event => names.includes(event))
   if (found.length === 0 || found.length !== new Set(names).size)
-    refuseSyntax('DETECT is followed by one or more of enter,exit,inside')
+    refuseSyntax('DETECT needs one or more of enter,exit,inside')
   return found
 }

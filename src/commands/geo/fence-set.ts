@@ -5,10 +5,10 @@ import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
-/** For the cluster's own housekeeping, a shard at a time: an older version than the shard's changes nothing. */
+/** The cluster sends this to each shard. A version older than the shard's changes nothing. */
 export const fenceSet = write({
   name: 'FENCE.SET',
-  summary: 'Gives a shard the fences of the catalogue, as of a version; answers which one it has',
+  summary: "Installs a version of the catalog's fences on a shard and returns the version that the shard has",
   usage: 'version fences',
   rights: { kind: 'cluster-admin' },
   keys: 'every-shard',
@@ -20,20 +20,25 @@ export const fenceSet = write({
   run(keyspace, args) {
     const { version, fences } = fencesOf(args)
     keyspace.fences.replace(version, fences)
-    // What is left is the sweep's.
+    // The sweep processes the remaining objects.
     keyspace.places.beginFences(fenceLimits.firstThingsMax)
     return count(keyspace.fences.version)
   },
 })
 
-/** Every field: an entry that throws anything but a refusal would end all replicas. Throws INVALID_ARGUMENT. */
+/**
+ * Validates every field, because an unexpected exception in an entry would stop all replicas. Throws INVALID_ARGUMENT.
+ */
 function fencesOf([version, json]: readonly Bytes[]): { version: number; fences: readonly Fence[] } {
   let fences: unknown
   try {
     fences = JSON.parse(toUtf8(json!))
   } catch {}
   if (!Array.isArray(fences) || !fences.every(isFence))
-    throw new RoundhouseError('INVALID_ARGUMENT', { what: 'fences', accepted: 'those of the catalogue' })
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'fences',
+      accepted: 'the fences of the catalog as JSON',
+    })
   return { version: amountOf(version!, 'version', 1), fences }
 }
 

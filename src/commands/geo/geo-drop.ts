@@ -6,18 +6,18 @@ import { integerBytes, revisionOf } from '../shared/integer.ts'
 import { count } from '../shared/replies.ts'
 import { checkNamespace } from './arguments.ts'
 
-/** Things that one entry looks at. */
+/** The number of objects that one entry examines. */
 const thingsAtOnce = 2_000
 
 /**
- * Goes through each shard in steps, so that other calls wait only briefly. What is saved after a shard's first step is new
- * and stays: the later steps carry that entry's index.
+ * Deletes in steps, so that other calls wait only briefly. An object saved after a shard's first step is new and is
+ * kept; the later steps carry the index of that step to recognize it.
  */
 export const geoDrop = write({
   name: 'GEO.DROP',
-  summary: 'Forgets all things of a namespace; answers how many there were',
+  summary: 'Deletes all geo objects in a namespace and returns their number',
   usage: 'namespace',
-  // Between nodes: behind which id to go on, and the index of the first step.
+  // Nodes pass each other two more arguments: the ID to continue after, and the index of the first step.
   arity: { min: 1, max: 3 },
   keys: 'shard-by-shard',
   since: 3,
@@ -45,7 +45,7 @@ export const geoDrop = write({
     })
     return ask(Array.from({ length: shardCount }, (_, shard) => ({ shard, args: [namespace!] })))
   },
-  /** How many went, with the index of the first step. */
+  /** Returns the number of objects deleted, and the index of the first step. */
   run(keyspace, [namespace, after = scanEnd, first]) {
     const behind = readElementCursor(after)
     const revision = first === undefined ? keyspace.revision : revisionOf(first)

@@ -9,8 +9,9 @@ const countDefault = 10
 
 export const geoNearest = read({
   name: 'GEO.NEAREST',
-  summary: 'The things nearest to a position, each with latitude, longitude and metres',
-  usage: 'namespace latitude longitude [COUNT count] [WITHIN metres]',
+  summary:
+    'Returns the geo objects nearest to a position, each with its latitude, longitude and distance in meters',
+  usage: 'namespace latitude longitude [COUNT count] [WITHIN meters]',
   arity: { min: 3, max: 7 },
   keys: 'every-shard',
   since: 3,
@@ -51,7 +52,7 @@ function parse([namespace, latitude, longitude, ...options]: readonly Bytes[]) {
     const value = options[at + 1]
     if (value !== undefined && name === 'COUNT') count = readThingsMax(value)
     else if (value !== undefined && name === 'WITHIN') meters = readMeters(value)
-    else refuseSyntax('behind the longitude may stand COUNT and a number, WITHIN and metres')
+    else refuseSyntax('the options are COUNT count and WITHIN meters')
   }
   return { position, count, meters }
 }

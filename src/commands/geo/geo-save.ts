@@ -7,10 +7,10 @@ import { refuseSyntax } from '../shared/refusals.ts'
 import { done, notDone } from '../shared/replies.ts'
 import { checkNamespace, degreesText, readPosition } from './arguments.ts'
 
-/** An entry carries the expiry as PXAT, whichever way it was given. A thing that is saved without one has none. */
+/** The entry always stores an expiry as PXAT. Saving an object without an expiry removes its previous one. */
 export const geoSave = write({
   name: 'GEO.SAVE',
-  summary: 'Saves the position of a thing, exactly; replaces an earlier one, with NX keeps it',
+  summary: 'Saves the exact position of a geo object; NX keeps an existing one',
   usage:
     'namespace id latitude longitude [EX seconds | PX milliseconds | EXAT seconds | PXAT milliseconds] [NX]',
   arity: { min: 4, max: 7 },
@@ -23,7 +23,7 @@ export const geoSave = write({
   },
   prepare(args, { wallMs }) {
     const { latitude, longitude } = readPosition(args[2]!, args[3]!)
-    // As few digits as needed: no replica rounds them otherwise.
+    // The entry stores the shortest form that round-trips, so every replica parses the same number.
     const place = [args[0]!, args[1]!, fromLatin1(degreesText(latitude)), fromLatin1(degreesText(longitude))]
     const expiry = readExpiry(args)
     if (expiry !== null)
@@ -56,6 +56,7 @@ function readExpiry(args: readonly Bytes[]) {
   if (count === 4) return null
   const name = toLatin1(args[4]!).toUpperCase()
   const unit = Object.hasOwn(expiryUnits, name) ? expiryUnits[name] : undefined
-  if (unit === undefined || count !== 6) refuseSyntax('behind the longitude may stand EX and seconds, and NX')
+  if (unit === undefined || count !== 6)
+    refuseSyntax('the options are NX, and one of EX, PX, EXAT and PXAT with a time')
   return { unit: unit!, amount: parseExpiry('geo.save', args[5]!) }
 }

@@ -8,25 +8,25 @@ import { refuseCursor } from '../shared/refusals.ts'
 import { type AreaCursor, readAreaCursor, writeAreaCursor } from './area-cursor.ts'
 import { checkNamespace, itemsOf, readAreaQuery } from './arguments.ts'
 
-/** Shards that are asked concurrently: all for a small area, for a large one only as many as fill the reply. */
+/** The most shards that are queried concurrently. A large area queries only as many as are needed to fill the reply. */
 const shardsAtOnceMax = 64
-/** What one shard answers at most. */
+/** The maximum size of one shard's page. */
 const pageBytesMax = 1024 * 1024
 const pageThingsMin = 256
-/** Of a whole reply: one more page fits behind it. */
+/** The limits of a whole reply leave room for one more page. */
 const replyThingsMax = 100_000
 const replyBytesMax = limits.replyBytesMax - 2 * pageBytesMax
 
 /**
- * Things are spread over the shards by their ids, so all shards are asked. A reply goes on shard by shard, and in each by
- * id, with the things as they were at one revision of it, also over several pages (keyspace/places.ts).
+ * Objects are sharded by ID, so every shard is queried. The result is ordered by shard and then by ID. Each shard's
+ * objects are read at one revision, even across several pages (keyspace/geo).
  */
 export const geoWithin = read({
   name: 'GEO.WITHIN',
   summary:
-    'Things in an area, edges included, with their positions; where a cursor other than 0 comes, there are more',
+    'Returns the geo objects in an area or on its edge, with their positions; a cursor other than 0 means that there are more',
   usage:
-    'namespace BOX latitude west latitude east | CIRCLE latitude longitude metres | POLYGON latitude longitude … [LIMIT count] [CURSOR cursor]',
+    'namespace BOX latitude west latitude east | CIRCLE latitude longitude meters | POLYGON latitude longitude … [LIMIT count] [CURSOR cursor]',
   arity: { min: 5, max: Number.POSITIVE_INFINITY },
   keys: 'shard-by-shard',
   since: 3,
@@ -50,7 +50,7 @@ export const geoWithin = read({
       const limit = [fromLatin1('LIMIT'), integerBytes(share), fromLatin1('CURSOR')]
       return {
         ask: Array.from({ length: to - from }, (_, i) => {
-          // Only the first goes on where one page is not enough: of the others that one is asked for again.
+          // Only the first shard needs a view. If another one has several pages, the next call queries it again.
           const place = i === 0 ? { after, view: view ?? 0 } : { after: null, view: null }
           return {
             shard: from + i,
@@ -62,7 +62,8 @@ export const geoWithin = read({
             assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
             const next = readAreaCursor(reply.cursor)
             const isWhole = next.shard !== from + i
-            // A shard's things are of one revision: either all of this page come, or it is asked for as many as fit.
+            // A shard's objects must be from one revision: either its whole page is used, or it is queried again for as
+            // many as fit.
             if (i > 0 && (!isWhole || items.length + reply.items.length > most))
               return items.length === most
                 ? pageTo({ shard: from + i, after: null, view: null })
@@ -85,7 +86,9 @@ export const geoWithin = read({
     const pageTo = (cursor: AreaCursor): Reply => ({ kind: 'list', items, cursor: writeAreaCursor(cursor) })
     return ask(first, first.shard === 0 && first.after === null ? shardsAtOnceMax : 1)
   },
-  /** One shard's page; behind its last thing the cursor is the beginning of the next shard, whether there is one or not. */
+  /**
+   * Returns one shard's page. After its last object, the cursor is the start of the next shard, even if there is none.
+   */
   run(keyspace, [namespace, ...words]) {
     const { area, thingsMax, cursor } = readAreaQuery(words)
     const { shard, after, view } = readAreaCursor(cursor)

@@ -16,7 +16,7 @@ import { geoWithin } from './geo-within.ts'
 
 const geoGet = read({
   name: 'GEO.GET',
-  summary: 'Latitude and longitude of a thing, with a space between them',
+  summary: 'Returns the latitude and longitude of a geo object, separated by a space',
   usage: 'namespace id',
   keys: 'second',
   since: 3,
@@ -29,7 +29,7 @@ const geoGet = read({
 
 const geoDelete = write({
   name: 'GEO.DELETE',
-  summary: 'Forgets things; answers how many there were',
+  summary: 'Deletes geo objects and returns how many existed',
   usage: 'namespace id [id …]',
   keys: 'behind-first',
   since: 3,
@@ -45,7 +45,7 @@ const geoDelete = write({
 
 const geoCount = read({
   name: 'GEO.COUNT',
-  summary: 'Number of things in a namespace',
+  summary: 'Returns the number of geo objects in a namespace',
   usage: 'namespace',
   keys: 'every-shard',
   since: 3,
@@ -56,7 +56,8 @@ const geoCount = read({
 
 const geoList = read({
   name: 'GEO.LIST',
-  summary: 'Namespaces by name, with how many things each has; expired things count until they are swept',
+  summary:
+    'Lists the namespaces with their numbers of geo objects; expired objects count until they are swept',
   usage: '',
   rights: { kind: 'names', of: 'geo' },
   keys: 'every-shard',
@@ -88,9 +89,10 @@ const geoList = read({
 export const geoFenceCreate = write({
   ...ofCatalogue,
   name: 'GEO.FENCE.CREATE',
-  summary: 'Appends events to a stream when things enter, leave or move within an area',
+  summary:
+    'Creates a geofence, which appends events to a stream when objects enter, leave or move within an area',
   usage:
-    'namespace fence stream BOX latitude west latitude east | CIRCLE latitude longitude metres | POLYGON latitude longitude … [DETECT enter,exit,inside] [INITIAL] [SPREAD]',
+    'namespace fence stream BOX latitude west latitude east | CIRCLE latitude longitude meters | POLYGON latitude longitude … [DETECT enter,exit,inside] [INITIAL] [SPREAD]',
   rights: ([namespace, , stream]) => ({ kind: 'fence', namespace: namespace!, stream: stream! }),
   arity: { min: 7, max: Number.POSITIVE_INFINITY },
   check: args => void readFenceRequest(args),
@@ -99,7 +101,7 @@ export const geoFenceCreate = write({
 const geoFenceList = read({
   ...ofCatalogue,
   name: 'GEO.FENCE.LIST',
-  summary: 'The fences of a namespace, each with its stream, area and events as JSON',
+  summary: 'Lists the geofences of a namespace, each with its stream, area and events as JSON',
   usage: 'namespace',
   check: ([namespace]) => checkNamespace(namespace!),
 })
@@ -107,7 +109,7 @@ const geoFenceList = read({
 export const geoFenceDelete = write({
   ...ofCatalogue,
   name: 'GEO.FENCE.DELETE',
-  summary: 'Removes a fence; its events stay in their stream. Answers whether there was one',
+  summary: 'Deletes a geofence and returns whether it existed; its events stay in their stream',
   usage: 'namespace fence',
   check: ([namespace, name]) => void readFenceName(namespace!, name!),
 })

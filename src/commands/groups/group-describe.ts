@@ -5,26 +5,26 @@ import { quote, toUtf8 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { byStream, checkGroup, json } from '../shared/groups.ts'
 
-/** A group as GROUP.DESCRIBE tells it; times are ms since 1970 by the log clock. */
+/** A group as GROUP.DESCRIBE returns it. Times are Unix milliseconds on the log clock. */
 export interface DescribedGroup {
   readonly generation: number
   readonly strategy: string
-  /** moving: members have yet to acknowledge the generation. */
+  /** `moving` means that some members have not yet acknowledged the generation. */
   readonly state: 'empty' | 'moving' | 'stable'
-  /** When it goes with its offsets unless somebody joins; null while it has members. */
+  /** When the group and its offsets expire unless a member joins. It is null while the group has members. */
   readonly expiresAtMs: number | null
   readonly members: readonly {
     readonly member: string
-    /** The last one that it acknowledged. */
+    /** The last generation that the member acknowledged. */
     readonly generation: number
     readonly joinedMs: number
     readonly lastHeartbeatMs: number
     readonly timeoutMs: number
     readonly reads: readonly { readonly stream: number; readonly partitions: number }[]
     readonly assigned: readonly DescribedPartitions[]
-    /** Its still, to be given up. */
+    /** Partitions that the member still owns and must release. */
     readonly revoked: readonly DescribedPartitions[]
-    /** Its own as soon as another has given them up. */
+    /** Partitions that the member gets as soon as another member has released them. */
     readonly awaited: readonly DescribedPartitions[]
   }[]
   readonly offsets: readonly {
@@ -41,10 +41,10 @@ export interface DescribedPartitions {
   readonly partitions: readonly number[]
 }
 
-/** One JSON value: members have lists in lists, which a list of values can't say. */
+/** The reply is one JSON value, because a flat list cannot represent the nested lists of members. */
 export const groupDescribe = read({
   name: 'GROUP.DESCRIBE',
-  summary: 'Members, partitions and committed offsets of a consumer group, as JSON',
+  summary: 'Returns the members, partitions and committed offsets of a consumer group as JSON',
   usage: 'group',
   check: ([group]) => checkGroup(groupDescribe, group!),
   run(keyspace, [group]) {

@@ -16,10 +16,10 @@ import {
 
 const usage = 'group member timeoutMs range|sticky stream partitions [stream partitions …]'
 
-/** A member that joins again begins anew: whatever was sent under its name before is of an old generation. */
+/** A member that joins again starts over: earlier requests under its name belong to an old generation. */
 export const groupJoin = write({
   name: 'GROUP.JOIN',
-  summary: 'Makes a member of a consumer group; answers its generation and its partitions',
+  summary: 'Adds a member to a consumer group and returns its generation and partitions',
   usage,
   rights: args => groupStreams(args, 4, 2),
   arity: { min: 6, max: 4 + 2 * limits.groupStreamsMax },
@@ -47,7 +47,7 @@ function parse(args: readonly Bytes[]): Joining {
     if (reads.has(stream))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `second number of partitions of stream ${stream}`,
-        accepted: 'one a stream',
+        accepted: 'one per stream',
       })
     reads.set(stream, parseNumber('number of partitions', args[i + 1]!, 1, limits.groupPartitionsMax))
   }

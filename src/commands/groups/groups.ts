@@ -19,10 +19,11 @@ import { done, ReplyBudget } from '../shared/replies.ts'
 import { groupDescribe } from './group-describe.ts'
 import { groupJoin } from './group-join.ts'
 
-/** `generation`: the last one whose revocations the member has carried out; saying it is the acknowledgement. */
+/** `generation` acknowledges the last generation whose revocations the member has carried out. */
 const groupHeartbeat = write({
   name: 'GROUP.HEARTBEAT',
-  summary: 'Keeps a member of a consumer group; answers the generation, its partitions, and what to give up',
+  summary:
+    'Keeps a member in its group and returns the generation, its partitions and the partitions to release',
   usage: 'group member generation',
   rights: groupMember,
   // It replaces a row and takes no space, so consumers keep working while disks are nearly full.
@@ -36,10 +37,10 @@ const groupHeartbeat = write({
     membershipReply(keyspace.groups.heartbeat(group!, member!, parseGeneration(generation!))),
 })
 
-/** Without a generation it takes the member out whatever it is doing: for people. */
+/** Without a generation, it removes the member unconditionally. That form is for operators. */
 const groupLeave = write({
   name: 'GROUP.LEAVE',
-  summary: 'Removes a member of a consumer group; its partitions are free at once',
+  summary: 'Removes a member from a consumer group and frees its partitions immediately',
   usage: 'group member [generation]',
   rights: groupMember,
   arity: { min: 2, max: 3 },
@@ -59,11 +60,10 @@ const groupLeave = write({
   }),
 })
 
-/** All of the offsets or none. One below what is committed already came late and changes nothing. */
+/** Commits all of the offsets or none. An offset below the committed one is a late request and changes nothing. */
 const groupCommit = write({
   name: 'GROUP.COMMIT',
-  summary:
-    'Commits offsets of partitions that a member of a consumer group has; the offset is the next to read',
+  summary: 'Commits offsets for partitions that a member owns; each offset is the next one to read',
   usage: 'group member generation stream partition offset [stream partition offset …]',
   rights: args => groupStreams(args, 3, 3),
   check([group, member, generation, ...offsets]) {
@@ -81,7 +81,7 @@ const groupCommit = write({
 
 const groupOffsets = read({
   name: 'GROUP.OFFSETS',
-  summary: 'Committed offsets of a consumer group: stream and partition, and the offset that is next to read',
+  summary: 'Returns the committed offsets of a consumer group by stream and partition',
   usage: 'group [stream]',
   rights: args => (args.length > 1 ? groupStreams(args, 1, 1) : allGroupStreams),
   arity: { min: 1, max: 2 },
@@ -100,10 +100,10 @@ const groupOffsets = read({
   }),
 })
 
-/** Refused while members have the partitions; FORCE takes these members out first, and they have to join again. */
+/** Fails while members own the partitions. FORCE removes those members first, and they must join again. */
 const groupReset = write({
   name: 'GROUP.RESET',
-  summary: 'Sets committed offsets of a consumer group, forwards or backwards; NONE deletes one',
+  summary: 'Moves the committed offsets of a consumer group forward or backward; NONE deletes an offset',
   usage: 'group [FORCE] stream partition offset|NONE [stream partition offset|NONE …]',
   rights: args => groupStreams(args, isWord(args[1], 'FORCE') ? 2 : 1, 3),
   check: args => void parseGroupReset(args),
@@ -126,14 +126,13 @@ function parseGroupReset([group, ...rest]: readonly Bytes[]) {
 
 const groupDelete = write({
   name: 'GROUP.DELETE',
-  summary: 'Deletes a consumer group and its offsets; FORCE: with its members',
+  summary: 'Deletes a consumer group and its offsets; FORCE also removes its members',
   usage: 'group [FORCE]',
   arity: { min: 1, max: 2 },
   frees: true,
   check([group, force]) {
     checkGroup(groupDelete, group!)
-    if (force !== undefined && !isWord(force, 'FORCE'))
-      refuseSyntax('behind the group comes FORCE or nothing')
+    if (force !== undefined && !isWord(force, 'FORCE')) refuseSyntax('the only option is FORCE')
   },
   run: (keyspace, [group, force]) => ({
     kind: 'success',
@@ -143,7 +142,8 @@ const groupDelete = write({
 
 const groupList = read({
   name: 'GROUP.LIST',
-  summary: 'Consumer groups by name, with members and generation; of one stream: who reads it or did',
+  summary:
+    'Lists consumer groups with their member count and generation, optionally only those of one stream',
   usage: '[stream]',
   rights: args => (args.length > 0 ? groupStreams(args, 0, 1) : allGroupStreams),
   arity: { min: 0, max: 1 },

@@ -8,14 +8,14 @@ import { writeOnly } from '../rights.ts'
 import { checkChoice, readChoice } from '../shared/chosen.ts'
 import { addFloat, readFloat } from '../shared/float.ts'
 import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
+import { elementScan } from '../shared/paging.ts'
 import { refuseHashValue, refuseOptions } from '../shared/refusals.ts'
 import { count, done, listOf, valueList, valueOrNil } from '../shared/replies.ts'
-import { hscan } from './hscan.ts'
 import { hset } from './hset.ts'
 
 const hsetnx = write({
   name: 'HSETNX',
-  summary: 'Sets a field of a hash only if it is missing: 1 if it was',
+  summary: 'Sets a field only if it does not exist; returns 1 if it was set',
   usage: 'key field value',
   returns: 'boolean',
   rights: writeOnly,
@@ -30,7 +30,7 @@ const hsetnx = write({
 
 const hget = read({
   name: 'HGET',
-  summary: "A field's value; of several fields a list of them",
+  summary: 'Returns the value of a field, or a list if several fields are given',
   usage: 'key field [field …]',
   returns: 'custom',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'bulk', arity: { min: 2, max: 2 } },
@@ -47,7 +47,7 @@ const hget = read({
 
 const hmget = read({
   name: 'HMGET',
-  summary: 'The values of fields of a hash, in order; nothing for a field that is missing',
+  summary: 'Returns the values of fields in order, with nil for a missing field',
   usage: 'key field [field …]',
   returns: 'values',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'array' },
@@ -58,7 +58,7 @@ const hmget = read({
 
 const hdel = write({
   name: 'HDEL',
-  summary: 'Deletes fields of a hash; without a field the hash. Answers how many there were',
+  summary: 'Deletes fields, or the whole hash if no field is given, and returns how many existed',
   usage: 'key [field …]',
   returns: 'custom',
   rights: writeOnly,
@@ -80,7 +80,7 @@ const hdel = write({
 
 const hgetall = read({
   name: 'HGETALL',
-  summary: 'All fields of a hash and their values, in the order of the fields',
+  summary: 'Returns all fields of a hash with their values, ordered by field',
   usage: 'key',
   redis: { since: '2.0.0', group: 'hash', reply: 'map' },
   run: (keyspace, [key]) =>
@@ -93,7 +93,7 @@ const hgetall = read({
 
 const hkeys = read({
   name: 'HKEYS',
-  summary: 'All fields of a hash, in order',
+  summary: 'Returns all fields of a hash in order',
   usage: 'key',
   redis: { since: '2.0.0', group: 'hash', reply: 'array' },
   run: (keyspace, [key]) =>
@@ -102,7 +102,7 @@ const hkeys = read({
 
 const hvals = read({
   name: 'HVALS',
-  summary: 'All values of a hash, in the order of its fields',
+  summary: 'Returns all values of a hash, ordered by field',
   usage: 'key',
   redis: { since: '2.0.0', group: 'hash', reply: 'array' },
   run: (keyspace, [key]) =>
@@ -111,7 +111,7 @@ const hvals = read({
 
 const hlen = read({
   name: 'HLEN',
-  summary: 'Number of fields of a hash',
+  summary: 'Returns the number of fields in a hash',
   usage: 'key',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.hashes.count(key!)),
@@ -119,7 +119,7 @@ const hlen = read({
 
 const hexists = read({
   name: 'HEXISTS',
-  summary: 'Whether a hash has a field: 1 or 0',
+  summary: 'Returns 1 if a hash has the field, otherwise 0',
   usage: 'key field',
   returns: 'boolean',
   redis: { since: '2.0.0', group: 'hash', flags: 'fast', reply: 'integer' },
@@ -127,10 +127,10 @@ const hexists = read({
   run: (keyspace, [key, field]) => count(keyspace.hashes.get(key!, [field!])[0] === undefined ? 0 : 1),
 })
 
-/** As with INCRBY, what is there keeps its expiry. */
+/** As with INCRBY, an existing value keeps its expiry. */
 const hincrby = write({
   name: 'HINCRBY',
-  summary: 'Adds to an integer in a field of a hash',
+  summary: 'Increments the integer in a field',
   usage: 'key field amount',
   redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer' },
   names: args => args.slice(1, 2),
@@ -168,7 +168,7 @@ const hmset = write({
 
 const hstrlen = read({
   name: 'HSTRLEN',
-  summary: "Length of a field's value in bytes; 0 without the field",
+  summary: "Returns the length of a field's value in bytes, or 0 if the field is missing",
   usage: 'key field',
   redis: { since: '3.2.0', group: 'hash', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -177,7 +177,7 @@ const hstrlen = read({
 
 const hincrbyfloat = write({
   name: 'HINCRBYFLOAT',
-  summary: 'Adds to a decimal number in a field of a hash; answers the new one',
+  summary: 'Increments the decimal number in a field and returns the result',
   usage: 'key field increment',
   returns: 'float',
   redis: { since: '2.6.0', group: 'hash', flags: 'denyoom fast', reply: 'bulk' },
@@ -195,7 +195,7 @@ const hincrbyfloat = write({
 
 const hrandfield = read({
   name: 'HRANDFIELD',
-  summary: 'A random field of a hash, or count of them; they may repeat if count is negative',
+  summary: 'Returns one random field, or count fields; a negative count allows repeats',
   usage: 'key [count [WITHVALUES]]',
   returns: { default: 'value', count: 'list', WITHVALUES: 'entries' },
   arity: { min: 1, max: 3 },
@@ -217,6 +217,8 @@ const hrandfield = read({
     )
   },
 })
+
+const hscan = elementScan('HSCAN', 'hash', 'the fields of a hash', ['MATCH', 'COUNT', 'NOVALUES'])
 
 export const hashCommands = [
   hset,

@@ -8,12 +8,12 @@ import { integerBytes, parseAmount } from '../shared/integer.ts'
 const usage = 'key field value [ttl in seconds], or key field value [field value …]'
 
 /**
- * The odd last argument after one field and value is that field's time to live, as in GOKV: seconds, 0 for none. In an
- * entry it is the moment in ms since 1970. A field set without one loses the expiry it had; the key keeps its own.
+ * As in GOKV, an extra argument after one field and value is that field's time to live in seconds, or 0 for none. The
+ * entry stores it as Unix milliseconds. A field that is set without it loses its expiry; the key keeps its own.
  */
 export const hset = write({
   name: 'HSET',
-  summary: 'Sets fields of a hash; one field may have a time to live',
+  summary: 'Sets fields of a hash; a single field can have a time to live',
   usage,
   returns: 'custom',
   rights: writeOnly,

@@ -8,7 +8,7 @@ import { addElement, encodeRegisters, estimate, registerCount } from './register
 
 const pfadd = write({
   name: 'PFADD',
-  summary: 'Adds elements to a HyperLogLog: 1 if its count may have changed',
+  summary: 'Adds elements to a HyperLogLog; returns 1 if its count may have changed',
   usage: 'key [element …]',
   returns: 'boolean',
   rights: writeOnly,
@@ -26,7 +26,7 @@ const pfadd = write({
 
 const pfcount = read({
   name: 'PFCOUNT',
-  summary: 'Approximate number of distinct elements in HyperLogLogs',
+  summary: 'Returns the approximate number of distinct elements in HyperLogLogs',
   usage: 'key [key …]',
   keys: 'all',
   redis: { since: '2.8.9', group: 'hyperloglog', reply: 'integer' },
@@ -37,7 +37,7 @@ const pfcount = read({
 
 const pfmerge = write({
   name: 'PFMERGE',
-  summary: 'Merges HyperLogLogs into the first',
+  summary: 'Merges HyperLogLogs into the first key',
   usage: 'destination [key …]',
   events: 'pfadd',
   keys: 'all',

@@ -1,18 +1,19 @@
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 
 /**
- * HyperLogLog (Flajolet and others, 2007) in Redis's own bytes, so that a value copied from there counts on here.
- * 16,384 registers hold the longest run of zeros that a hash ended with; how many elements there are follows from them,
- * within 0.81 %.
+ * HyperLogLog (Flajolet et al., 2007) in Redis's format, so that a value copied from Redis keeps working. Each of
+ * 16,384 registers holds the longest run of trailing zeros seen in a hash. They estimate the number of distinct
+ * elements with a standard error of 0.81%.
  *
  * ```
- *   "HYLL"  encoding(1)  0 0 0  cached count(8), whose last byte begins with a 1 where it is out of date
+ *   "HYLL"  encoding(1)  0 0 0  cached count(8), whose last byte has its high bit set if it is stale
  *   dense   registers of 6 bits, the lowest bits first
  *   sparse  runs:  00llllll             l + 1 registers of 0
- *                  01llllll llllllll    as many, of up to 16,384
+ *                  01llllll llllllll    the same, up to 16,384
  *                  1vvvvvll             l + 1 registers of v + 1
  * ```
- * A value is written sparse while that takes up to 3,000 bytes and no register passes 32.
+ *
+ * A value is stored sparse as long as that takes at most 3,000 bytes and no register exceeds 32.
  */
 export const registerCount = 16_384
 const headerBytes = 16
@@ -20,7 +21,7 @@ const denseBytes = headerBytes + (registerCount * 6) / 8
 const sparseBytesMax = 3_000
 const sparseValueMax = 32
 
-/** Undefined for what is none. */
+/** Returns undefined if the value is not a HyperLogLog. */
 export function decodeRegisters(value: Bytes): Uint8Array | undefined {
   const magic = [...'HYLL'].every((char, i) => value[i] === char.charCodeAt(0))
   if (!magic || value.length < headerBytes) return undefined
@@ -66,7 +67,7 @@ export function encodeRegisters(registers: Uint8Array): Bytes {
   return value
 }
 
-/** Null where they would be too many. */
+/** Returns null if the registers do not fit the sparse encoding. */
 function sparseRuns(registers: Uint8Array): number[] | null {
   const runs: number[] = []
   for (let at = 0; at < registerCount; ) {
@@ -84,7 +85,7 @@ function sparseRuns(registers: Uint8Array): number[] | null {
   return runs
 }
 
-/** Whether the element changed a register. */
+/** Returns true if the element changed a register. */
 export function addElement(registers: Uint8Array, element: Bytes): boolean {
   const hash = murmur64(element)
   const register = Number(hash & BigInt(registerCount - 1))
@@ -120,7 +121,7 @@ function murmur64(bytes: Bytes): bigint {
 
 const valueMax = 50
 
-/** Ertl's estimate (New cardinality estimation algorithms for HyperLogLog sketches, 2017, algorithm 6). */
+/** Ertl's estimator ("New cardinality estimation algorithms for HyperLogLog sketches", 2017, algorithm 6). */
 export function estimate(registers: Uint8Array): number {
   const counts = new Float64Array(64)
   for (const value of registers) counts[value] = counts[value]! + 1

@@ -17,7 +17,7 @@ import { object } from './object.ts'
 
 const del = write({
   name: 'DEL',
-  summary: 'Deletes keys of any type; answers how many there were',
+  summary: 'Deletes keys of any type and returns how many existed',
   usage: 'key [key …]',
   rights: writeOnly,
   keys: 'all',
@@ -33,7 +33,7 @@ const del = write({
 
 const delex = write({
   name: 'DELEX',
-  summary: 'Deletes a key if it holds that value, or if its last change has that revision',
+  summary: "Deletes a key; IFEQ requires the current value, IFREV the revision of the key's last change",
   usage: 'key [IFEQ value | IFREV revision]',
   returns: 'boolean',
   arity: { min: 1, max: 3 },
@@ -43,7 +43,7 @@ const delex = write({
     if (condition === undefined) return
     const name = toLatin1(condition).toUpperCase()
     if (value === undefined || (name !== 'IFEQ' && name !== 'IFREV'))
-      throw new RoundhouseError('SYNTAX', { detail: `${quote(condition)} does not fit here` })
+      throw new RoundhouseError('SYNTAX', { detail: `unexpected argument ${quote(condition)}` })
     if (name === 'IFREV') revisionOf(value)
   },
   run(keyspace, [key, condition, value]) {
@@ -60,7 +60,7 @@ const delex = write({
 
 const exists = read({
   name: 'EXISTS',
-  summary: 'How many of the keys exist; a key named twice counts twice',
+  summary: 'Returns how many of the keys exist; a key named twice counts twice',
   usage: 'key [key …]',
   keys: 'all',
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
@@ -74,7 +74,7 @@ const exists = read({
 
 const type = read({
   name: 'TYPE',
-  summary: 'What a key holds: string, hash, list, set, zset or none',
+  summary: 'Returns the type of a key: string, hash, list, set, zset or none',
   usage: 'key',
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'status' },
   run: (keyspace, [key]) => ({ kind: 'value', value: fromLatin1(keyspace.type(key!) ?? 'none') }),
@@ -90,7 +90,7 @@ const pexpireat = expireCommand('PEXPIREAT', { ...milliseconds, isRelative: fals
 
 const ttl = read({
   name: 'TTL',
-  summary: 'Seconds until the key expires, rounded; -1 if never, -2 without the key',
+  summary: 'Returns the time to live in seconds, rounded; -1 if the key has no expiry, -2 if it is missing',
   usage: 'key',
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => expiryReply(keyspace, key!, seconds),
@@ -98,7 +98,7 @@ const ttl = read({
 
 const pttl = read({
   name: 'PTTL',
-  summary: 'Milliseconds until the key expires; -1 if never, -2 without the key',
+  summary: 'Returns the time to live in milliseconds; -1 if the key has no expiry, -2 if it is missing',
   usage: 'key',
   redis: { since: '2.6.0', group: 'generic', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => expiryReply(keyspace, key!, milliseconds),
@@ -106,7 +106,7 @@ const pttl = read({
 
 const persist = write({
   name: 'PERSIST',
-  summary: "Removes a key's expiry; 1 if it had one",
+  summary: 'Removes the expiry of a key; returns 1 if it had one',
   usage: 'key',
   returns: 'boolean',
   rights: writeOnly,
@@ -119,10 +119,10 @@ const persist = write({
   },
 })
 
-/** Takes constant time for a collection of any size: elements do not refer to its name (keyspace/rows.ts). */
+/** Takes constant time for a collection of any size, because element rows do not contain the key (keyspace/rows). */
 const rename = write({
   name: 'RENAME',
-  summary: 'Renames a key within its slot; overwrites a key that has the new name',
+  summary: 'Renames a key within its slot, overwriting a key that has the new name',
   usage: 'key newkey',
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
   keys: 'pair',
@@ -135,7 +135,7 @@ const rename = write({
 
 const copy = write({
   name: 'COPY',
-  summary: 'Copies a value and its expiry to another key of the same slot: 1 if it did',
+  summary: 'Copies a value and its expiry to another key in the same slot; returns 1 if it was copied',
   usage: 'source destination [DB 0] [REPLACE]',
   returns: 'boolean',
   rights: readFirstWriteOthers,
@@ -147,7 +147,7 @@ const copy = write({
     replaces(options)
     if (equalBytes(source!, destination!)) refuseSameKey(source!)
   },
-  // An entry knows of no databases.
+  // The entry omits DB 0.
   prepare: ([source, destination, ...options]) => [
     ...[source!, destination!],
     ...(replaces(options) ? [fromLatin1('REPLACE')] : []),
@@ -156,7 +156,7 @@ const copy = write({
     count(keyspace.copy(source!, destination!, option !== undefined) ? 1 : 0),
 })
 
-/** Throws SYNTAX, and NOT_INTEGER for a database that is no number. */
+/** Throws SYNTAX, and NOT_INTEGER if the database is not a number. */
 function replaces(options: readonly Bytes[]): boolean {
   let isReplacing = false
   for (let i = 0; i < options.length; i++) {
@@ -169,12 +169,12 @@ function replaces(options: readonly Bytes[]): boolean {
   return isReplacing
 }
 
-/** Leaves as many again before they stop being safe integers. */
+/** Leaves room for as many further revisions within the safe integers. */
 const revisionMax = 2 ** 52
 
 const raise = write({
   name: 'KEY.RAISE',
-  summary: 'Raises the revisions of all keys above one, as a restore does',
+  summary: 'Raises the revisions of all keys above the given one; used by restores',
   usage: 'revision',
   keys: 'every-shard',
   since: 3,
@@ -193,7 +193,7 @@ function parseRevision(text: Bytes): number {
   throw new RoundhouseError('INVALID_ARGUMENT', { what: 'revision', accepted: `0 to ${revisionMax}` })
 }
 
-/** Here DEL leaves the elements of a collection to the sweep, too. */
+/** The same as DEL, which also leaves the elements of a collection to the sweep. */
 const unlink: Command = {
   ...del,
   name: 'UNLINK',
@@ -201,7 +201,7 @@ const unlink: Command = {
   since: 3,
 }
 
-/** Times of last access are not kept. */
+/** The same as EXISTS, because access times are not recorded. */
 const touch: Command = {
   ...exists,
   name: 'TOUCH',
@@ -211,7 +211,7 @@ const touch: Command = {
 
 const renamenx = write({
   name: 'RENAMENX',
-  summary: 'Renames a key within its slot if the new name is free: 1 if it was',
+  summary: 'Renames a key within its slot only if the new name is free; returns 1 if it was renamed',
   usage: 'key newkey',
   returns: 'boolean',
   events: (_args, isGone) => (isGone ? 'rename_from' : 'rename_to'),
@@ -228,7 +228,7 @@ const renamenx = write({
 
 const expiretime = read({
   name: 'EXPIRETIME',
-  summary: 'When the key expires, in seconds since 1970; -1 if never, -2 without the key',
+  summary: 'Returns the expiry as Unix time in seconds; -1 if the key has none, -2 if it is missing',
   usage: 'key',
   redis: { since: '7.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -237,7 +237,7 @@ const expiretime = read({
 
 const pexpiretime = read({
   name: 'PEXPIRETIME',
-  summary: 'When the key expires, in milliseconds since 1970; -1 if never, -2 without the key',
+  summary: 'Returns the expiry as Unix time in milliseconds; -1 if the key has none, -2 if it is missing',
   usage: 'key',
   redis: { since: '7.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -247,7 +247,7 @@ const pexpiretime = read({
 const sort = write({
   name: 'SORT',
   isReplyLong: true,
-  summary: 'Elements of a list, set or sorted set in order; STORE makes a list of them',
+  summary: 'Sorts the elements of a list, set or sorted set; STORE saves the result as a list',
   usage:
     'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA] [STORE destination]',
   returns: { default: 'values', STORE: 'integer' },
@@ -276,7 +276,7 @@ const sort = write({
 
 const sortRo = read({
   name: 'SORT_RO',
-  summary: 'Elements of a list, set or sorted set in order',
+  summary: 'Returns the sorted elements of a list, set or sorted set',
   usage: 'key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern …]] [ASC | DESC] [ALPHA]',
   returns: 'values',
   rights: args => ({ ...readOnly, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),

@@ -7,13 +7,13 @@ import { write } from '../command.ts'
 import { readScore } from '../shared/score.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
 
-/** Of each key, a byte of the reply: a session keeps short ones whole. */
+/** The reply has one byte per key, which keeps it short enough for a session to store. */
 const outcomes = { written: 0x77, kept: 0x6b, expired: 0x65 } as const
 
 export const load = write({
   name: 'KEY.LOAD',
   summary:
-    'Writes keys whole, with type, elements and expiry, as a restore does; answers a letter for each: w written, k kept, e expired',
+    'Writes whole keys with their type, elements and expiry; used by restores. Returns one letter per key: w (written), k (kept) or e (expired)',
   usage: 'key value [key value …]',
   events: 'restore',
   keys: 'alternate',
@@ -79,7 +79,7 @@ function putFields(keyspace: Keyspace, key: Bytes, elements: readonly Bytes[]): 
   if (lasting.length > 0) keyspace.hashes.put(key, lasting, null)
 }
 
-/** null: never. Throws INVALID_ARGUMENT. */
+/** Returns null for no expiry. Throws INVALID_ARGUMENT. */
 function expiryOf(text: Bytes): number | null {
   return text.length === 0 ? null : amountOf(text, 'expiry of a field')
 }
@@ -98,7 +98,7 @@ function wholeOf(value: Bytes): WholeValue {
     if (!(error instanceof Malformed)) throw error
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `value of ${value.length} bytes: ${error.message}`,
-      accepted: 'all that a key holds (keyspace/whole-value.ts)',
+      accepted: 'an encoded key as written by a backup',
     })
   }
 }

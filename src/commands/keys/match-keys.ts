@@ -8,16 +8,16 @@ import { Glob } from '../shared/glob.ts'
 import { checkPattern, pageLimits } from '../shared/paging.ts'
 import { ReplyBudget } from '../shared/replies.ts'
 
-/** Shards that are asked concurrently. */
+/** The number of shards that are queried concurrently. */
 const shardsAtOnce = 8
 
 /**
- * Goes through all shards page by page, so that none is held up; the second argument is between nodes, where in its
- * shard a page begins.
+ * Reads all shards page by page, so that none is blocked for long. Nodes pass each other the cursor within a shard as a
+ * second argument.
  */
 export const keys = read({
   name: 'KEYS',
-  summary: 'All keys that match a pattern; use SCAN where there are many',
+  summary: 'Returns all keys that match a pattern; use SCAN if there are many',
   usage: 'pattern',
   rights: { kind: 'names', of: 'key' },
   arity: { min: 1, max: 2 },

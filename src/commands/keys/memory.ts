@@ -9,10 +9,10 @@ import { count, nil } from '../shared/replies.ts'
 
 const samplesDefault = 5
 
-/** For tools that look for the largest keys. Samples of elements stand for all, as in Redis. */
+/** For tools that look for the largest keys. As in Redis, the size of a collection is extrapolated from a sample. */
 export const memory = read({
   name: 'MEMORY',
-  summary: 'About how many bytes a key and what it holds take',
+  summary: 'Returns the approximate size of a key and its value in bytes',
   usage: 'USAGE key [SAMPLES count]',
   returns: 'maybeInteger',
   arity: { min: 2, max: 4 },
@@ -36,8 +36,8 @@ function samplesOf(options: readonly Bytes[]): number {
   const [name, value] = options
   const samples = value === undefined ? undefined : parseSafeInteger(value)
   if (toLatin1(name!).toUpperCase() !== 'SAMPLES' || samples === undefined || samples < 0)
-    refuseSyntax('SAMPLES and a number are accepted')
-  // 0: all, as far as one command goes.
+    refuseSyntax('expected SAMPLES and a number')
+  // 0 means all elements, up to the limit of one command.
   return samples === 0 ? limits.rowsVisitedMax : Math.min(samples, limits.rowsVisitedMax)
 }
 

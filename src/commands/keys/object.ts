@@ -6,13 +6,12 @@ import { refuseOptions } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 
 /**
- * What tools ask about a key. Encodings are those that Redis would choose by its defaults; rows are the same for all
- * sizes.
+ * For tools that inspect keys. The encoding is the one Redis would choose by default; it does not describe our rows.
  */
 export const object = read({
   name: 'OBJECT',
   summary:
-    "A key's encoding as Redis 7.0 would have it; REFCOUNT is 1, and IDLETIME and FREQ fail because accesses are not tracked",
+    'Returns the encoding that Redis 7.0 would use for a key; REFCOUNT is 1, and IDLETIME and FREQ fail because accesses are not tracked',
   usage: 'ENCODING | REFCOUNT | IDLETIME | FREQ key',
   returns: 'custom',
   keys: 'behind-first',
@@ -40,7 +39,7 @@ export const object = read({
 
 const nameOf = (what: Bytes) => toLatin1(what).toUpperCase()
 
-/** Redis's set-max-intset-entries, and the entries and value bytes of a listpack. */
+/** Redis's set-max-intset-entries, and its limits on the entries and value size of a listpack. */
 const defaults = { integers: 512, entries: 128, valueBytes: 64 }
 
 function encodingOf(keyspace: Keyspace, key: Bytes): string {

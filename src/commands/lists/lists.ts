@@ -23,7 +23,7 @@ const rpop = popCommand('RPOP', 'tail')
 
 const llen = read({
   name: 'LLEN',
-  summary: 'Number of elements of a list',
+  summary: 'Returns the length of a list',
   usage: 'key',
   redis: { since: '1.0.0', group: 'list', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.lists.count(key!)),
@@ -31,7 +31,7 @@ const llen = read({
 
 const lrange = read({
   name: 'LRANGE',
-  summary: 'Elements start to stop of a list, both included; -1 is the last',
+  summary: 'Returns the elements from start to stop, inclusive; -1 is the last element',
   usage: 'key start stop',
   redis: { since: '1.0.0', group: 'list', reply: 'array' },
   check(args) {
@@ -44,7 +44,7 @@ const lrange = read({
 
 const lindex = read({
   name: 'LINDEX',
-  summary: 'An element of a list; 0 is the first, -1 the last',
+  summary: 'Returns the element at an index; 0 is the first and -1 the last',
   usage: 'key index',
   redis: { since: '1.0.0', group: 'list', reply: 'bulk' },
   check: args => void parseIndex(args[1]!),
@@ -52,12 +52,12 @@ const lindex = read({
 })
 
 /**
- * Redis's form has an index and one element. Anything else is GOKV's, all elements of the list; so a list of two whose
- * first is an integer can't be set that way.
+ * The Redis form has an index and one element. Every other form is GOKV's, which replaces all elements. The GOKV form
+ * therefore cannot set a list of two elements whose first is an integer.
  */
 const lset = write({
   name: 'LSET',
-  summary: 'Sets an element of a list; without an index the whole list',
+  summary: 'Sets the element at an index, or replaces the whole list if no index is given',
   usage: 'key index element, or key element [element …]',
   returns: 'custom',
   rights: writeOnly,
@@ -86,7 +86,7 @@ const lset = write({
 
 const ltrim = write({
   name: 'LTRIM',
-  summary: 'Trims a list to elements start to stop, both included',
+  summary: 'Trims a list to the elements from start to stop, inclusive',
   usage: 'key start stop',
   rights: writeOnly,
   events: removes('ltrim'),
@@ -104,7 +104,8 @@ const ltrim = write({
 
 const lrem = write({
   name: 'LREM',
-  summary: 'Removes elements equal to one: the first count, the last if count is negative, all if it is 0',
+  summary:
+    'Removes the first count occurrences of an element, the last ones if count is negative, or all if it is 0',
   usage: 'key count element',
   rights: writeOnly,
   events: removes('lrem'),
@@ -122,7 +123,7 @@ const rpushx = pushIfThereCommand('RPUSHX', 'tail')
 const linsert = write({
   name: 'LINSERT',
   summary:
-    'Inserts an element before or after the first that equals pivot; answers the new length, -1 without a pivot',
+    'Inserts an element before or after the first occurrence of pivot; returns the new length, or -1 if pivot is not found',
   usage: 'key BEFORE | AFTER pivot element',
   rights: writeOnly,
   redis: { since: '2.2.0', group: 'list', flags: 'denyoom', reply: 'integer' },
@@ -134,12 +135,12 @@ const linsert = write({
 /** Throws SYNTAX. */
 function sideOf([, side]: readonly Bytes[]): 'before' | 'after' {
   const word = toLatin1(side!).toLowerCase()
-  return word === 'before' || word === 'after' ? word : refuseSyntax('BEFORE or AFTER')
+  return word === 'before' || word === 'after' ? word : refuseSyntax('expected BEFORE or AFTER')
 }
 
 const lmove = write({
   name: 'LMOVE',
-  summary: 'Moves an element from an end of a list to an end of another in the same slot',
+  summary: 'Moves an element from one end of a list to one end of another list in the same slot',
   usage: 'source destination LEFT | RIGHT LEFT | RIGHT',
   events: (args, isGone, row) => moveEvents(args, isGone, row, endOf(args[2]!), endOf(args[3]!)),
   keys: 'pair',
@@ -158,7 +159,7 @@ const lmove = write({
 function endOf(text: Bytes): End {
   const word = toLatin1(text).toUpperCase()
   if (word === 'LEFT') return 'head'
-  return word === 'RIGHT' ? 'tail' : refuseSyntax('LEFT or RIGHT, twice')
+  return word === 'RIGHT' ? 'tail' : refuseSyntax('expected LEFT or RIGHT for both lists')
 }
 
 /** The source and the destination may be the same key. */
@@ -170,7 +171,7 @@ function moveEvents(args: readonly Bytes[], isGone: boolean, row: string, from: 
 
 const rpoplpush = write({
   name: 'RPOPLPUSH',
-  summary: 'Moves the last element of a list to the head of another in the same slot',
+  summary: 'Moves the last element of a list to the head of another list in the same slot',
   usage: 'source destination',
   events: (args, isGone, row) => moveEvents(args, isGone, row, 'tail', 'head'),
   keys: 'pair',
@@ -182,7 +183,7 @@ const rpoplpush = write({
 
 const lmpop = write({
   name: 'LMPOP',
-  summary: 'Removes and answers elements at an end of the first list that is not empty',
+  summary: 'Removes and returns elements from one end of the first list that is not empty',
   usage: 'numkeys key [key …] LEFT | RIGHT [COUNT count]',
   events: (args, isGone) =>
     removal(readPop(args, ['LEFT', 'RIGHT']).side === 'LEFT' ? 'lpop' : 'rpop', isGone),

@@ -8,7 +8,7 @@ import { count, nil } from '../shared/replies.ts'
 
 export const lpos = read({
   name: 'LPOS',
-  summary: 'The index of an element of a list; with COUNT of so many, 0 for all',
+  summary: 'Returns the index of an element; COUNT returns that many indexes, or all if it is 0',
   usage: 'key element [RANK rank] [COUNT count] [MAXLEN length]',
   returns: { default: 'maybeInteger', COUNT: 'integers' },
   redis: { since: '6.0.6', group: 'list', reply: args => (parse(args).isList ? 'integers' : 'integer') },
@@ -30,14 +30,14 @@ function parse(args: readonly Bytes[]): { readonly search: ListSearch; readonly 
   for (let i = 2; i < args.length; i += 2) {
     const option = toLatin1(args[i]!).toUpperCase()
     const value = args[i + 1]
-    if (value === undefined) refuseSyntax('RANK, COUNT or MAXLEN, each with a number')
+    if (value === undefined) refuseSyntax('expected RANK, COUNT or MAXLEN, each with a number')
     if (option === 'RANK') {
       if (parseAmount(value) === int64Min) refuseOptions(outOfRange)
       rank = parseIndex(value)
       if (rank === 0) refuseOptions(rankZero)
     } else if (option === 'COUNT') countMax = parseBound(value, "COUNT can't be negative")
     else if (option === 'MAXLEN') visitedMax = parseBound(value, "MAXLEN can't be negative")
-    else refuseSyntax('RANK, COUNT or MAXLEN, each with a number')
+    else refuseSyntax('expected RANK, COUNT or MAXLEN, each with a number')
   }
   const search: ListSearch = {
     step: rank > 0 ? 1 : -1,

@@ -5,9 +5,9 @@ import type { CommandTable } from '../machine/machine.ts'
 import { commands } from '../table.ts'
 
 /**
- * The command that Redis knows by this name, in any case of letters, or one of ours on located things. Forms that only our other wires have are refused:
- * HDEL without a field, LSET without an index. What else is wrong with a call `parseCall` finds, when the node executes
- * it. Throws UNKNOWN_COMMAND, WRONG_ARITY and what the command's own check throws.
+ * Finds a Redis command or one of our geo commands by name, ignoring case. It rejects the forms that only our other
+ * protocols accept, such as HDEL without a field. `parseCall` validates the rest when the node executes the call.
+ * Throws UNKNOWN_COMMAND, WRONG_ARITY, and whatever the command's Redis check throws.
  */
 export function redisCommand(name: string, args: readonly Bytes[], table: CommandTable = commands): Command {
   const command = table.get(name) ?? table.get(name.toUpperCase())

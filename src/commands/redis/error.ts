@@ -1,7 +1,7 @@
 import type { ErrorCode } from '../../errors.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 
-/** Their texts begin with exactly Redis's words; what follows the first `: ` are facts that our other wires add. */
+/** The messages of these codes start with Redis's exact text. Our other protocols add details after the first `: `. */
 const redisCodes: ReadonlySet<ErrorCode> = new Set([
   ...(['WRONG_ARITY', 'SYNTAX', 'WRONG_TYPE', 'CROSS_SHARD', 'NO_SUCH_KEY', 'SAME_KEY', 'OVERFLOW'] as const),
   ...(['NOT_INTEGER', 'HASH_VALUE_NOT_INTEGER', 'NOT_FLOAT', 'NOT_POSITIVE', 'NOT_A_NUMBER'] as const),
@@ -9,20 +9,20 @@ const redisCodes: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /**
- * An error as a Redis client is to see it: one line that begins with a code in capitals, ERR where there is no other.
- * Clients match on Redis's own words, so those stand alone. It is made from the text and not the facts, which an error
- * from another node has lost.
+ * Formats an error for a Redis client: one line that starts with an uppercase code, ERR by default. Clients match on
+ * Redis's messages, so our details are removed from those. It works on the message, because an error from another node
+ * has no facts.
  */
 export function redisError(error: { readonly code: ErrorCode; readonly message: string }): string {
   const [line] = error.message.split(/[\r\n]/, 1) as [string]
-  // SYNTAX has Redis's words for a mistake of its own, or the general ones and what is wrong.
+  // A SYNTAX error is either a specific Redis message, or the general one followed by details.
   const isWhole = error.code === 'SYNTAX' && !line.startsWith('ERR syntax error: ')
   const end = redisCodes.has(error.code) && !isWhole ? line.indexOf(': ') : -1
   const words = end === -1 ? line : line.slice(0, end)
   return /^[A-Z]+(_[A-Z]+)* /.test(words) ? words : `ERR ${words}`
 }
 
-/** Redis's words for a command that it does not know. */
+/** Returns Redis's message for an unknown command. */
 export function unknownCommandError(name: string, args: readonly Bytes[]): string {
   let shown = ''
   for (const arg of args) {

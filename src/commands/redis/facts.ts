@@ -3,22 +3,22 @@ import type { Command, Reply } from '../command.ts'
 import type { RedisValue, ReplyShape } from './reply.ts'
 
 /**
- * What Redis reports of a command beyond its own description (command.ts). COMMAND, COMMAND DOCS and the ACL categories are
- * made of both.
+ * The Redis metadata of a command. Together with its definition, it yields COMMAND, COMMAND DOCS and the ACL
+ * categories.
  */
 export interface RedisFacts {
-  /** The version of Redis that brought it. */
+  /** The Redis version that introduced the command. */
   readonly since: string
   readonly group: RedisGroup
-  /** With spaces between them; `write`, `readonly` and `movablekeys` follow from `access` and `keys`. */
+  /** Separated by spaces. `write`, `readonly` and `movablekeys` are derived from `access` and `keys`. */
   readonly flags?: string
-  /** Often it depends on the arguments: with a count LPOP answers an array. */
+  /** The shape can depend on the arguments: LPOP returns an array if it has a count. */
   readonly reply: ReplyShape | ((args: readonly Bytes[]) => ReplyShape)
-  /** Where no shape says it: the reply in Redis's types, null where the shape does say it. */
+  /** Builds a reply that no shape describes. It returns null to use the shape. */
   readonly value?: (reply: Reply, args: readonly Bytes[]) => RedisValue | null
-  /** As in `Command.arity`; given where the command takes forms that Redis does not have. */
+  /** Overrides `Command.arity` if the command has forms that Redis does not have. */
   readonly arity?: Command['arity']
-  /** Refuses such forms where their number does not tell them. Throws RoundhouseError. */
+  /** Rejects such forms if the number of arguments does not identify them. Throws RoundhouseError. */
   readonly check?: (args: readonly Bytes[]) => void
 }
 
@@ -40,21 +40,26 @@ export type RedisGroup =
   | 'scripting'
   | 'cluster'
 
-/** An entry of COMMAND and COMMAND DOCS. Commands of a connection, which no shard runs, are written down as these. */
+/**
+ * An entry of COMMAND and COMMAND DOCS. Connection commands, which no shard runs, are declared directly in this form.
+ */
 export interface RedisCommandInfo {
-  /** Lower case. */
+  /** In lowercase. */
   readonly name: string
-  /** With the name; below 0: so many or more. */
+  /** Includes the name. A negative arity is a minimum. */
   readonly arity: number
   readonly flags: readonly string[]
-  /** Places of the keys, the name at 0; a last one below 0 counts from the end. All 0: none, or `movablekeys`. */
+  /**
+   * Key positions, where the name is at 0 and a negative `lastKey` counts from the end. All 0 means no keys or
+   * `movablekeys`.
+   */
   readonly firstKey: number
   readonly lastKey: number
   readonly keyStep: number
   readonly group: RedisGroup
   readonly since: string
   readonly summary: string
-  /** Arguments as people write them. */
+  /** The arguments in the notation of the Redis documentation. */
   readonly usage: string
 }
 
@@ -74,7 +79,7 @@ const positions: Readonly<Record<Command['keys'], readonly [first: number, last:
   catalogue: [0, 0, 0],
 }
 
-/** Undefined for a command that Redis does not have. */
+/** Returns undefined for a command that Redis does not have. */
 export function redisInfo(command: Command): RedisCommandInfo | undefined {
   const { redis, name, keys, access, summary, usage } = command
   if (redis === undefined) return undefined
@@ -82,7 +87,7 @@ export function redisInfo(command: Command): RedisCommandInfo | undefined {
   const [firstKey, lastKey, keyStep] = positions[keys]
   const own = redis.flags?.split(' ') ?? []
   const isMovable = ['counted', 'destination-counted', 'stored'].includes(keys)
-  // What works on no data neither reads nor writes.
+  // A command that touches no data is neither a read nor a write.
   const kind = keys === 'none' ? [] : [access === 'read' ? 'readonly' : 'write']
   return {
     name: name.toLowerCase(),
@@ -98,7 +103,7 @@ export function redisInfo(command: Command): RedisCommandInfo | undefined {
 
 const dataGroups: Partial<Record<RedisGroup, string>> = { generic: 'keyspace', 'sorted-set': 'sortedset' }
 
-/** The ACL categories that a command belongs to, each with its @. */
+/** Returns the ACL categories of a command, each prefixed with @. */
 export function categoriesOf({ flags, group }: RedisCommandInfo): string[] {
   const has = (flag: string) => flags.includes(flag)
   const categories = [dataGroups[group] ?? group]

@@ -3,22 +3,20 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Command, ListItem, Reply } from '../command.ts'
 
 /**
- * How Redis answers a command, of which replies (command.ts) say less: they are flat, and do not distinguish a score from a
- * text.
+ * The shape of a command's reply in Redis. Our own replies (command.ts) are flat and do not distinguish a score from a
+ * string.
  *
- * ```
- *   ok         OK, nil where a condition was not met; with GET a value
- *   status     a word: TYPE
- *   integer    … bulk … double    one of them, or nil
- *   array      texts, each perhaps nil          integers, doubles   the same of numbers
- *   set, map   the same in RESP2 as an array
- *   pairs      texts and scores, in RESP3 each pair an array of its own
- *   field-pairs   the same of two texts
- *   score      one member and its score, flat in both
- *   page       of a scan: its cursor, and an array
- *   popped     the key, and an array of elements; popped-pairs: of members with scores, nested in both
- *   { row }    an array of rows, each an array of so many columns; a row of one column is that column
- * ```
+ * | shape | reply |
+ * |---|---|
+ * | ok | OK, or nil if a condition was not met; a value with GET |
+ * | status | a simple string, as from TYPE |
+ * | integer, bulk, double | one value of that type, or nil |
+ * | array, integers, doubles | strings, integers or doubles, each of which may be nil |
+ * | set, map | a set or a map; an array in RESP2 |
+ * | pairs, field-pairs | members with scores, or fields with values; RESP3 nests each pair |
+ * | score | one member and its score, never nested |
+ * | page | the cursor of a scan and an array |
+ * | popped, popped-pairs | a key and an array of elements, or of nested members with scores |
  */
 export type ReplyShape =
   | 'ok'
@@ -39,24 +37,24 @@ export type ReplyShape =
   | 'popped-pairs'
 
 /**
- * A reply in Redis's types, for a wire to write down. RESP2 has no set, map, double or pairs: they are an array, a bulk
- * string (null an empty one of its kind) and flat arrays there.
+ * A reply in Redis's types, ready to be encoded. RESP2 lacks some of them: it encodes a double as a bulk string, and a
+ * set, a map or pairs as a flat array.
  */
 export type RedisValue =
   | { readonly kind: 'null' | 'null-array' }
-  /** An error: what a command in EXEC was refused with. */
+  /** An error appears here only as the result of a failed command in EXEC. */
   | { readonly kind: 'status' | 'error'; readonly text: string }
   | { readonly kind: 'integer'; readonly value: number | bigint }
-  /** A double is the text of one. */
+  /** A double is held as its text. */
   | { readonly kind: 'bulk' | 'double'; readonly value: Bytes }
-  /** Of a map and of pairs: name, value, name, value. */
+  /** A map and pairs alternate between names and values. */
   | { readonly kind: 'array' | 'set' | 'map' | 'pairs'; readonly items: readonly RedisValue[] }
 
 const nil: RedisValue = { kind: 'null' }
 const nilArray: RedisValue = { kind: 'null-array' }
 const ok: RedisValue = { kind: 'status', text: 'OK' }
 
-/** The shape of what the command answers to these arguments; of one that Redis does not have the nearest to its reply. */
+/** Returns the shape of a reply. For a command that Redis does not have, it is the closest match. */
 export function shapeOf({ redis }: Command, args: readonly Bytes[], reply: Reply): ReplyShape {
   if (redis !== undefined) return typeof redis.reply === 'function' ? redis.reply(args) : redis.reply
   if (reply.kind === 'success') return 'ok'
@@ -117,7 +115,7 @@ function listed({ items, cursor }: Reply & { kind: 'list' }, shape: ReplyShape):
 
 const array = (items: readonly RedisValue[]): RedisValue => ({ kind: 'array', items })
 
-/** An item has a name, a value or both; one with neither is a value that is missing. */
+/** An item has a name, a value or both. An item with neither is a missing value. */
 function textsOf({ key, value }: ListItem): readonly (Bytes | undefined)[] {
   if (key === undefined) return [value]
   return value === undefined ? [key] : [key, value]

@@ -9,16 +9,16 @@ import { readReply, writeReply } from '../machine/reply-codec.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 
 /**
- * Several commands on keys of one slot as one entry: all are applied or none. One that is refused, or whose condition is not
- * met (it would answer `success: false`: SET with NX, XX or IFEQ), keeps all others from being applied: that is the guard.
+ * Runs several commands on keys in one slot as one entry: all are applied, or none. A command that fails, or whose
+ * condition is not met (such as SET with NX, XX or IFEQ), prevents all others from being applied.
  *
- * It is a call and never an operation: the leader makes an entry of the commands in it (envelope.ts). Its arguments are the
- * key that finds the shard, then for each command its name, the number of its arguments, and these. The reply is a list,
- * each value a reply as bytes (reply-codec.ts); wires make their own of it.
+ * ATOMIC itself never appears in the log: the leader builds an entry from the commands in it (envelope.ts). Its
+ * arguments are a key that selects the shard and then, for each command, its name, its number of arguments and the
+ * arguments. The reply is a list of encoded replies (reply-codec.ts), which each protocol converts to its own form.
  */
 export const atomic = write({
   name: 'ATOMIC',
-  summary: 'Runs commands on keys of one hash tag as one entry: all are applied, or none',
+  summary: 'Runs commands on keys with one hash tag as one entry: all are applied, or none',
   usage: 'key command count [argument …] [command count [argument …] …]',
   check: args => void operationsOf(args),
   operations: operationsOf,
@@ -36,7 +36,7 @@ export function operationsOf(args: readonly Bytes[]): Operation[] {
     const count = text === undefined ? undefined : parseSafeInteger(text)
     if (count === undefined || count < 0 || at + 2 + count > args.length)
       throw new RoundhouseError('SYNTAX', {
-        detail: `after ${command} comes the number of its arguments, and so many; there is ${text === undefined ? 'nothing' : quote(text)}`,
+        detail: `expected the number of arguments of ${command}, followed by that many arguments; got ${text === undefined ? 'nothing' : quote(text)}`,
       })
     operations.push({ command, args: args.slice(at + 2, at + 2 + count) })
     at += 2 + count
@@ -44,7 +44,7 @@ export function operationsOf(args: readonly Bytes[]): Operation[] {
   return operations
 }
 
-/** The arguments of the call. `key` is any key of the operations. */
+/** Builds the arguments of an ATOMIC call. `key` is any key of the operations. */
 export function atomicArgs(key: Bytes, operations: readonly Operation[]): Bytes[] {
   return [
     key,
@@ -52,7 +52,7 @@ export function atomicArgs(key: Bytes, operations: readonly Operation[]): Bytes[
   ]
 }
 
-/** The reply of the call. */
+/** Builds the reply of an ATOMIC call. */
 export function atomicReply(replies: readonly Reply[]): Reply {
   const items = replies.map(reply => {
     const writer = new ByteWriter(32)
@@ -62,7 +62,7 @@ export function atomicReply(replies: readonly Reply[]): Reply {
   return { kind: 'list', items }
 }
 
-/** What each of the commands answered. */
+/** Extracts the reply of each command. */
 export function repliesOf(reply: Reply): Reply[] {
   assert(reply.kind === 'list', `a ${reply.kind} for ATOMIC`)
   return reply.items.map(({ value }) => readReply(new ByteReader(value!)))

@@ -1,9 +1,9 @@
 import { write } from '../command.ts'
 
-/** Carries a stamp and does nothing: how the log clock catches up with the leader's before a read that needs it. */
+/** Carries only a timestamp. It advances the log clock to the leader's time before a read that depends on an expiry. */
 export const clock = write({
   name: 'CLOCK',
-  summary: 'Moves the log clock',
+  summary: 'Advances the log clock',
   usage: '',
   keys: 'none',
   isInternal: true,

@@ -5,31 +5,31 @@ import type { Command, Reply } from '../command.ts'
 import { atomic } from './atomic.ts'
 
 /**
- * Redis's EXEC: the commands of a transaction on keys of one slot as one entry, in which each is applied or refused by
- * itself; nobody sees what is between them. KEY.GUARD among them is WATCH: where it is refused nothing is applied, and
- * the call is refused with CONDITION_NOT_MET.
+ * Implements Redis's EXEC. The commands of a transaction on keys in one slot run as one entry, so no client sees a
+ * state between them, but each succeeds or fails independently. KEY.GUARD implements WATCH: if it fails, nothing is
+ * applied and the call fails with CONDITION_NOT_MET.
  *
- * Arguments and reply are those of ATOMIC (atomic.ts). What stands for a command that was refused is a reply of its own
- * form, which `refusalIn` tells from all others.
+ * The arguments and the reply are those of ATOMIC (atomic.ts). A command that failed has a special reply, which
+ * `refusalIn` recognizes.
  */
 export const exec: Command = {
   ...atomic,
   name: 'KEY.EXEC',
-  summary: 'Runs commands on keys of one hash tag as one entry: each is applied or refused by itself',
+  summary: 'Runs commands on keys with one hash tag as one entry: each succeeds or fails independently',
   since: 3,
   isIndependent: true,
 }
 
-/** No page of a scan has such a cursor. */
+/** No scan produces this cursor. */
 const refusedMark: Bytes = fromLatin1('refused')
 
-/** By code and facts: what a session keeps of it is the same on all replicas, whatever words they have. */
+/** Encodes an error as its code and facts, so that sessions store the same bytes on replicas of different releases. */
 export function refusedReply({ code, facts }: RoundhouseError): Reply {
   const items = [{ key: fromLatin1(code), value: fromUtf8(JSON.stringify(facts)) }]
   return { kind: 'list', items, cursor: refusedMark }
 }
 
-/** What the command was refused with; undefined where it was applied. */
+/** Returns the error of a failed command, or undefined if it was applied. */
 export function refusalIn(reply: Reply): RoundhouseError | undefined {
   if (reply.kind !== 'list' || reply.cursor === undefined || !equalBytes(reply.cursor, refusedMark))
     return undefined

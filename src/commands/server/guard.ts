@@ -18,7 +18,7 @@ import { count, done } from '../shared/replies.ts'
 
 export const revision = read({
   name: 'KEY.REVISION',
-  summary: 'The revision of a key: higher after each change, 0 without the key',
+  summary: 'Returns the revision of the last change to a key, or 0 if the key is missing',
   usage: 'key',
   returns: 'integer',
   since: 3,
@@ -28,7 +28,7 @@ export const revision = read({
 export const watch = write({
   name: 'KEY.WATCH',
   summary:
-    'The revision of a key; for a missing key, a negative token with which KEY.GUARD detects any later write',
+    'Returns the revision of a key or, for a missing key, a negative token with which KEY.GUARD detects any later write',
   usage: 'key',
   rights: readOnly,
   since: 4,
@@ -45,13 +45,13 @@ export const watch = write({
 
 export const guard = write({
   name: 'KEY.GUARD',
-  summary: 'Lets the other commands of its entry be applied only if a key still has a revision',
+  summary: 'Fails its whole entry unless a key still has the given revision',
   usage: 'key revision',
   rights: readOnly,
   since: 3,
   isGuard: true,
   frees: true,
-  check: ([, text]) => void (parseSafeInteger(text!) ?? refuseSyntax('a revision is an integer')),
+  check: ([, text]) => void (parseSafeInteger(text!) ?? refuseSyntax('the revision must be an integer')),
   run(keyspace, [key, text]) {
     if (!isUnchanged(keyspace, key!, parseSafeInteger(text!)!))
       throw new RoundhouseError('CONDITION_NOT_MET', { operation: 1, command: 'KEY.GUARD' })

@@ -7,18 +7,18 @@ import { readKeyCursor, scanEnd, writeKeyCursor } from '../shared/cursor.ts'
 import { pageLimits, parseScanOptions } from '../shared/paging.ts'
 import { refuseCursor } from '../shared/refusals.ts'
 
-/** Shards that one call visits at most while they have too few keys for a page, those after the first concurrently. */
+/** The most shards that one call visits to fill a page. All but the first are queried concurrently, in groups. */
 const shardsPerPageMax = 256
 const shardsAtOnce = 16
 
 /**
- * Pages of keys, shard after shard, in each by name. A key that is there from the first page to the last comes exactly
- * once; one that comes or goes meanwhile may or may not. The cursor is all there is: it may be asked of any node, any
- * time later (cursor.ts).
+ * Returns keys shard by shard, ordered by name within each. A key that exists during the whole scan is returned exactly
+ * once; one that is added or deleted meanwhile may be missed. The cursor is the only state, so a scan can continue on
+ * any node at any time (cursor.ts).
  */
 export const scan = read({
   name: 'SCAN',
-  summary: 'A page of keys, and the cursor of the next; begin with 0, the end is 0',
+  summary: 'Returns the next cursor and a page of keys; a scan starts and ends with cursor 0',
   usage: 'cursor [MATCH pattern] [COUNT count] [TYPE type]',
   rights: { kind: 'names', of: 'key' },
   keys: 'shard-by-shard',
@@ -49,7 +49,7 @@ export const scan = read({
             for (const { key } of reply.items) bytes += key!.length + 8
             const { shard: next } = readKeyCursor(reply.cursor)
             if (next === shardCount) return { kind: 'list', items, cursor: scanEnd }
-            // What the shards behind it answered is asked for again with the next page.
+            // The replies of the later shards are discarded, and the next page queries them again.
             const isFull = items.length >= count || bytes > limits.scanBytesMax
             if (next === from + i || isFull) return { kind: 'list', items, cursor: reply.cursor }
           }
@@ -60,7 +60,7 @@ export const scan = read({
     }
     return ask(shard, args[0]!, 1)
   },
-  /** One shard's page; behind its last key the cursor is the beginning of the next shard, whether there is one or not. */
+  /** Returns one shard's page. After its last key, the cursor is the start of the next shard, even if there is none. */
   run(keyspace, args) {
     const { shard, after } = readKeyCursor(args[0]!)
     const options = parse(args)

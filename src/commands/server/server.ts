@@ -18,7 +18,7 @@ const pong = fromLatin1('PONG')
 
 const ping = read({
   name: 'PING',
-  summary: 'Answers PONG, or the message',
+  summary: 'Returns PONG, or the message',
   usage: '[message]',
   returns: 'text',
   arity: { min: 0, max: 1 },
@@ -34,7 +34,7 @@ const ping = read({
 
 const echo = read({
   name: 'ECHO',
-  summary: 'Answers the message',
+  summary: 'Returns the message',
   usage: 'message',
   returns: 'text',
   keys: 'none',
@@ -42,10 +42,10 @@ const echo = read({
   run: (_keyspace, [message]) => valueOrNil(message),
 })
 
-/** As in Redis, a key that expired counts until the sweep has taken it. */
+/** As in Redis, an expired key counts until the sweep removes it. */
 const dbsize = read({
   name: 'DBSIZE',
-  summary: 'Number of keys',
+  summary: 'Returns the number of keys',
   usage: '',
   keys: 'every-shard',
   redis: { since: '1.0.0', group: 'server', flags: 'fast', reply: 'integer' },
@@ -79,13 +79,13 @@ function rowsOf(text: Bytes): number {
 const seedMax = 2 ** 32
 
 /**
- * Asks a random shard, and all others at once only if it has no key. Shards hold about as many keys each as hash tags let
- * them; how chance falls within one stands in keyspace/scan.ts. The argument is between nodes: what the shard is to draw its
- * key by.
+ * Queries a random shard, and all others only if that one is empty. Shards hold similar numbers of keys unless hash
+ * tags skew them; keyspace/scan.ts describes the choice within a shard. Nodes pass each other the seed for that choice
+ * as an argument.
  */
 const randomkey = read({
   name: 'RANDOMKEY',
-  summary: 'A random key; nothing if there are no keys',
+  summary: 'Returns a random key, or nil if there are no keys',
   usage: '',
   arity: { min: 0, max: 1 },
   keys: 'shard-by-shard',
@@ -99,7 +99,7 @@ const randomkey = read({
       ask: [{ shard: first, args }],
       next([reply]): Plan | Reply {
         if (reply!.kind !== 'nil' || shardCount === 1) return reply!
-        // Those behind it first: the seed chooses among the shards that have keys, too.
+        // Start after the first shard, so that the seed also chooses among the shards that have keys.
         const others = Array.from({ length: shardCount - 1 }, (_, i) => (first + 1 + i) % shardCount)
         return {
           ask: others.map(shard => ({ shard, args })),
@@ -113,20 +113,20 @@ const randomkey = read({
 
 function parseSeed(text: Uint8Array): number {
   const seed = parseSafeInteger(text)
-  if (seed === undefined || seed < 0 || seed >= seedMax) refuseSyntax('a seed is an integer of 32 bits')
+  if (seed === undefined || seed < 0 || seed >= seedMax) refuseSyntax('the seed must be a 32-bit integer')
   return seed
 }
 
-/** Keys that one entry takes away; their elements are left to the sweep. */
+/** The number of keys that one entry deletes. Their elements are left to the sweep. */
 const keysAtOnce = 2_000
 
 /**
- * Asks every shard until it has no key left. Nobody is held up for long, and keys that come meanwhile go too: so it is
- * for a keyspace that is not written to.
+ * Deletes keys in batches until every shard is empty, so that other calls are not blocked for long. Keys written
+ * meanwhile are deleted too, so it is meant for a keyspace that receives no writes.
  */
 const flushall = write({
   name: 'FLUSHALL',
-  summary: 'Deletes all keys; streams and consumer groups stay',
+  summary: 'Deletes all keys, but not streams or consumer groups',
   usage: '[ASYNC | SYNC]',
   events: () => '',
   arity: { min: 0, max: 1 },
@@ -156,7 +156,7 @@ const flushall = write({
 const flushdb: Command = { ...flushall, name: 'FLUSHDB' }
 
 function check([option]: readonly Bytes[]): void {
-  if (option !== undefined && !/^a?sync$/i.test(toLatin1(option))) refuseSyntax('ASYNC or SYNC')
+  if (option !== undefined && !/^a?sync$/i.test(toLatin1(option))) refuseSyntax('expected ASYNC or SYNC')
 }
 
 export const serverCommands = [

@@ -3,8 +3,8 @@ import { write } from '../command.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 
 /**
- * Removes what expired and what deleted hashes left. How many rows it may take travels in the entry: replicas of two
- * releases take the same.
+ * Removes expired rows and the elements of deleted collections. The row limit is in the entry, so that replicas of
+ * different releases remove the same rows.
  */
 export const sweep = write({
   name: 'SWEEP',

@@ -1,6 +1,6 @@
 import { write } from '../command.ts'
 
-/** Changes nothing: all replicas of a shard note a digest of their rows as they are at this entry, to be compared. */
+/** Changes nothing. Each replica records a digest of its rows at this entry, so that the digests can be compared. */
 export const verify = write({
   name: 'VERIFY',
   summary: 'Marks an entry at which replicas compare their rows',

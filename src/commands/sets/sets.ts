@@ -8,13 +8,13 @@ import { readChoice } from '../shared/chosen.ts'
 import { readCountedKeys, readLimit } from '../shared/counted-keys.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { checkRedisCount, parseCount } from '../shared/lists.ts'
+import { elementScan } from '../shared/paging.ts'
 import { count, nameList, valueOrNil } from '../shared/replies.ts'
 import { allOf, diff, inter, intersection, setAlgebra, storedSetAlgebra } from '../shared/set-algebra.ts'
-import { sscan } from './sscan.ts'
 
 const sadd = write({
   name: 'SADD',
-  summary: 'Adds members to a set; answers how many were not there before',
+  summary: 'Adds members to a set and returns how many are new',
   usage: 'key member [member …]',
   rights: writeOnly,
   redis: { since: '1.0.0', group: 'set', flags: 'denyoom fast', reply: 'integer' },
@@ -24,7 +24,7 @@ const sadd = write({
 
 const srem = write({
   name: 'SREM',
-  summary: 'Removes members of a set; answers how many were there',
+  summary: 'Removes members from a set and returns how many existed',
   usage: 'key member [member …]',
   rights: writeOnly,
   events: removes('srem'),
@@ -36,7 +36,7 @@ const srem = write({
 
 const smembers = read({
   name: 'SMEMBERS',
-  summary: 'All members of a set, in order',
+  summary: 'Returns all members of a set in order',
   usage: 'key',
   redis: { since: '1.0.0', group: 'set', reply: 'set' },
   run: (keyspace, [key]) => nameList(keyspace.sets.all(key!), 'ask for pages with SSCAN'),
@@ -44,7 +44,7 @@ const smembers = read({
 
 const sismember = read({
   name: 'SISMEMBER',
-  summary: 'Whether a set has a member: 1 or 0',
+  summary: 'Returns 1 if a set has the member, otherwise 0',
   usage: 'key member',
   returns: 'boolean',
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
@@ -54,7 +54,7 @@ const sismember = read({
 
 const scard = read({
   name: 'SCARD',
-  summary: 'Number of members of a set',
+  summary: 'Returns the number of members in a set',
   usage: 'key',
   redis: { since: '1.0.0', group: 'set', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.sets.count(key!)),
@@ -62,7 +62,7 @@ const scard = read({
 
 const smismember = read({
   name: 'SMISMEMBER',
-  summary: 'Whether a set has each of the members: 1 or 0, in order',
+  summary: 'Returns 1 or 0 for each member, depending on whether the set has it',
   usage: 'key member [member …]',
   returns: 'booleans',
   redis: { since: '6.2.0', group: 'set', flags: 'fast', reply: 'integers' },
@@ -75,7 +75,7 @@ const smismember = read({
 
 const smove = write({
   name: 'SMOVE',
-  summary: 'Moves a member to another set in the same slot: 1 if it was there',
+  summary: 'Moves a member to another set in the same slot; returns 1 if it existed',
   usage: 'source destination member',
   returns: 'boolean',
   events: ([source], isGone, row) => (isRowOf(row, source!) ? removal('srem', isGone) : 'sadd'),
@@ -85,7 +85,7 @@ const smove = write({
   run(keyspace, [source, destination, member]) {
     const { sets } = keyspace
     if (!keyspace.has(source!)) return count(0)
-    // Both types count, whether there is anything to move or not.
+    // The types of both keys are checked even if there is nothing to move.
     sets.count(destination!)
     if (!sets.has(source!, member!)) return count(0)
     if (equalBytes(source!, destination!)) return count(1)
@@ -95,10 +95,10 @@ const smove = write({
   },
 })
 
-/** Chance is that of the entry: replicas take the same ones (keys.ts). */
+/** The random numbers are seeded by the entry, so all replicas remove the same members (keyspace/keys.ts). */
 const spop = write({
   name: 'SPOP',
-  summary: 'Removes a random member of a set, or count of them, and answers them',
+  summary: 'Removes and returns one random member, or count members',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },
   events: removes('spop'),
@@ -126,7 +126,7 @@ const spop = write({
 
 const srandmember = read({
   name: 'SRANDMEMBER',
-  summary: 'A random member of a set, or count of them; they may repeat if count is negative',
+  summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count]',
   returns: { default: 'value', count: 'list' },
   arity: { min: 1, max: 2 },
@@ -153,7 +153,7 @@ const sdiffstore = storedSetAlgebra('SDIFFSTORE', diff)
 
 const sintercard = read({
   name: 'SINTERCARD',
-  summary: 'How many members all of the sets have; counts no further than LIMIT',
+  summary: 'Returns the size of the intersection of sets, counting up to LIMIT',
   usage: 'numkeys key [key …] [LIMIT limit]',
   keys: 'counted',
   redis: { since: '7.0.0', group: 'set', reply: 'integer' },
@@ -173,6 +173,8 @@ function parseSintercard(args: readonly Bytes[]) {
   const { keys, rest } = readCountedKeys(args, "Number of keys can't be greater than number of args")
   return { keys, limit: readLimit(rest) }
 }
+
+const sscan = elementScan('SSCAN', 'set', 'the members of a set', ['MATCH', 'COUNT'])
 
 export const setCommands = [
   sadd,

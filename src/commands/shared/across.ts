@@ -13,16 +13,16 @@ import { keysOf } from './scatter.ts'
 import { scoreBytes } from './score.ts'
 
 /**
- * Commands whose keys are in several shards and that can't be taken apart by keys. The values of all keys are read
- * concurrently into a scratch keyspace, where the command runs; its destination is then written as one entry. The reads are
- * no snapshot: each key is as it was at some time during the call. Pops go to the first key that is not empty.
+ * Plans a command whose keys are in several shards and that cannot be split by key. The values of all keys are read
+ * concurrently into a scratch keyspace, the command runs there, and its destination is written in one entry. The reads
+ * are not a snapshot: each key is read at some moment during the call. A pop runs on the first key that is not empty.
  */
 export function planAcross(command: Command, args: readonly Bytes[], shardCount: number): Plan {
   const shardOf = (key: Bytes) => shardOfSlot(slotOf(key), shardCount)
   if (command.across === 'pop') return popPlan(command, args, shardOf)
   const keys = keysOf(command, args)
   const destination = command.across === 'read' ? undefined : (command.destination?.(args) ?? keys[0]!)
-  // What the destination holds counts only where the command names it once more, or adds to it.
+  // The destination is read only if the command also names it as a source, or updates it.
   const own = command.across === 'stored' ? keys.findIndex(key => equalBytes(key, destination!)) : -1
   const sources = keys.filter((_, i) => i !== own)
   return readPlan(sources, shardOf, scratch => {
@@ -40,7 +40,7 @@ export function planAcross(command: Command, args: readonly Bytes[], shardCount:
 
 type Shards = (key: Bytes) => number
 
-/** LMPOP and ZMPOP: a key that exists has an element, or is of a type that they refuse. */
+/** For LMPOP and ZMPOP. A key that exists either has an element or has a type that the command rejects. */
 function popPlan(command: Command, args: readonly Bytes[], shardOf: Shards): Plan {
   const keys = keysOf(command, args)
   return {
@@ -59,7 +59,7 @@ function popPlan(command: Command, args: readonly Bytes[], shardOf: Shards): Pla
 const pageRows = fromLatin1(String(limits.rowsVisitedMax))
 const zero = fromLatin1('0')
 
-/** The call that reads a value of each type, the first page of those that come in pages. */
+/** The call that reads a value of each type, or its first page. */
 const readers: Readonly<
   Record<string, (key: Bytes, cursor: Bytes) => readonly [command: string, args: Bytes[]]>
 > = {
@@ -117,7 +117,7 @@ function readPlan(keys: readonly Bytes[], shardOf: Shards, then: (scratch: Keysp
   }
 }
 
-/** Answers how many bytes there were. */
+/** Adds what was read to the scratch keyspace and returns its size in bytes. */
 function keep(scratch: Keyspace, { key, type }: OpenRead, reply: Reply): number {
   if (reply.kind === 'value') {
     scratch.putString(key, reply.value, null)
@@ -152,7 +152,7 @@ function keep(scratch: Keyspace, { key, type }: OpenRead, reply: Reply): number 
 
 // --- Writing ----------------------------------------------------------------------------------------------------------
 
-/** Make the destination what it is in the scratch keyspace; `isUpdated`: its expiry stays. */
+/** Returns the operations that copy the destination from the scratch keyspace. `isUpdated` keeps its expiry. */
 function operationsFor(scratch: Keyspace, key: Bytes, isUpdated: boolean): Operation[] {
   const value = scratch.getIfString(key)
   if (value !== undefined)

@@ -6,25 +6,26 @@ import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 
-/** What became of an entry: a reply for each operation, or one refusal for all of them. */
+/** The result of an entry: one reply per operation, or one error for all of them. */
 export type Answer = { readonly revision: number } & (
   | { readonly kind: 'replies'; readonly replies: readonly Reply[] }
-  /** Nothing was applied. `operation` is the place of the one that was refused. */
+  /** Nothing was applied. `operation` is the index of the operation that failed. */
   | { readonly kind: 'refused'; readonly error: RoundhouseError; readonly operation: number }
 )
 
 /**
- * An answer as a session keeps it for the client that asks again.
+ * Encodes a result as a session stores it for retries.
  *
  * ```
  *  varint revision, kind 1 byte, then
  *    0 replies   varint count, replies (reply-codec.ts)
  *    1 refused   varint operation, sized code, sized facts as JSON
- *    2 applied   varint count: the replies passed `bytesMax` and are not kept
+ *    2 applied   varint count: the replies exceeded `bytesMax` and are not stored
  * ```
- * An error is kept by its facts and not by its text: rows must be the same on all replicas, and nodes of two releases may
- * word an error differently. (A change of the *facts* needs a feature level, as any change of rows does.) Refusals are kept
- * because the client has been answered: a late copy of the request must not be applied after that.
+ *
+ * An error is stored as its facts, not its message, because rows must be identical on all replicas and two releases may
+ * word an error differently. Changing the facts needs a feature level, like any change to rows. Errors are stored
+ * because the client has received them: a late copy of the request must not be applied afterward.
  */
 export function encodeAnswer(answer: Answer, bytesMax: number = limits.sessionReplyBytesMax): Bytes {
   const writer = new ByteWriter(32)
@@ -42,7 +43,7 @@ export function encodeAnswer(answer: Answer, bytesMax: number = limits.sessionRe
   for (const reply of answer.replies) {
     writeReply(writer, reply)
     isKept = writer.written <= bytesMax
-    // However many there are: what is not kept is not written down either.
+    // The remaining replies would be discarded, so they are not encoded.
     if (!isKept) break
   }
   if (isKept) return writer.finish()
@@ -53,12 +54,12 @@ export function encodeAnswer(answer: Answer, bytesMax: number = limits.sessionRe
   return applied.finish()
 }
 
-/** A reply that was not kept comes back as `success`. Throws CORRUPT. */
+/** A reply that was not stored is decoded as `success`. Throws CORRUPT. */
 export function decodeAnswer(bytes: Bytes): Answer {
   try {
     return readAnswer(new ByteReader(bytes))
   } catch (error) {
-    // Whatever it is: facts that are not those of the code are found where its text is made from them.
+    // This also catches facts that do not match their code, which fail when the message is built from them.
     throw new RoundhouseError('CORRUPT', { where: 'kept answer', what: (error as Error).message })
   }
 }

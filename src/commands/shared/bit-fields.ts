@@ -4,7 +4,7 @@ import { bitAt, parseBitOffset } from './bits.ts'
 import { integerBytes, parseAmount } from './integer.ts'
 import { refuseOptions, refuseSyntax } from './refusals.ts'
 
-/** Integers of any width, anywhere in a value: BITFIELD. */
+/** One BITFIELD operation on an integer of any width at any offset in a string. */
 export interface BitField {
   readonly kind: 'get' | 'set' | 'add'
   readonly isSigned: boolean
@@ -32,9 +32,11 @@ export function parseBitFields(args: readonly Bytes[]): BitField[] {
       i += 2
       continue
     }
-    const kind = Object.hasOwn(kinds, name) ? kinds[name]! : refuseSyntax('GET, SET, INCRBY or OVERFLOW')
+    const kind = Object.hasOwn(kinds, name)
+      ? kinds[name]!
+      : refuseSyntax('expected GET, SET, INCRBY or OVERFLOW')
     const words = kind === 'get' ? 3 : 4
-    if (i + words > args.length) refuseSyntax(`${name} has ${words - 1} arguments`)
+    if (i + words > args.length) refuseSyntax(`${name} needs ${words - 1} arguments`)
     const { isSigned, width } = typeOf(args[i + 1]!)
     const offset = parseBitOffset(args[i + 2]!, width)
     const amount = kind === 'get' ? 0n : parseAmount(args[i + 3]!)
@@ -55,10 +57,7 @@ function typeOf(text: Bytes): Pick<BitField, 'isSigned' | 'width'> {
   return { isSigned, width }
 }
 
-/**
- * Runs them in order; those that write change `value`, which has room for them. Nothing for what FAIL kept from being
- * done.
- */
+/** Runs the operations in order. Writes modify `value`, which is large enough. OVERFLOW FAIL yields a nil item. */
 export function runBitFields(value: Uint8Array, fields: readonly BitField[]): Reply {
   const items = fields.map(field => {
     const old = read(value, field)
@@ -77,7 +76,7 @@ export function runBitFields(value: Uint8Array, fields: readonly BitField[]): Re
   return { kind: 'list', items }
 }
 
-/** null: it does not fit, and is not to be made to. */
+/** Wraps or saturates a value that does not fit. Returns null for OVERFLOW FAIL. */
 function fitted(wanted: bigint, { isSigned, width, overflow }: BitField): bigint | null {
   const min = isSigned ? -(1n << BigInt(width - 1)) : 0n
   const max = (1n << BigInt(isSigned ? width - 1 : width)) - 1n

@@ -5,7 +5,7 @@ import { parseInt64 } from './integer.ts'
 import { parseIndex } from './lists.ts'
 import { refuseOptions, refuseSyntax } from './refusals.ts'
 
-/** Strings as rows of bits; bit 0 is the highest of the first byte. */
+/** Bitmap commands treat a string as a sequence of bits. Bit 0 is the highest bit of the first byte. */
 const bitsMax = BigInt(wideLimits.valueBytesMax) * 8n
 
 /** `#3` is the fourth field of `width` bits. Throws SYNTAX. */
@@ -22,25 +22,29 @@ export function bitAt(value: Bytes, offset: number): 0 | 1 {
   return (((value[offset >>> 3] ?? 0) >>> (7 - (offset & 7))) & 1) as 0 | 1
 }
 
-/** A copy that is long enough for `bits` bits. */
+/** Returns a copy that is long enough for `bits` bits. */
 export function withRoomFor(value: Bytes | undefined, bits: number): Uint8Array {
   const copy = new Uint8Array(Math.max(value?.length ?? 0, Math.ceil(bits / 8)))
   if (value !== undefined) copy.set(value)
   return copy
 }
 
-/** What BITCOUNT and BITPOS look at: bits from … to, half-open. */
+/** The range argument of BITCOUNT and BITPOS. */
 export interface BitRange {
   readonly start: number
-  /** null: to the end. */
+  /** null means the end of the string. */
   readonly end: number | null
   readonly isBits: boolean
 }
 
-/** `[start [end [BYTE | BIT]]]`, both ends included and from the end where below 0. Throws SYNTAX, NOT_INTEGER. */
+/**
+ * Parses `[start [end [BYTE | BIT]]]`. Both ends are inclusive, and negative ones count from the end. Throws SYNTAX,
+ * NOT_INTEGER.
+ */
 export function parseBitRange([start, end, unit, ...more]: readonly Bytes[]): BitRange {
   const word = unit === undefined ? 'BYTE' : toLatin1(unit).toUpperCase()
-  if (more.length > 0 || (word !== 'BYTE' && word !== 'BIT')) refuseSyntax('start, end, and BYTE or BIT')
+  if (more.length > 0 || (word !== 'BYTE' && word !== 'BIT'))
+    refuseSyntax('expected start, end, and BYTE or BIT')
   return {
     start: start === undefined ? 0 : parseIndex(start),
     end: end === undefined ? null : parseIndex(end),

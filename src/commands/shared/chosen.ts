@@ -3,21 +3,24 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { int64Min, parseAmount } from './integer.ts'
 import { refuseOptions, refuseSyntax } from './refusals.ts'
 
-/** Beyond this nothing fits into a reply. */
+/** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1
 const pairsMax = (2n ** 63n - 1n) / 2n
 
-/** `[count [word]]`. Throws NOT_INTEGER, SYNTAX. */
+/** Checks `[count [word]]`. Throws NOT_INTEGER, SYNTAX. */
 export function checkChoice([count, option]: readonly Bytes[], word: string): void {
   if (count !== undefined) readChoice(count)
   if (option === undefined) return
-  if (toLatin1(option).toUpperCase() !== word) refuseSyntax(`${word} alone`)
-  // Each is two elements of the reply.
+  if (toLatin1(option).toUpperCase() !== word) refuseSyntax(`expected ${word}`)
+  // Each choice takes two elements of the reply.
   const amount = parseAmount(count!)
   if (amount > pairsMax || amount < -pairsMax) refuseOptions('value is out of range')
 }
 
-/** Of SRANDMEMBER, HRANDFIELD and ZRANDMEMBER: below 0 the same one may come again. Throws NOT_INTEGER, SYNTAX. */
+/**
+ * Parses the count of SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. A negative count allows repeats. Throws NOT_INTEGER,
+ * SYNTAX.
+ */
 export function readChoice(text: Bytes): Choice {
   const amount = parseAmount(text)
   if (amount === int64Min)

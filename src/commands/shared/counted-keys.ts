@@ -2,39 +2,41 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseSafeInteger } from './integer.ts'
 import { refuseOptions, refuseSyntax } from './refusals.ts'
 
-/** Of commands that begin with how many keys follow: `numkeys key [key …] …`. */
+/** The arguments of a command that starts with its number of keys: `numkeys key [key …] …`. */
 export interface CountedKeys {
   readonly keys: readonly Bytes[]
   readonly rest: readonly Bytes[]
 }
 
-/** As LMPOP, ZMPOP and SINTERCARD want it. Throws SYNTAX. */
+/** Parses the keys of LMPOP, ZMPOP and SINTERCARD. Throws SYNTAX. */
 export function readCountedKeys(args: readonly Bytes[], tooMany?: string): CountedKeys {
   const count = parseSafeInteger(args[0]!) ?? 0
   if (count <= 0) refuseOptions('numkeys should be greater than 0')
   if (count >= args.length) {
     if (tooMany !== undefined) refuseOptions(tooMany)
-    refuseSyntax('there are fewer keys than it says')
+    refuseSyntax('numkeys is greater than the number of keys')
   }
   return { keys: args.slice(1, 1 + count), rest: args.slice(1 + count) }
 }
 
-/** Of LMPOP and ZMPOP: behind the keys stand a side, and how many. Throws SYNTAX. */
+/** Parses the arguments of LMPOP and ZMPOP: the keys, a side and an optional count. Throws SYNTAX. */
 export function readPop<Side extends string>(args: readonly Bytes[], sides: readonly [Side, Side]) {
   const { keys, rest } = readCountedKeys(args)
   const words = rest.map(word => toLatin1(word).toUpperCase())
   const side = sides.find(side => side === words[0])
   const isWhole = words.length === 1 || (words.length === 3 && words[1] === 'COUNT')
-  if (side === undefined || !isWhole) refuseSyntax(`keys, ${sides.join(' or ')}, and perhaps COUNT`)
+  if (side === undefined || !isWhole)
+    refuseSyntax(`expected the keys, ${sides.join(' or ')}, and an optional COUNT`)
   const count = rest[2] === undefined ? 1 : (parseSafeInteger(rest[2]) ?? 0)
   if (count <= 0) refuseOptions('count should be greater than 0')
   return { keys, side, count }
 }
 
-/** Of SINTERCARD and ZINTERCARD; 0 = none. Throws SYNTAX. */
+/** Parses the LIMIT of SINTERCARD and ZINTERCARD, where 0 means no limit. Throws SYNTAX. */
 export function readLimit(rest: readonly Bytes[]): number {
   if (rest.length === 0) return 0
-  if (rest.length !== 2 || toLatin1(rest[0]!).toUpperCase() !== 'LIMIT') refuseSyntax('LIMIT and a number')
+  if (rest.length !== 2 || toLatin1(rest[0]!).toUpperCase() !== 'LIMIT')
+    refuseSyntax('expected LIMIT and a number')
   const limit = parseSafeInteger(rest[1]!) ?? -1
   return limit < 0 ? refuseOptions("LIMIT can't be negative") : limit
 }

@@ -2,21 +2,21 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { refuseCursor } from './refusals.ts'
 
 /**
- * Where a scan goes on, as text. It is a name, and not the number of something that a node keeps: shards have their slots for
- * ever and rows are ordered by name, so a cursor holds whatever nodes come, go or forget.
+ * A cursor is the position of a scan as text. It holds a name and refers to no state on a node. Shards keep their slots
+ * forever and rows are ordered by name, so a cursor stays valid when nodes join, leave or restart.
  *
  * ```
- *   0               the beginning; in an answer: the end
- *   12.             SCAN: at the beginning of shard 12
- *   12.dXNlcjox     SCAN: in shard 12, behind the key user:1      (base64url of its bytes, without padding)
- *   .Zmll           HSCAN, SSCAN, ZSCAN: behind the element fie
+ *   0               the start; in a reply, the end
+ *   12.             SCAN: at the start of shard 12
+ *   12.dXNlcjox     SCAN: in shard 12, after the key user:1       (base64url of its bytes, without padding)
+ *   .Zmll           HSCAN, SSCAN, ZSCAN: after the element fie
  * ```
  */
 export const scanEnd: Bytes = fromLatin1('0')
 
 export interface KeyCursor {
   readonly shard: number
-  /** null = at the shard's beginning. */
+  /** null means the start of the shard. */
   readonly after: Bytes | null
 }
 
@@ -36,7 +36,7 @@ export function writeElementCursor(after: Bytes): Bytes {
   return fromLatin1(`.${base64url(after)}`)
 }
 
-/** null = from the beginning. Throws INVALID_ARGUMENT. */
+/** Returns null for the start. Throws INVALID_ARGUMENT. */
 export function readElementCursor(text: Bytes): Bytes | null {
   const chars = toLatin1(text)
   if (chars === '0') return null
@@ -48,7 +48,7 @@ function base64url(bytes: Bytes): string {
   return btoa(toLatin1(bytes)).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
 }
 
-/** Only what `base64url` writes: a name has one spelling. */
+/** Accepts only what `base64url` produces, so that each name has exactly one encoding. */
 function fromBase64url(text: string, cursor: Bytes): Bytes {
   if (text.length % 4 === 1) refuseCursor(cursor)
   const bytes = fromLatin1(atob(text.replaceAll('-', '+').replaceAll('_', '/')))

@@ -8,7 +8,7 @@ import { integerBytes, parseAmount, parseSafeInteger } from './integer.ts'
 import { refuseOptions } from './refusals.ts'
 import { count } from './replies.ts'
 
-/** Time in arguments: people give seconds or milliseconds from now, entries carry milliseconds since 1970. */
+/** The unit of a time argument. Clients may send relative times, but entries always store Unix milliseconds. */
 export interface TimeUnit {
   readonly ms: bigint
   readonly isRelative: boolean
@@ -17,7 +17,7 @@ export interface TimeUnit {
 export const seconds: TimeUnit = { ms: 1000n, isRelative: true }
 export const milliseconds: TimeUnit = { ms: 1n, isRelative: true }
 
-/** By the names that SET and GETEX give them. */
+/** The units by their option names in SET and GETEX. */
 export const expiryUnits: Readonly<Record<string, TimeUnit>> = {
   EX: seconds,
   PX: milliseconds,
@@ -25,7 +25,7 @@ export const expiryUnits: Readonly<Record<string, TimeUnit>> = {
   PXAT: { ...milliseconds, isRelative: false },
 }
 
-/** Throws NOT_INTEGER, and INVALID_EXPIRE for what is not above 0. */
+/** Throws NOT_INTEGER, and INVALID_EXPIRE if the amount is not positive. */
 export function parseExpiry(command: string, text: Bytes): bigint {
   const amount = parseAmount(text)
   if (amount <= 0n) throw new RoundhouseError('INVALID_EXPIRE', { command, what: `${amount}` })
@@ -33,8 +33,8 @@ export function parseExpiry(command: string, text: Bytes): bigint {
 }
 
 /**
- * `amount` of `unit` as milliseconds since 1970; a moment before 1970 is 0. Throws INVALID_EXPIRE for one that is
- * further away than a safe integer.
+ * Converts `amount` of `unit` to Unix milliseconds, or to 0 for a time before 1970. Throws INVALID_EXPIRE if the result
+ * is not a safe integer.
  */
 export function absoluteMs(command: string, amount: bigint, unit: TimeUnit, wallMs: number): number {
   const ms = amount * unit.ms + (unit.isRelative ? BigInt(Math.floor(wallMs)) : 0n)
@@ -43,30 +43,30 @@ export function absoluteMs(command: string, amount: bigint, unit: TimeUnit, wall
   return ms < 0n ? 0 : Number(ms)
 }
 
-/** As `prepare` wrote it. */
+/** Reads a time that `prepare` wrote. */
 export function readAbsoluteMs(bytes: Bytes): number {
   const ms = parseSafeInteger(bytes)
   assert(ms !== undefined && ms >= 0, () => `an entry with the time ${quote(bytes)}`)
   return ms
 }
 
-/** EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT: the same command by another unit. */
+/** Defines EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT, which differ only in their unit. */
 export function expireCommand(name: string, unit: TimeUnit, unitName: string): Command {
   return write({
     name,
-    summary: `Lets a key expire ${unit.isRelative ? `in so many ${unitName}` : `at a time in ${unitName} since 1970`}`,
+    summary: `Sets the ${unit.isRelative ? 'time to live of a key' : 'expiry of a key as Unix time'} in ${unitName}`,
     usage: `key ${unit.isRelative ? unitName : `unix-time-${unitName}`} [NX | XX | GT | LT]`,
     returns: 'boolean',
     events: 'expire',
     rights: writeOnly,
     arity: { min: 2, max: 4 },
     redis: {
-      // PEXPIRE and PEXPIREAT came together with milliseconds.
+      // Redis added PEXPIRE and PEXPIREAT together.
       since: unit.ms === 1n ? '2.6.0' : unit.isRelative ? '1.0.0' : '1.2.0',
       group: 'generic',
       flags: 'fast',
       reply: 'integer',
-      // On our other wires a time however long ago has passed.
+      // Only the Redis protocol rejects this. The others accept any time in the past.
       check: ([, amount]) => {
         const ms = parseAmount(amount!) * unit.ms
         if (ms < -(2n ** 63n))
@@ -109,7 +109,7 @@ function expire(keyspace: Keyspace, args: readonly Bytes[]): boolean {
   const current = keyspace.expiryOf(args[0]!)
   if (current === undefined) return false
   const given = parseConditions(args)
-  // A key without expiry counts as one that expires at the end of time.
+  // A key without an expiry is treated as expiring at infinity.
   if (given.has('NX') && current !== null) return false
   if (given.has('XX') && current === null) return false
   if (given.has('GT') && wanted <= (current ?? Number.POSITIVE_INFINITY)) return false
@@ -117,7 +117,10 @@ function expire(keyspace: Keyspace, args: readonly Bytes[]): boolean {
   return keyspace.setExpiry(args[0]!, wanted)
 }
 
-/** TTL and its like: -2 = no such key, -1 = it never expires, else when, or how long until then. Seconds are rounded. */
+/**
+ * The reply of TTL and related commands: -2 for a missing key, -1 for no expiry, otherwise the time. Seconds are
+ * rounded.
+ */
 export function expiryReply(keyspace: Keyspace, key: Bytes, { ms, isRelative }: TimeUnit): Reply {
   const expiresAtMs = keyspace.expiryOf(key)
   if (expiresAtMs === undefined) return count(-2)

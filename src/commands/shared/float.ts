@@ -8,8 +8,8 @@ export function readFloat(text: Bytes): LongDouble | 'infinite' {
 }
 
 /**
- * Of INCRBYFLOAT and HINCRBYFLOAT. `refuse` is for a text that is no number. Throws what it throws, NOT_FLOAT and
- * SYNTAX.
+ * The addition of INCRBYFLOAT and HINCRBYFLOAT. It calls `refuse` if the stored value is not a number. Throws
+ * NOT_FLOAT, SYNTAX.
  */
 export function addFloat(text: Bytes | undefined, increment: Bytes, refuse: (text: Bytes) => never): Bytes {
   const old = text === undefined ? { mantissa: 0n, exponent: 0 } : (parseLongDouble(text) ?? refuse(text))

@@ -1,9 +1,9 @@
 /**
- * Redis's patterns: `*` any run, `?` any one, `[a-z]` one of these, `[^a]` none of these, `\` takes the next as it is. Over
- * bytes as latin1 strings.
+ * Redis's glob patterns, matched against bytes as latin1 strings. `*` matches any sequence, `?` any one byte, `[a-z]`
+ * one of a set, and `[^a]` one not in the set. `\` escapes the next byte.
  *
- * Matching goes back to the last `*` only: whatever the ones before it took at first is as good as any other choice. So
- * it takes at most pattern × text steps, which are counted: a page of a scan may spend no more than so many.
+ * Matching backtracks only to the last `*`, because other choices for earlier ones cannot produce more matches. It
+ * therefore takes at most pattern × text steps. The steps are counted, so that a scan can limit the work per page.
  */
 type Token =
   | { readonly kind: 'any' | 'run' }
@@ -15,9 +15,9 @@ type Token =
     }
 
 export class Glob {
-  /** What every match begins with. */
+  /** The literal prefix of every match. */
   readonly prefix: string
-  /** Steps taken so far. */
+  /** The number of steps taken so far. */
   steps = 0
   private readonly tokens: readonly Token[]
 
@@ -67,7 +67,7 @@ function fits(token: Token, char: string): boolean {
   }
 }
 
-/** A `[` that is not closed reaches to the end of the pattern; a `\` at the end is itself. */
+/** An unclosed `[` extends to the end of the pattern, and a trailing `\` matches itself. */
 function parse(pattern: string): Token[] {
   const tokens: Token[] = []
   for (let i = 0; i < pattern.length; i++) {

@@ -7,8 +7,8 @@ import type { Command, ListItem, Reply } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'
 
 /**
- * The forms that the GROUP commands share (what groups are stands in keyspace/groups.ts). Numbers are decimal text;
- * `stream` is the stream's id in the catalogue, `offset` that of the record to be read next.
+ * The arguments and replies of the GROUP commands; keyspace/groups explains the groups themselves. Numbers are decimal
+ * text, `stream` is a stream's ID in the catalog, and `offset` is the next record to read.
  *
  * ```
  *  GROUP.JOIN group member timeoutMs range|sticky stream partitions [stream partitions …]   write → membership
@@ -21,11 +21,12 @@ import { parseSafeInteger } from './integer.ts'
  *  GROUP.DESCRIBE group                               read → value, JSON (group-describe.ts)
  *  GROUP.LIST [stream]                                read of all shards → list, key the group, value `members generation`
  *
- *  membership: a list. key `generation`, value the generation; then for each stream of which there are some
+ *  membership: a list. key `generation`, value the generation; then for each stream that has any partitions
  *              key `assigned` or `revoked`, value `stream partitions`, partitions as in `0-3,7`
  * ```
- * All of them may be repeated without a session: a second JOIN begins anew, a late COMMIT changes nothing. (But for RESET:
- * a copy that comes late would undo commits.)
+ *
+ * These commands may be repeated without a session: a second JOIN starts over, and a late COMMIT changes nothing. The
+ * exception is RESET, because a late copy would undo commits.
  */
 export function membershipReply({ generation, assigned, revoked }: Membership): Reply {
   const items: ListItem[] = [{ key: fromLatin1('generation'), value: fromLatin1(`${generation}`) }]
@@ -38,7 +39,7 @@ export function membershipReply({ generation, assigned, revoked }: Membership): 
   return { kind: 'list', items }
 }
 
-/** Partitions' numbers by stream, both in the order they came in. */
+/** Groups partition numbers by stream, preserving the order of both. */
 export function byStream(partitions: readonly Partition[]): Map<number, number[]> {
   const streams = new Map<number, number[]>()
   for (const { stream, partition } of partitions) {
@@ -49,7 +50,7 @@ export function byStream(partitions: readonly Partition[]): Map<number, number[]
   return streams
 }
 
-/** Ascending numbers as text: `0-3,7`. */
+/** Formats ascending numbers as ranges: `0-3,7`. */
 function rangesOf(numbers: readonly number[]): string {
   const ranges: { from: number; to: number }[] = []
   for (const number of numbers) {
@@ -83,14 +84,16 @@ function checkName({ name }: Pick<Command, 'name'>, what: string, text: Bytes): 
     })
 }
 
-/** A safe integer from `min` to `max`. Throws INVALID_ARGUMENT. */
+/** Parses a safe integer from `min` to `max`. Throws INVALID_ARGUMENT. */
 export function parseNumber(what: string, text: Bytes, min: number, max = Number.MAX_SAFE_INTEGER): number {
   const number = parseSafeInteger(text)
   if (number === undefined || number < min || number > max)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${what} ${quote(text)}`,
       accepted:
-        max === Number.MAX_SAFE_INTEGER ? `an integer from ${min}` : `an integer from ${min} to ${max}`,
+        max === Number.MAX_SAFE_INTEGER
+          ? `an integer of at least ${min}`
+          : `an integer from ${min} to ${max}`,
     })
   return number
 }
@@ -102,7 +105,7 @@ export function isWord(text: Bytes | undefined, word: string): boolean {
   return text !== undefined && text.length === word.length && toLatin1(text).toUpperCase() === word
 }
 
-/** `stream partition offset` and so on, each partition once. Throws WRONG_ARITY, INVALID_ARGUMENT. */
+/** Parses `stream partition offset` triples, at most one per partition. Throws WRONG_ARITY, INVALID_ARGUMENT. */
 export function parseOffsets<Offset>(
   { name, usage }: Pick<Command, 'name' | 'usage'>,
   args: readonly Bytes[],
@@ -123,7 +126,7 @@ export function parseOffsets<Offset>(
     if (seen.size === seen.add(`${stream}/${partition}`).size)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `second offset of partition ${partition} of stream ${stream}`,
-        accepted: 'one a partition',
+        accepted: 'one per partition',
       })
     return { stream, partition, offset }
   })

@@ -5,7 +5,10 @@ import type { Reply } from '../command.ts'
 import { addExact, countOf, integerBytes, parseInt64 } from './integer.ts'
 import { count } from './replies.ts'
 
-/** Adds to the integer at `key`, 0 if missing; its expiry stays. Throws WRONG_TYPE, NOT_INTEGER, OVERFLOW. */
+/**
+ * Adds to the integer at `key`, or to 0 if it is missing, and keeps the expiry. Throws WRONG_TYPE, NOT_INTEGER,
+ * OVERFLOW.
+ */
 export function increment(keyspace: Keyspace, key: Bytes, by: bigint): Reply {
   const text = keyspace.getString(key)
   const old = text === undefined ? 0n : parseInt64(text)

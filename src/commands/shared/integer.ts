@@ -1,11 +1,14 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 
-/** Redis's integers: 64 bits, signed, exact. */
+/** Redis's integers are exact, signed and 64 bits wide. */
 export const int64Min = -(2n ** 63n)
 export const int64Max = 2n ** 63n - 1n
 
-/** One spelling a number: no sign but `-`, no spaces, no leading zeros, no `-0`; undefined for all else and beyond 64 bits. */
+/**
+ * Accepts only the canonical spelling of a 64-bit integer: no `+`, spaces, leading zeros or `-0`. Otherwise it returns
+ * undefined.
+ */
 export function parseInt64(bytes: Bytes): bigint | undefined {
   if (bytes.length === 0 || bytes.length > 20) return undefined
   const text = toLatin1(bytes)
@@ -21,7 +24,7 @@ export function parseAmount(text: Bytes): bigint {
   return amount
 }
 
-/** Like `parseInt64`, for numbers that must be safe integers; undefined for all else. */
+/** Like `parseInt64`, but returns undefined unless the number is a safe integer. */
 export function parseSafeInteger(bytes: Bytes): number | undefined {
   const value = parseInt64(bytes)
   return value === undefined ? undefined : safe(value)
@@ -32,7 +35,7 @@ function safe(value: bigint): number | undefined {
   return Number.isSafeInteger(number) ? number : undefined
 }
 
-/** Revision of a key, as replies have it. Throws NOT_INTEGER. */
+/** Parses the revision of a key. Throws NOT_INTEGER. */
 export function revisionOf(text: Bytes): number {
   const revision = parseSafeInteger(text)
   if (revision === undefined) throw new RoundhouseError('NOT_INTEGER', { what: quote(text) })
@@ -46,7 +49,7 @@ export function addExact(value: bigint, by: bigint): bigint {
   return sum
 }
 
-/** As a reply holds it: a number where that is exact, a bigint beyond. */
+/** Converts an integer for a reply: to a number if that is exact, otherwise it stays a bigint. */
 export function countOf(value: bigint): number | bigint {
   return safe(value) ?? value
 }

@@ -8,11 +8,11 @@ import { parseAmount, parseInt64 } from './integer.ts'
 import { refuseNotPositive } from './refusals.ts'
 import { count, nil, valueList, valueOrNil } from './replies.ts'
 
-/** What the commands of both ends of a list share. */
+/** Defines LPUSH and RPUSH. */
 export function pushCommand(name: string, end: End): Command {
   return write({
     name,
-    summary: `Adds elements at the ${end} of a list, one after another; answers its new length`,
+    summary: `Adds elements to the ${end} of a list one by one, and returns its new length`,
     usage: 'key element [element …]',
     rights: writeOnly,
     redis: { since: '1.0.0', group: 'list', flags: 'denyoom fast', reply: 'integer' },
@@ -23,7 +23,7 @@ export function pushCommand(name: string, end: End): Command {
 export function pushIfThereCommand(name: string, end: End): Command {
   return write({
     name,
-    summary: `Adds elements at the ${end} of a list that exists; answers its length`,
+    summary: `Adds elements to the ${end} of a list only if it exists, and returns its length`,
     usage: 'key element [element …]',
     events: end === 'head' ? 'lpush' : 'rpush',
     rights: writeOnly,
@@ -34,11 +34,11 @@ export function pushIfThereCommand(name: string, end: End): Command {
   })
 }
 
-/** Without a count one element or nil, with one a list of elements. */
+/** Defines LPOP and RPOP. They return one element or nil, or a list if a count is given. */
 export function popCommand(name: string, end: End): Command {
   return write({
     name,
-    summary: `Removes and answers the element at the ${end} of a list, or count of them`,
+    summary: `Removes and returns one element, or count elements, from the ${end} of a list`,
     usage: 'key [count]',
     arity: { min: 1, max: 2 },
     events: removes(name.toLowerCase()),
@@ -61,12 +61,12 @@ export function popCommand(name: string, end: End): Command {
   })
 }
 
-/** Redis calls whatever is no count not positive. Throws NOT_POSITIVE. */
+/** Redis reports a count that is not an integer as not positive. Throws NOT_POSITIVE. */
 export function checkRedisCount([, count]: readonly Bytes[]): void {
   if (count !== undefined && parseInt64(count) === undefined) refuseNotPositive(count)
 }
 
-/** An index from the front, or from the back down from -1. Beyond the safe integers one is as far outside as another. */
+/** Parses an index, where -1 is the last element. Huge indexes are clamped, because they are all out of range. */
 export function parseIndex(text: Bytes): number {
   return clamped(parseAmount(text))
 }

@@ -1,8 +1,8 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 
 /**
- * C's long double as x86 has it, 64 bits of mantissa, in which Redis adds decimal numbers: 0.1 and 0.2 are 0.3 there. A
- * number is `mantissa` × 2^`exponent`, exact; each step is rounded to the nearest, ties to the even one.
+ * The x86 long double with its 64-bit mantissa, which Redis uses for decimal increments: in it, 0.1 + 0.2 prints as
+ * 0.3. A number is exactly `mantissa` × 2^`exponent`. Each operation rounds to nearest, ties to even.
  */
 export interface LongDouble {
   readonly mantissa: bigint
@@ -10,11 +10,11 @@ export interface LongDouble {
 }
 
 const mantissaBits = 64
-/** Beyond it a number is infinite, or 0. */
+/** Beyond this exponent, a number is infinite or 0. */
 const decimalExponentMax = 4932
 const textBytesMax = 5 * 1024
 
-/** As people write decimal numbers; undefined for all else, and 'infinite' where C would say so. */
+/** Parses a decimal number. Returns 'infinite' where C would, and undefined for invalid input. */
 export function parseLongDouble(text: Bytes): LongDouble | 'infinite' | undefined {
   if (text.length > textBytesMax) return undefined
   const chars = toLatin1(text)
@@ -50,7 +50,7 @@ export function addLongDoubles(a: LongDouble, b: LongDouble): LongDouble {
   return { mantissa, exponent: exponent + grown }
 }
 
-/** With up to 17 digits behind the point and none that say nothing: printf's `%.17Lf`, trimmed. */
+/** Formats a number like printf's `%.17Lf`, without trailing zeros. */
 export function longDoubleText({ mantissa, exponent }: LongDouble): string {
   const scaled = mantissa * 10n ** 17n
   const units = exponent >= 0 ? scaled << BigInt(exponent) : dividedEvenly(scaled, 1n << BigInt(-exponent))
@@ -59,12 +59,12 @@ export function longDoubleText({ mantissa, exponent }: LongDouble): string {
   return `${units < 0n ? '-' : ''}${digits.slice(0, -17)}${fraction === '' ? '' : `.${fraction}`}`
 }
 
-/** The nearest number to `numerator` / `denominator`. */
+/** Returns the number nearest to `numerator` / `denominator`. */
 function rounded(numerator: bigint, denominator: bigint): LongDouble {
   if (numerator === 0n) return { mantissa: 0n, exponent: 0 }
   const size = (value: bigint) => (value < 0n ? -value : value).toString(2).length
   let exponent = size(numerator) - size(denominator) - mantissaBits
-  // The quotient has one bit more or less than the sizes say.
+  // The quotient may be one bit longer or shorter than the sizes of the operands suggest.
   for (;;) {
     const [top, bottom] =
       exponent >= 0

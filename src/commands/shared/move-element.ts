@@ -4,7 +4,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { nil, valueOrNil } from './replies.ts'
 
-/** Of LMOVE and RPOPLPUSH; source and destination may be one list. Throws WRONG_TYPE. */
+/** Implements LMOVE and RPOPLPUSH. The source and the destination may be the same list. Throws WRONG_TYPE. */
 export function moveElement(
   keyspace: Keyspace,
   source: Bytes,
@@ -14,12 +14,12 @@ export function moveElement(
 ): Reply {
   const { lists } = keyspace
   if (lists.count(source) === 0) return nil
-  // Its type counts before anything is taken.
+  // Checks the destination's type before anything is removed.
   lists.count(destination)
   const expiresAtMs = keyspace.expiryOf(destination)
   const [element] = lists.pop(source, from, 1)!
   lists.push(destination, [element!], to)
-  // A list of one element that is moved onto itself was gone for a moment.
+  // Moving the only element of a list onto the same list deletes the key in between, so its expiry is restored.
   if (expiresAtMs !== undefined && expiresAtMs !== null && keyspace.expiryOf(destination) === null)
     keyspace.setExpiry(destination, expiresAtMs)
   return valueOrNil(element)

@@ -2,7 +2,7 @@ import { slotOf } from '../../api/slot.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
 
-/** Of commands that take two keys to be one entry. Throws CROSS_SHARD, which names both. */
+/** Checks that two keys can be in one entry. Throws CROSS_SHARD, which names both. */
 export function checkOneSlot(first: Bytes, other: Bytes): void {
   const [firstSlot, otherSlot] = [slotOf(first), slotOf(other)]
   if (firstSlot === otherSlot) return

@@ -10,11 +10,11 @@ import { parseAmount } from './integer.ts'
 import { refuseSyntax } from './refusals.ts'
 import { scoreBytes } from './score.ts'
 
-/** What the four scans share: options, a page's limits, and what a page of elements looks like. */
+/** The options that all four scan commands share. */
 export interface ScanOptions {
-  /** null = all. */
+  /** null matches everything. */
   readonly glob: Glob | null
-  /** Rows to visit, wanted or not: a hint, and no more than 10,000. */
+  /** A hint for the number of rows to visit, whether they match or not. It is at most 10,000. */
   readonly count: number
   readonly type: ValueType | 'none' | null
   readonly isWithoutValues: boolean
@@ -24,7 +24,7 @@ const countDefault = 10
 
 type OptionName = 'MATCH' | 'COUNT' | 'TYPE' | 'NOVALUES'
 
-/** Options begin at `from`. Throws SYNTAX, NOT_INTEGER, TOO_LARGE. */
+/** The options start at index `from`. Throws SYNTAX, NOT_INTEGER, TOO_LARGE. */
 export function parseScanOptions(
   args: readonly Bytes[],
   from: number,
@@ -41,7 +41,7 @@ export function parseScanOptions(
       continue
     }
     const value = args[i + 1]
-    if (name === undefined || value === undefined) refuseSyntax(`scan options are ${known.join(', ')}`)
+    if (name === undefined || value === undefined) refuseSyntax(`the scan options are ${known.join(', ')}`)
     if (name === 'MATCH') glob = globOf(value)
     else if (name === 'COUNT') count = countOf(value)
     else type = typeOf(value)
@@ -68,11 +68,11 @@ function globOf(pattern: Bytes): Glob | null {
 
 function countOf(text: Bytes): number {
   const count = parseAmount(text)
-  if (count < 1n) refuseSyntax('COUNT is an integer from 1 up')
+  if (count < 1n) refuseSyntax('COUNT must be a positive integer')
   return Number(count > limits.rowsVisitedMax ? limits.rowsVisitedMax : count)
 }
 
-/** As in Redis, a type that is none of ours is the type of no key. */
+/** As in Redis, an unknown type matches no key. */
 function typeOf(text: Bytes): ValueType | 'none' {
   const name = toLatin1(text).toLowerCase()
   const types: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset']
@@ -83,7 +83,7 @@ export function pageLimits({ glob, count }: Pick<ScanOptions, 'glob' | 'count'>)
   return { rowsMax: count, isTired: () => glob !== null && glob.steps > limits.scanStepsMax }
 }
 
-/** HSCAN, SSCAN and ZSCAN. */
+/** Defines HSCAN, SSCAN and ZSCAN. */
 export function elementScan(
   name: string,
   type: ScannedType,
@@ -92,7 +92,7 @@ export function elementScan(
 ): Command {
   return read({
     name,
-    summary: `A page of ${words}, and the cursor of the next`,
+    summary: `Returns the next cursor and a page of ${words}`,
     usage: `key cursor ${known.map(option => (option === 'NOVALUES' ? '[NOVALUES]' : `[${option} ${option === 'MATCH' ? 'pattern' : 'count'}]`)).join(' ')}`,
     redis: { since: '2.8.0', group: type === 'zset' ? 'sorted-set' : type, reply: 'page' },
     check(args) {

@@ -8,7 +8,7 @@ import { memberList } from './replies.ts'
 
 export type Side = 'lowest' | 'highest'
 
-/** The outermost first. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+/** Removes and returns members, starting with the lowest or highest. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
 export function popMembers(keyspace: Keyspace, key: Bytes, side: Side, count: number): Entry[] {
   const { sortedSets } = keyspace
   const members = sortedSets.count(key)
@@ -24,11 +24,11 @@ export function popMembers(keyspace: Keyspace, key: Bytes, side: Side, count: nu
   return entries
 }
 
-/** ZPOPMIN and ZPOPMAX. */
+/** Defines ZPOPMIN and ZPOPMAX. */
 export function popMembersCommand(name: string, side: Side): Command {
   return write({
     name,
-    summary: `Removes and answers the member with the ${side} score, or count of them, with scores`,
+    summary: `Removes the member with the ${side} score, or count members, and returns them with their scores`,
     usage: 'key [count]',
     arity: { min: 1, max: 2 },
     events: removes(name.toLowerCase()),

@@ -8,8 +8,8 @@ import { refuseOptions, refuseSyntax } from './refusals.ts'
 import { memberList } from './replies.ts'
 
 /**
- * What ZRANGE, its five older forms and ZRANGESTORE share: bounds, then options. A reversed range is the same ranks
- * read from the other end.
+ * The bounds and options of ZRANGE, its five older forms and ZRANGESTORE. A reversed range reads the same ranks from
+ * the other end.
  */
 export interface RangeQuery {
   readonly isReversed: boolean
@@ -20,13 +20,13 @@ export interface RangeQuery {
 
 type By = 'BYSCORE' | 'BYLEX' | 'rank'
 
-/** Of a command that has one kind of range only. */
+/** The fixed kind of range of one of the older commands. */
 export interface RangeForm {
   readonly by: By
   readonly isReversed: boolean
 }
 
-/** `args` begin with the bounds. Throws SYNTAX, NOT_INTEGER, NOT_SCORE_BOUND, NOT_MEMBER_BOUND. */
+/** `args` start with the bounds. Throws SYNTAX, NOT_INTEGER, NOT_SCORE_BOUND, NOT_MEMBER_BOUND. */
 export function parseRange(args: readonly Bytes[], form: RangeForm | null, mayHaveScores = true): RangeQuery {
   let by: By | null = form?.by ?? null
   let isReversed = form?.isReversed ?? false
@@ -40,13 +40,13 @@ export function parseRange(args: readonly Bytes[], form: RangeForm | null, mayHa
     else if (option === 'REV' && form === null) isReversed = true
     else if ((option === 'BYSCORE' || option === 'BYLEX') && form === null && (by ?? option) === option)
       by = option
-    else refuseSyntax(`${option.slice(0, 32)} does not fit here`)
+    else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   if (limit !== null && (by ?? 'rank') === 'rank')
     refuseOptions('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
   if (withScores && by === 'BYLEX')
     refuseOptions('syntax error, WITHSCORES not supported in combination with BYLEX')
-  // Reversed, the first bound is the higher one; ranks count from the other end instead.
+  // In a reversed range the first bound is the higher one, except that ranks count from the other end.
   const [first, second] = args as [Bytes, Bytes]
   const [low, high] = isReversed ? [second, first] : [first, second]
   const range =
@@ -71,7 +71,7 @@ export function readRange(keyspace: Keyspace, key: Bytes, { isReversed, limit, r
   return isReversed ? entries.reverse() : entries
 }
 
-/** The forms from before ZRANGE had options. */
+/** Defines the commands that predate the options of ZRANGE. */
 export function rangeCommand(
   name: string,
   form: RangeForm,

@@ -6,12 +6,12 @@ import { refuseMemberBound, refuseScoreBound } from './refusals.ts'
 import { parseScore } from './score.ts'
 
 /**
- * Ranges of a sorted set: by rank (both ends included), by score, or by member where all scores are one. The tree
- * counts, so each becomes a range of ranks first: half-open, from the lowest. Throws WRONG_TYPE.
+ * A range of a sorted set by rank (inclusive), by score, or by member if all scores are equal. The tree counts its
+ * entries, so every range resolves to a half-open range of ranks from the lowest. Throws WRONG_TYPE.
  */
 export type Range = (keyspace: Keyspace, key: Bytes) => [from: number, to: number]
 
-/** `isReversed`: both count from the highest. Throws NOT_INTEGER. */
+/** With `isReversed`, both ranks count from the highest score. Throws NOT_INTEGER. */
 export function byRank(startText: Bytes, stopText: Bytes, isReversed = false): Range {
   const [start, stop] = [parseIndex(startText), parseIndex(stopText)]
   return (keyspace, key) => {
@@ -23,8 +23,8 @@ export function byRank(startText: Bytes, stopText: Bytes, isReversed = false): R
 }
 
 /**
- * An inclusive lower bound and an exclusive upper one stand before all of that score, the other two behind. Throws
- * NOT_SCORE_BOUND.
+ * An inclusive lower bound and an exclusive upper bound sort before all members with that score. The other two sort
+ * after them. Throws NOT_SCORE_BOUND.
  */
 export function byScore(low: Bytes, high: Bytes): Range {
   const [from, to] = [parseScoreBound(low), parseScoreBound(high)]
@@ -43,9 +43,9 @@ function parseScoreBound(text: Bytes): { score: number; isExcluded: boolean } {
 }
 
 /**
- * Redis promises an order only where all scores are one. In a small set of others it gives what stands from the first
- * member that is not before the range to the next one that is behind it, or from the other end: so does this. In a
- * larger one the lowest score is taken for all. Throws NOT_MEMBER_BOUND.
+ * Redis defines the result only if all scores are equal. For a small set with different scores, it returns the members
+ * from the first that is not before the range up to the first that is past it, or the same from the other end. This
+ * function does likewise. For a larger set, it uses the lowest score for all members. Throws NOT_MEMBER_BOUND.
  */
 export function byMember(low: Bytes, high: Bytes, isReversed = false): Range {
   const [from, to] = [parseMemberBound(low, false), parseMemberBound(high, true)]
@@ -73,7 +73,10 @@ export function byMember(low: Bytes, high: Bytes, isReversed = false): Range {
   }
 }
 
-/** The member to stand before; null = behind all. The one right behind a member is that member and a zero byte. */
+/**
+ * Returns the member that the bound sorts before, or null for the end. A member's successor is that member plus a zero
+ * byte.
+ */
 function parseMemberBound(text: Bytes, isUpper: boolean): string | null {
   const chars = toLatin1(text)
   if (chars === '-') return ''

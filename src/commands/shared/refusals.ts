@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, quote } from '../../lib/bytes.ts'
 
-/** Refusals that several commands share. */
+/** Errors that several commands share. */
 
 export function refuseNoSuchKey(key: Bytes): never {
   throw new RoundhouseError('NO_SUCH_KEY', { key: quote(key) })
@@ -42,7 +42,7 @@ export function refuseHashValue(text: Bytes): never {
 export function refuseCursor(text: Bytes): never {
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: 'cursor',
-    accepted: `0 to begin, then what the last page answered, not ${quote(text)}`,
+    accepted: `0 or the cursor of the previous page, not ${quote(text)}`,
   })
 }
 
@@ -50,7 +50,7 @@ export function refuseSyntax(detail: string): never {
   throw new RoundhouseError('SYNTAX', { detail })
 }
 
-/** Where Redis names the very mistake: its words, which clients may look for. */
+/** Throws an error with Redis's exact message, which clients may match on. */
 export function refuseOptions(words: string): never {
   throw new RoundhouseError('SYNTAX', { words })
 }

@@ -3,7 +3,7 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { decodeRegisters, registerCount } from '../hyperloglog/registers.ts'
 
-/** Undefined without the key. Throws WRONG_TYPE. */
+/** Returns undefined if the key is missing. Throws WRONG_TYPE. */
 export function registersAt(keyspace: Keyspace, key: Bytes): Uint8Array | undefined {
   const value = keyspace.getString(key)
   if (value === undefined) return undefined
@@ -16,7 +16,7 @@ export function registersAt(keyspace: Keyspace, key: Bytes): Uint8Array | undefi
   })
 }
 
-/** Of all that any of the keys has seen. */
+/** Returns the registers of the union of the keys. */
 export function mergedRegisters(keyspace: Keyspace, keys: readonly Bytes[]): Uint8Array {
   const merged = new Uint8Array(registerCount)
   for (const key of keys) {

@@ -5,7 +5,7 @@ import { writeOnly } from '../rights.ts'
 import type { Range } from './ranges.ts'
 import { count } from './replies.ts'
 
-/** ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX. */
+/** Defines ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX. */
 export function removeRange(
   name: string,
   rangeOf: (low: Bytes, high: Bytes) => Range,

@@ -18,7 +18,7 @@ export function valueOrNil(value: Bytes | undefined): Reply {
   return value === undefined ? nil : { kind: 'value', value }
 }
 
-/** A list of what `itemOf` makes of each value. `hint` says what to ask for where it is too long. Throws REPLY_TOO_LARGE. */
+/** Builds a list reply. If it is too long, `hint` tells the client what to request instead. Throws REPLY_TOO_LARGE. */
 export function listOf<Value>(
   values: Iterable<Value>,
   itemOf: (value: Value, place: number) => ListItem,
@@ -34,12 +34,12 @@ export function listOf<Value>(
   return { kind: 'list', items }
 }
 
-/** Fields or members alone. Throws REPLY_TOO_LARGE. */
+/** A list of fields or members without values. Throws REPLY_TOO_LARGE. */
 export function nameList(names: Iterable<Bytes>, hint: string): Reply {
   return listOf(names, key => ({ key }), hint)
 }
 
-/** Values in order, nothing for one that is missing. Throws REPLY_TOO_LARGE. */
+/** A list of values, with an empty item for each missing one. Throws REPLY_TOO_LARGE. */
 export function valueList(values: Iterable<Bytes | undefined>, hint: string): Reply {
   return listOf(values, value => (value === undefined ? {} : { value }), hint)
 }
@@ -58,14 +58,14 @@ export class ReplyBudget {
   private bytes = 0
   private readonly hint: string
 
-  /** `hint` says what to ask for instead. */
+  /** `hint` tells the client what to request instead. Sessions store it, so rewording it needs a feature level. */
   constructor(hint: string) {
     this.hint = hint
   }
 
   /** Throws REPLY_TOO_LARGE. */
   spend(...parts: readonly (Bytes | undefined)[]): void {
-    // About what an item costs on the wire beside its bytes.
+    // The approximate encoding overhead of an item.
     this.bytes += 8
     for (const part of parts) this.bytes += part?.length ?? 0
     if (this.bytes > limits.replyBytesMax)

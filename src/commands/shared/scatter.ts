@@ -5,8 +5,9 @@ import type { Command, GatherPart, ListItem, Reply } from '../command.ts'
 import { count, ReplyBudget } from './replies.ts'
 
 /**
- * A call whose keys live in several shards: taken apart by keys, run a part a shard, and its replies put together. Parts run
- * concurrently and are not one transaction: a scattered MSET may be seen in part. Keys of one hash tag are one part.
+ * A call whose keys are in several shards is split into one part per shard, and the replies are combined. The parts run
+ * concurrently and are not a transaction, so a reader can see part of a scattered MSET. Keys with the same hash tag are
+ * always in the same part.
  */
 
 /** Returns the keys of a call, in order. */
@@ -15,7 +16,7 @@ export function keysOf(command: Command, args: readonly Bytes[]): readonly Bytes
   return destination === undefined ? keysAmong(args, command.keys) : [args[0]!, destination]
 }
 
-/** The arguments of the part that has the keys at `positions` among the call's keys. */
+/** Returns the arguments of the part whose keys are at `positions` among the call's keys. */
 export function argsOfPart(command: Command, args: readonly Bytes[], positions: readonly number[]): Bytes[] {
   if (command.keys === 'all') return positions.map(position => args[position]!)
   if (command.keys === 'behind-first') return [args[0]!, ...positions.map(position => args[1 + position]!)]

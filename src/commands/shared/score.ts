@@ -2,8 +2,9 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { refuseFloat } from './refusals.ts'
 
 /**
- * Scores as text: doubles, read as C reads decimal numbers (no spaces, no hexadecimal, no NaN; one that is too large or too
- * small for a double is refused, not rounded to inf or 0), written in the fewest digits that give the same double back.
+ * Parses a score as C parses a decimal double, but without spaces, hexadecimal or NaN. A number that is too large or
+ * too small for a double is rejected instead of being rounded to inf or 0. Scores are formatted with the fewest digits
+ * that round-trip.
  */
 export function parseScore(text: Bytes): number | undefined {
   const chars = toLatin1(text)

@@ -3,10 +3,10 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { count, nameList } from './replies.ts'
 
-/** What is made of the sets at `keys`. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+/** Computes a result from the sets at `keys`. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
 export type SetOperation = (keyspace: Keyspace, keys: readonly Bytes[]) => Iterable<Bytes>
 
-/** Members of the smallest that all others have. */
+/** Yields the members of the smallest set that all the others contain. */
 export function* intersection(keyspace: Keyspace, keys: readonly Bytes[]): Generator<Bytes> {
   const { sets } = keyspace
   const sizes = keys.map(key => sets.count(key))
@@ -22,22 +22,22 @@ export function* union({ sets }: Keyspace, keys: readonly Bytes[]): Generator<By
 }
 
 export function* difference({ sets }: Keyspace, [first, ...others]: readonly Bytes[]): Generator<Bytes> {
-  // Their types count, whatever the first set holds.
+  // The types of the other keys are checked even if the first set is empty.
   for (const key of others) sets.count(key)
   for (const member of sets.all(first!)) if (!others.some(key => sets.has(key, member))) yield member
 }
 
 interface About {
   readonly operation: SetOperation
-  /** `Members that all sets have`. */
+  /** The result in words, for the summary: `the intersection of sets`. */
   readonly what: string
 }
 
-/** SINTER, SUNION, SDIFF. */
+/** Defines SINTER, SUNION and SDIFF. */
 export function setAlgebra(name: string, { operation, what }: About): Command {
   return read({
     name,
-    summary: what,
+    summary: `Returns ${what}`,
     usage: 'key [key …]',
     keys: 'all',
     redis: { since: '1.0.0', group: 'set', reply: 'set' },
@@ -47,11 +47,11 @@ export function setAlgebra(name: string, { operation, what }: About): Command {
   })
 }
 
-/** SINTERSTORE, SUNIONSTORE, SDIFFSTORE. */
+/** Defines SINTERSTORE, SUNIONSTORE and SDIFFSTORE. */
 export function storedSetAlgebra(name: string, { operation, what }: About): Command {
   return write({
     name,
-    summary: `Makes a set of ${what.slice(0, 1).toLowerCase()}${what.slice(1)}; answers how many`,
+    summary: `Stores ${what} and returns its size`,
     usage: 'destination key [key …]',
     keys: 'all',
     redis: { since: '1.0.0', group: 'set', flags: 'denyoom', reply: 'integer' },
@@ -64,6 +64,9 @@ export function storedSetAlgebra(name: string, { operation, what }: About): Comm
   })
 }
 
-export const inter: About = { operation: intersection, what: 'Members that all of the sets have' }
-export const allOf: About = { operation: union, what: 'Members that any of the sets has' }
-export const diff: About = { operation: difference, what: 'Members that the first set has and no other' }
+export const inter: About = { operation: intersection, what: 'the intersection of sets' }
+export const allOf: About = { operation: union, what: 'the union of sets' }
+export const diff: About = {
+  operation: difference,
+  what: 'the difference between the first set and the others',
+}

@@ -4,11 +4,11 @@ import { absoluteMs, parseExpiry, readAbsoluteMs, type TimeUnit } from './expiry
 import { integerBytes } from './integer.ts'
 import { done } from './replies.ts'
 
-/** SETEX and PSETEX: in an entry the time is absolute, as everywhere. */
+/** Defines SETEX and PSETEX. The entry stores the expiry as an absolute time. */
 export function setWithExpiry(name: string, unit: TimeUnit, unitName: string): Command {
   return write({
     name,
-    summary: `Sets a key that expires in so many ${unitName}`,
+    summary: `Sets a key with a time to live in ${unitName}`,
     usage: `key ${unitName} value`,
     redis: { since: unit.ms === 1n ? '2.6.0' : '2.0.0', group: 'string', flags: 'denyoom', reply: 'ok' },
     events: 'set expire',

@@ -8,9 +8,9 @@ import { valueList } from './replies.ts'
 import { parseScore } from './score.ts'
 
 /**
- * Of SORT and SORT_RO: the elements of a list, set or sorted set, ordered as numbers or texts, by themselves (`BY`
- * absent) or by what stands at a key made of each (`BY weight_*`, `BY user_*->age`), and for each itself or what `GET`
- * patterns name. Such keys must be in the slot of the key, so their pattern has its hash tag.
+ * The options of SORT and SORT_RO. Elements are compared as numbers or as strings, either by their own value or by a
+ * key derived from each (`BY weight_*`, `BY user_*->age`). The result holds the elements, or the values that the GET
+ * patterns select. Derived keys must be in the slot of the sorted key, so a pattern must contain its hash tag.
  */
 export interface SortQuery {
   readonly by: string | null
@@ -37,11 +37,11 @@ export function parseSort([key, ...options]: readonly Bytes[], mayStore: boolean
     else if (option === 'ALPHA') isText = true
     else if (option === 'LIMIT' && i + 2 < options.length)
       limit = { offset: parseIndex(options[++i]!), count: parseIndex(options[++i]!) }
-    else if (value === undefined) refuseSyntax(`${option.slice(0, 32)} does not fit here`)
+    else if (value === undefined) refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
     else if (option === 'STORE' && mayStore) destination = options[++i]
     else if (option === 'BY') by = patternOf(key!, options[++i]!, option)
     else if (option === 'GET') get.push(patternOf(key!, options[++i]!, option))
-    else refuseSyntax(`${option.slice(0, 32)} does not fit here`)
+    else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   const isSorted = by === null || by.includes('*')
   return { by: isSorted ? by : null, isSorted, isDescending, isText, limit, get, destination }
@@ -50,14 +50,14 @@ export function parseSort([key, ...options]: readonly Bytes[], mayStore: boolean
 function patternOf(key: Bytes, pattern: Bytes, option: string): string {
   const text = toLatin1(pattern)
   if (!text.includes('*') || text === '#') return text
-  // A tag before the * is that of all keys that the pattern makes.
+  // A hash tag before the * applies to every key that the pattern produces.
   const isTagged = /^[^*{]*\{[^}*]+\}/.test(text)
   if (!isTagged || slotOf(pattern) !== slotOf(key))
     refuseOptions(`${option} option of SORT denied in cluster mode`)
   return text
 }
 
-/** What a row of the answer is made of; undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX. */
+/** Returns the values of the result, with undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX. */
 export function sorted(keyspace: Keyspace, key: Bytes, query: SortQuery): (Bytes | undefined)[] {
   const elements = elementsOf(keyspace, key, query)
   const ordered = query.isSorted ? inOrder(keyspace, elements, query) : elements
@@ -71,7 +71,7 @@ export function sorted(keyspace: Keyspace, key: Bytes, query: SortQuery): (Bytes
 }
 
 function elementsOf(keyspace: Keyspace, key: Bytes, { isSorted, isDescending }: SortQuery): Bytes[] {
-  // Left as they are lists and sorted sets have an order, which DESC turns round.
+  // Without sorting, lists and sorted sets keep their own order, which DESC reverses.
   const turned = (elements: Bytes[]) => (!isSorted && isDescending ? elements.reverse() : elements)
   const type = keyspace.type(key)
   if (type === 'set') return [...keyspace.sets.all(key)]
@@ -99,7 +99,7 @@ function inOrder(
   })
   const compare = (a: string | number | undefined, b: string | number | undefined) =>
     a === b ? 0 : a === undefined || (b !== undefined && a < b) ? -1 : 1
-  // Where weights are equal the elements decide, but for texts by a pattern.
+  // Equal weights are ordered by element, except when strings are compared through a BY pattern.
   const isStable = isText && by !== null
   const order = isDescending ? -1 : 1
   rows.sort((a, b) => order * (compare(a.weight, b.weight) || (isStable ? 0 : compare(a.name, b.name))))
@@ -111,7 +111,7 @@ function numberOf(weight: Bytes | undefined): number {
   return parseScore(weight) ?? refuseOptions("One or more scores can't be converted into double")
 }
 
-/** What stands at the key that `pattern` makes of the element: a string, or behind `->` a hash's field. */
+/** Looks up the key that `pattern` derives from the element: a string, or a hash field named after `->`. */
 function found(keyspace: Keyspace, pattern: string, element: Bytes): Bytes | undefined {
   const star = pattern.indexOf('*')
   if (star === -1) return undefined

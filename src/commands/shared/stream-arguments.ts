@@ -6,8 +6,8 @@ import type { Reply } from '../command.ts'
 import { parseSafeInteger } from './integer.ts'
 
 /**
- * What the commands of streams share. Their first argument is the partition's routing key (`<stream>/<partition>`), the next
- * two are the stream's id in the catalogue and the partition's number: names are for people, ids are never used again.
+ * Stream commands start with the partition's routing key (`<stream>/<partition>`), the stream's ID in the catalog and
+ * the partition number. They use IDs because a name can be reused and an ID cannot.
  */
 export const partitionUsage = 'key id partition'
 
@@ -16,30 +16,32 @@ export function partitionOf([, stream, partition]: readonly Bytes[]): PartitionI
   return { stream: amountOf(stream!, 'stream id', 1), partition: amountOf(partition!, 'partition', 0) }
 }
 
-/** A safe integer from `least` up. Throws INVALID_ARGUMENT. */
+/** Parses a safe integer of at least `least`. Throws INVALID_ARGUMENT. */
 export function amountOf(bytes: Bytes, what: string, least = 0): number {
   const amount = parseSafeInteger(bytes)
   if (amount === undefined || amount < least)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${what} ${quote(bytes)}`,
-      accepted: `an integer from ${least} up`,
+      accepted: `an integer of at least ${least}`,
     })
   return amount
 }
 
-/** `-` stands for "not asked for". Throws INVALID_ARGUMENT. */
+/** Returns null for `-`, which means that the value is not given. Throws INVALID_ARGUMENT. */
 export function optionalAmountOf(bytes: Bytes, what: string): number | null {
   return bytes.length === 1 && bytes[0] === 0x2d ? null : amountOf(bytes, what)
 }
 
-/** Throws INVALID_ARGUMENT for what is no record: the caller made it, and nothing of it was stored. */
+/**
+ * Throws INVALID_ARGUMENT for a malformed record. That is the caller's error and not corruption, as nothing was stored.
+ */
 export function checkRecord(record: Bytes): void {
   try {
     validateRecord(record)
   } catch {
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `record of ${record.length} bytes`,
-      accepted: 'a record with its checksum (keyspace/record.ts)',
+      accepted: 'a record with its checksum',
     })
   }
 }

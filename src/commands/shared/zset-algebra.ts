@@ -8,8 +8,8 @@ import { count, memberList } from './replies.ts'
 import { parseScore } from './score.ts'
 
 /**
- * Unions, intersections and differences of sorted sets. A set is one whose scores are all 1. Each score is multiplied
- * by its key's weight, and what members have in several is summed, or the least or greatest is taken.
+ * Unions, intersections and differences of sorted sets. A plain set counts as a sorted set whose scores are all 1. Each
+ * score is multiplied by the weight of its key, and the scores of a member are combined by sum, minimum or maximum.
  */
 export type ZsetOperation = 'union' | 'intersection' | 'difference'
 
@@ -22,14 +22,14 @@ interface Query {
   readonly withScores: boolean
 }
 
-/** The keys that `args` begin with, counted. Throws SYNTAX, NOT_INTEGER. */
+/** Parses the `numkeys key [key …]` that `args` start with. Throws SYNTAX, NOT_INTEGER. */
 export function readSourceKeys(
   command: string,
   args: readonly Bytes[],
 ): { keys: readonly Bytes[]; rest: readonly Bytes[] } {
   const amount = parseAmount(args[0]!)
   if (amount < 1n) refuseOptions(`at least 1 input key is needed for '${command.toLowerCase()}' command`)
-  if (amount >= BigInt(args.length)) refuseSyntax('there are fewer keys than it says')
+  if (amount >= BigInt(args.length)) refuseSyntax('numkeys is greater than the number of keys')
   const end = 1 + Number(amount)
   return { keys: args.slice(1, end), rest: args.slice(end) }
 }
@@ -50,7 +50,7 @@ function parse(command: string, args: readonly Bytes[], operation: ZsetOperation
     } else if (option === 'AGGREGATE' && isWeighted && (word === 'SUM' || word === 'MIN' || word === 'MAX')) {
       aggregate = word
       i++
-    } else refuseSyntax(`${option.slice(0, 32)} does not fit here`)
+    } else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   return { keys, weights, aggregate, withScores }
 }
@@ -59,14 +59,17 @@ function readWeight(text: Bytes): number {
   return parseScore(text) ?? refuseOptions('weight value is not a float')
 }
 
-/** Members with scores, a set's too, and none where the key is missing. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+/**
+ * Returns the members and scores of a sorted set or a set, or none for a missing key. Throws WRONG_TYPE,
+ * REPLY_TOO_LARGE.
+ */
 function entriesOf(keyspace: Keyspace, key: Bytes): readonly Entry[] {
   if (keyspace.type(key) === 'set')
     return Array.from(keyspace.sets.all(key), member => ({ score: 1, member: toLatin1(member) }))
   return keyspace.sortedSets.slice(key, 0, keyspace.sortedSets.count(key))
 }
 
-/** From the lowest score to the highest. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+/** Returns the result ordered by ascending score. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
 export function combined(
   keyspace: Keyspace,
   { keys, weights, aggregate }: Pick<Query, 'keys' | 'weights' | 'aggregate'>,
@@ -79,12 +82,13 @@ export function combined(
     for (const { entries } of sources.slice(1)) for (const { member } of entries) scores.delete(member)
     return ordered(scores)
   }
-  // As Redis does, the smallest first: sums of doubles depend on their order.
+  // Like Redis, start with the smallest set, because a sum of doubles depends on the order.
   sources.sort((a, b) => a.entries.length - b.entries.length)
   for (const [i, { entries, weight }] of sources.entries()) {
     const seen = operation === 'intersection' && i > 0 ? new Map<string, number>() : scores
     for (const { member, score } of entries) {
-      // As Redis does: the first score of a member is made a number, those added by an intersection only in their sum.
+      // Like Redis, replace NaN with 0 in a member's first score, but for later scores of an intersection only in the
+      // sum.
       const weighted = seen === scores ? numberOr0(score * weight) : score * weight
       const old = scores.get(member)
       if (old !== undefined) seen.set(member, aggregated(aggregate, old, weighted))
@@ -97,7 +101,7 @@ export function combined(
   return ordered(scores)
 }
 
-/** Infinity less infinity, or times 0, is 0 here. */
+/** Infinity minus infinity, and infinity times 0, count as 0. */
 const numberOr0 = (value: number) => (Number.isNaN(value) ? 0 : value)
 
 function aggregated(aggregate: Aggregate, a: number, b: number): number {
@@ -117,7 +121,7 @@ interface About {
 
 const options = '[WEIGHTS weight [weight …]] [AGGREGATE SUM | MIN | MAX]'
 
-/** ZUNION, ZINTER, ZDIFF. */
+/** Defines ZUNION, ZINTER and ZDIFF. */
 export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, redisSince }: About): Command {
   const parseArgs = (args: readonly Bytes[]) => parse(name, args, operation, false)
   return read({
@@ -141,7 +145,7 @@ export function zsetAlgebra(name: string, operation: ZsetOperation, { summary, r
   })
 }
 
-/** ZUNIONSTORE, ZINTERSTORE, ZDIFFSTORE. */
+/** Defines ZUNIONSTORE, ZINTERSTORE and ZDIFFSTORE. */
 export function storedZsetAlgebra(
   name: string,
   operation: ZsetOperation,
@@ -162,7 +166,7 @@ export function storedZsetAlgebra(
   })
 }
 
-/** Of members alone: how many all of the keys have. */
+/** Counts the members that all keys have in common, ignoring scores. */
 export function commonCount(keyspace: Keyspace, keys: readonly Bytes[], limit: number): number {
   const [smallest, ...others] = keys
     .map(key => ({ key, isSet: keyspace.type(key) === 'set', size: sizeOf(keyspace, key) }))

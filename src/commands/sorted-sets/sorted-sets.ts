@@ -8,6 +8,7 @@ import { removal, removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
 import { checkChoice, readChoice } from '../shared/chosen.ts'
 import { readLimit, readPop } from '../shared/counted-keys.ts'
+import { elementScan } from '../shared/paging.ts'
 import { popMembers, popMembersCommand } from '../shared/pop-members.ts'
 import { parseRange, rangeCommand, readRange } from '../shared/range-query.ts'
 import { byMember, byRank, byScore } from '../shared/ranges.ts'
@@ -17,11 +18,10 @@ import { count, memberList, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
 import { commonCount, readSourceKeys, storedZsetAlgebra, zsetAlgebra } from '../shared/zset-algebra.ts'
 import { zadd } from './zadd.ts'
-import { zscan } from './zscan.ts'
 
 const zrem = write({
   name: 'ZREM',
-  summary: 'Removes members of a sorted set; answers how many were there',
+  summary: 'Removes members from a sorted set and returns how many existed',
   usage: 'key member [member …]',
   rights: writeOnly,
   events: removes('zrem'),
@@ -33,7 +33,7 @@ const zrem = write({
 
 const zscore = read({
   name: 'ZSCORE',
-  summary: 'The score of a member of a sorted set',
+  summary: 'Returns the score of a member',
   usage: 'key member',
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'double' },
   names: args => args.slice(1),
@@ -45,7 +45,7 @@ const zscore = read({
 
 const zrange = read({
   name: 'ZRANGE',
-  summary: 'Members of a sorted set by rank, score or name, from the lowest or (REV) the highest',
+  summary: 'Returns the members in a range of ranks, scores or names; REV reverses the order',
   usage: 'key start stop [BYSCORE | BYLEX] [REV] [LIMIT offset count] [WITHSCORES]',
   returns: 'custom',
   redis: {
@@ -64,7 +64,7 @@ const parseZrange = (args: readonly Bytes[]) => parseRange(args.slice(1), null)
 
 const zcard = read({
   name: 'ZCARD',
-  summary: 'Number of members of a sorted set',
+  summary: 'Returns the number of members in a sorted set',
   usage: 'key',
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.sortedSets.count(key!)),
@@ -74,7 +74,7 @@ const rule: AddRule = { only: null, move: null, isIncrement: true }
 
 const zincrby = write({
   name: 'ZINCRBY',
-  summary: "Adds to a member's score, 0 if it is missing; answers the new one",
+  summary: 'Increments the score of a member, starting from 0 if it is missing, and returns the result',
   usage: 'key increment member',
   events: 'zincr',
   redis: { since: '1.2.0', group: 'sorted-set', flags: 'denyoom fast', reply: 'double' },
@@ -88,7 +88,7 @@ const zincrby = write({
 
 const zrank = read({
   name: 'ZRANK',
-  summary: 'Rank of a member of a sorted set, from 0 for the lowest score',
+  summary: 'Returns the rank of a member, where 0 is the lowest score',
   usage: 'key member',
   returns: 'maybeInteger',
   redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
@@ -101,7 +101,7 @@ const zrank = read({
 
 const zmscore = read({
   name: 'ZMSCORE',
-  summary: 'The scores of members of a sorted set, in order; nothing for one that is missing',
+  summary: 'Returns the scores of members in order, with nil for a missing member',
   usage: 'key member [member …]',
   redis: { since: '6.2.0', group: 'sorted-set', flags: 'fast', reply: 'doubles' },
   since: 3,
@@ -116,7 +116,7 @@ const zmscore = read({
 
 const zrevrank = read({
   name: 'ZREVRANK',
-  summary: 'Rank of a member of a sorted set, from 0 for the highest score',
+  summary: 'Returns the rank of a member, where 0 is the highest score',
   usage: 'key member',
   returns: 'maybeInteger',
   redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
@@ -129,7 +129,7 @@ const zrevrank = read({
 
 const zcount = read({
   name: 'ZCOUNT',
-  summary: 'How many members of a sorted set have scores from min to max',
+  summary: 'Returns the number of members with a score from min to max',
   usage: 'key min max',
   redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -142,7 +142,7 @@ const zcount = read({
 
 const zlexcount = read({
   name: 'ZLEXCOUNT',
-  summary: 'How many members of a sorted set of one score stand from min to max by name',
+  summary: 'Returns the number of members with a name from min to max, if all scores are equal',
   usage: 'key min max',
   redis: { since: '2.8.9', group: 'sorted-set', flags: 'fast', reply: 'integer' },
   since: 3,
@@ -157,7 +157,7 @@ const zrevrange = rangeCommand(
   'ZREVRANGE',
   { by: 'rank', isReversed: true },
   {
-    summary: 'Members of a sorted set by rank, the highest first',
+    summary: 'Returns the members in a range of ranks, highest score first',
     usage: 'key start stop [WITHSCORES]',
     redisSince: '1.2.0',
   },
@@ -167,7 +167,7 @@ const zrangebyscore = rangeCommand(
   'ZRANGEBYSCORE',
   { by: 'BYSCORE', isReversed: false },
   {
-    summary: 'Members of a sorted set with scores from min to max',
+    summary: 'Returns the members with a score from min to max',
     usage: 'key min max [WITHSCORES] [LIMIT offset count]',
     redisSince: '1.0.5',
   },
@@ -177,7 +177,7 @@ const zrevrangebyscore = rangeCommand(
   'ZREVRANGEBYSCORE',
   { by: 'BYSCORE', isReversed: true },
   {
-    summary: 'Members of a sorted set with scores from max down to min',
+    summary: 'Returns the members with a score from max down to min',
     usage: 'key max min [WITHSCORES] [LIMIT offset count]',
     redisSince: '2.2.0',
   },
@@ -187,7 +187,7 @@ const zrangebylex = rangeCommand(
   'ZRANGEBYLEX',
   { by: 'BYLEX', isReversed: false },
   {
-    summary: 'Members of a sorted set of one score, from min to max by name',
+    summary: 'Returns the members with a name from min to max, if all scores are equal',
     usage: 'key min max [LIMIT offset count]',
     redisSince: '2.8.9',
   },
@@ -197,7 +197,7 @@ const zrevrangebylex = rangeCommand(
   'ZREVRANGEBYLEX',
   { by: 'BYLEX', isReversed: true },
   {
-    summary: 'Members of a sorted set of one score, from max down to min by name',
+    summary: 'Returns the members with a name from max down to min, if all scores are equal',
     usage: 'key max min [LIMIT offset count]',
     redisSince: '2.8.9',
   },
@@ -205,7 +205,7 @@ const zrevrangebylex = rangeCommand(
 
 const zrangestore = write({
   name: 'ZRANGESTORE',
-  summary: 'Makes a sorted set of a range of another in the same slot; answers how many members it has',
+  summary: 'Stores a range of a sorted set in another key and returns the number of members',
   usage: 'destination source min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]',
   returns: 'custom',
   keys: 'pair',
@@ -230,7 +230,7 @@ const zpopmax = popMembersCommand('ZPOPMAX', 'highest')
 const zmpop = write({
   name: 'ZMPOP',
   summary:
-    'Removes and answers members with the lowest or highest scores of the first sorted set that is not empty',
+    'Removes and returns the members with the lowest or highest scores from the first sorted set that is not empty',
   usage: 'numkeys key [key …] MIN | MAX [COUNT count]',
   events: (args, isGone) =>
     removal(readPop(args, ['MIN', 'MAX']).side === 'MIN' ? 'zpopmin' : 'zpopmax', isGone),
@@ -250,10 +250,10 @@ const zmpop = write({
   },
 })
 
-/** Each member has the same chance: the tree finds one by its rank. */
+/** All members are equally likely, because the tree can find a member by a random rank. */
 const zrandmember = read({
   name: 'ZRANDMEMBER',
-  summary: 'A random member of a sorted set, or count of them; they may repeat if count is negative',
+  summary: 'Returns one random member, or count members; a negative count allows repeats',
   usage: 'key [count [WITHSCORES]]',
   returns: { default: 'value', count: 'list', WITHSCORES: 'scored' },
   arity: { min: 1, max: 3 },
@@ -284,56 +284,57 @@ const entriesAt = <Entry>(entries: readonly Entry[], ranks: readonly number[]) =
   ranks.map(rank => entries[rank]!)
 
 const zremrangebyrank = removeRange('ZREMRANGEBYRANK', byRank, {
-  summary: 'Removes members of a sorted set by rank, both ends included; answers how many',
+  summary: 'Removes the members with a rank from start to stop, inclusive, and returns their number',
   usage: 'key start stop',
   redisSince: '2.0.0',
 })
 
 const zremrangebyscore = removeRange('ZREMRANGEBYSCORE', byScore, {
-  summary: 'Removes members of a sorted set with scores from min to max; answers how many',
+  summary: 'Removes the members with a score from min to max and returns their number',
   usage: 'key min max',
   redisSince: '1.2.0',
 })
 
 const zremrangebylex = removeRange('ZREMRANGEBYLEX', byMember, {
-  summary: 'Removes members of a sorted set of one score from min to max by name; answers how many',
+  summary:
+    'Removes the members with a name from min to max, if all scores are equal, and returns their number',
   usage: 'key min max',
   redisSince: '2.8.9',
 })
 
 const zunion = zsetAlgebra('ZUNION', 'union', {
-  summary: 'Members that any of the sorted sets has, scores summed',
+  summary: 'Returns the union of sorted sets; by default scores are summed',
   redisSince: '6.2.0',
 })
 
 const zinter = zsetAlgebra('ZINTER', 'intersection', {
-  summary: 'Members that all of the sorted sets have, scores summed',
+  summary: 'Returns the intersection of sorted sets; by default scores are summed',
   redisSince: '6.2.0',
 })
 
 const zdiff = zsetAlgebra('ZDIFF', 'difference', {
-  summary: 'Members that the first sorted set has and no other',
+  summary: 'Returns the members of the first sorted set that are in none of the others',
   redisSince: '6.2.0',
 })
 
 const zunionstore = storedZsetAlgebra('ZUNIONSTORE', 'union', {
-  summary: 'Makes a sorted set of the members of several, scores summed; answers how many',
+  summary: 'Stores the union of sorted sets and returns its size',
   redisSince: '2.0.0',
 })
 
 const zinterstore = storedZsetAlgebra('ZINTERSTORE', 'intersection', {
-  summary: 'Makes a sorted set of the members that several have in common; answers how many',
+  summary: 'Stores the intersection of sorted sets and returns its size',
   redisSince: '2.0.0',
 })
 
 const zdiffstore = storedZsetAlgebra('ZDIFFSTORE', 'difference', {
-  summary: 'Makes a sorted set of what the first has and no other; answers how many members',
+  summary: 'Stores the difference between the first sorted set and the others, and returns its size',
   redisSince: '6.2.0',
 })
 
 const zintercard = read({
   name: 'ZINTERCARD',
-  summary: 'How many members all of the sorted sets have; counts no further than LIMIT',
+  summary: 'Returns the size of the intersection of sorted sets, counting up to LIMIT',
   usage: 'numkeys key [key …] [LIMIT limit]',
   keys: 'counted',
   redis: { since: '7.0.0', group: 'sorted-set', reply: 'integer' },
@@ -350,6 +351,9 @@ function parseZintercard(args: readonly Bytes[]) {
   const { keys, rest } = readSourceKeys('ZINTERCARD', args)
   return { keys, limit: readLimit(rest) }
 }
+
+/** Scans in member order, not score order, so a member whose score changes during the scan is still returned. */
+const zscan = elementScan('ZSCAN', 'zset', 'the members of a sorted set, with scores', ['MATCH', 'COUNT'])
 
 export const sortedSetCommands = [
   zadd,

@@ -8,7 +8,7 @@ import { readScore, scoreBytes } from '../shared/score.ts'
 
 export const zadd = write({
   name: 'ZADD',
-  summary: 'Sets scores of members of a sorted set; answers how many are new, with CH how many changed too',
+  summary: 'Sets the scores of members and returns how many are new; CH also counts changed scores',
   usage: 'key [NX | XX] [GT | LT] [CH] [INCR] score member [score member …]',
   returns: 'custom',
   rights: args => (readOptions(args).options.has('INCR') ? readWrite : writeOnly),
@@ -19,7 +19,7 @@ export const zadd = write({
     flags: 'denyoom fast',
     reply: args => (parse(args).rule.isIncrement ? 'double' : 'integer'),
   },
-  // Scores among them are never long.
+  // This includes the scores, which are never long.
   names: args => args.slice(1),
   check: args => void parse(args),
   run(keyspace, args) {
@@ -50,7 +50,7 @@ function readOptions(args: readonly Bytes[]) {
 function parse(args: readonly Bytes[]) {
   const { options, at } = readOptions(args)
   const rest = args.slice(at)
-  if (rest.length === 0 || rest.length % 2 !== 0) refuseSyntax('scores and members come in pairs')
+  if (rest.length === 0 || rest.length % 2 !== 0) refuseSyntax('expected pairs of score and member')
   if (options.has('NX') && options.has('XX'))
     refuseOptions('XX and NX options at the same time are not compatible')
   if (

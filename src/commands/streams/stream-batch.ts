@@ -8,10 +8,10 @@ import { produces } from '../rights.ts'
 import { count } from '../shared/replies.ts'
 import { checkRecord, partitionOf, partitionUsage } from '../shared/stream-arguments.ts'
 
-/** As STREAM.APPEND; what producers sent in one piece stays in one piece. */
+/** Like STREAM.APPEND, but records that a producer sent as one batch stay packed together. */
 export const streamBatch = write({
   name: 'STREAM.BATCH',
-  summary: 'Appends packed records to a partition of a stream; answers the offset of the first',
+  summary: 'Appends packed records to a partition and returns the offset of the first',
   usage: `${partitionUsage} records [records …]`,
   rights: produces,
   since: 2,
@@ -28,7 +28,10 @@ export const streamBatch = write({
     count(keyspace.partitions.append(partitionOf(args), args[0]!, args.slice(3).map(packedOf))),
 })
 
-/** Answers how many records there are; makes nothing of them, for there may be millions. Throws INVALID_ARGUMENT, TOO_LARGE. */
+/**
+ * Returns the number of records. It creates no objects for them, because there may be millions. Throws
+ * INVALID_ARGUMENT, TOO_LARGE.
+ */
 function checkPacked(packed: Bytes, recordsMax: number): number {
   const { valueBytesMax, firstArgumentsMax } = limits
   let records = 0
@@ -50,11 +53,11 @@ function checkPacked(packed: Bytes, recordsMax: number): number {
 function notPacked({ length }: Bytes, why: string): RoundhouseError {
   return new RoundhouseError('INVALID_ARGUMENT', {
     what: `records of ${length} bytes: ${why}`,
-    accepted: `1 to ${limits.firstArgumentsMax} records, each behind its length (lib/packed.ts)`,
+    accepted: `1 to ${limits.firstArgumentsMax} records, each prefixed with its length`,
   })
 }
 
-/** Of an entry: it was checked before it was made. */
+/** Reads an argument of an entry, which was validated before the entry was created. */
 function packedOf(bytes: Bytes): Packed {
   try {
     return asPacked(bytes)

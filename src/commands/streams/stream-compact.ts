@@ -8,13 +8,13 @@ import { amountOf, partitionOf, partitionUsage } from '../shared/stream-argument
 const usage = `${partitionUsage} from to milliseconds [offset record …]`
 
 /**
- * The entry has the records that stay, as the leader read them: a replica need not read its log to apply it, so none can fail
- * where the others do not.
+ * The entry contains the records to retain, as the leader read them. A replica does not read its log to apply the
+ * entry, so it cannot fail on one replica and succeed on the others.
  */
 export const streamCompact = write({
   name: 'STREAM.COMPACT',
   summary:
-    'Deletes the records from one offset to another but for those given, and deletions from before a time; answers where compaction is to go on',
+    'Deletes the records in a range of offsets except those given, and tombstones older than a time; returns where compaction continues',
   usage,
   since: 3,
   mayBeAtomic: false,
@@ -28,7 +28,7 @@ export const streamCompact = write({
       if (offset < least)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `offset ${offset}`,
-          accepted: `rising offsets from ${from} to ${to}`,
+          accepted: `ascending offsets from ${from} to ${to}`,
         })
       least = offset + 1
     }
@@ -54,7 +54,7 @@ function checkKept(record: Bytes): void {
   } catch {
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `record of ${record.length} bytes`,
-      accepted: 'a kept record (keyspace/record.ts)',
+      accepted: 'a stored record',
     })
   }
 }

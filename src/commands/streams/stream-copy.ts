@@ -6,10 +6,11 @@ import { amountOf, checkRecord, partitionOf, partitionUsage } from '../shared/st
 
 const usage = `${partitionUsage} offset time record [time record …]`
 
-/** For mirrors: a record lies where it lies in the partition that is copied, or the call is refused. */
+/** For mirrors. Each record gets the offset that it has in the source partition, or the call fails. */
 export const streamCopy = write({
   name: 'STREAM.COPY',
-  summary: 'Appends records of another partition with their offsets and times; answers the end',
+  summary:
+    'Appends records of another partition with their offsets and timestamps, and returns the end offset',
   usage,
   rights: { kind: 'stream', action: 'admin', isAppend: true },
   mayBeAtomic: false,

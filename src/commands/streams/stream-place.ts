@@ -8,11 +8,11 @@ import { amountOf, checkRecord, partitionOf, partitionUsage } from '../shared/st
 
 const usage = `${partitionUsage} from offset time record [offset time record …]`
 
-/** For mirrors and restores of compacted streams: STREAM.COPY where there are gaps. */
+/** Like STREAM.COPY, but the offsets may have gaps. Mirrors and restores use it for compacted streams. */
 export const streamPlace = write({
   name: 'STREAM.PLACE',
   summary:
-    'Appends the records that another, compacted partition has from an offset on, with their offsets and times; answers the end',
+    'Appends records of a compacted partition with their offsets and timestamps, and returns the end offset',
   usage,
   rights: administersStream,
   since: 3,
@@ -25,7 +25,7 @@ export const streamPlace = write({
       if (offset < least)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `offset ${offset}`,
-          accepted: `an integer from ${least} up`,
+          accepted: `an integer of at least ${least}`,
         })
       least = offset + 1
       checkRecord(record)

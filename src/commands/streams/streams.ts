@@ -22,7 +22,7 @@ import { streamPlace } from './stream-place.ts'
 
 const streamAppend = write({
   name: 'STREAM.APPEND',
-  summary: 'Appends records to a partition of a stream; answers the offset of the first',
+  summary: 'Appends records to a partition and returns the offset of the first',
   usage: `${partitionUsage} record [record …]`,
   rights: produces,
   check(args) {
@@ -34,12 +34,12 @@ const streamAppend = write({
 })
 
 /**
- * The reply's cursor is `<start> <end>` of the partition, as the replica that answers has it. Records have their offsets beside
- * them where they do not follow the one that was asked for without a gap.
+ * The reply's cursor is `<start> <end>` of the partition on the replica that responds. If the offsets have gaps, each
+ * item's key is its offset.
  */
 const streamRead = read({
   name: 'STREAM.READ',
-  summary: 'Records of a partition from an offset on, at least one if there is one',
+  summary: 'Returns records of a partition starting at an offset, at least one if any exists',
   usage: `${partitionUsage} offset bytes`,
   rights: consumes,
   mayBeAtomic: false,
@@ -66,7 +66,8 @@ const streamRead = read({
 
 const streamSeek = read({
   name: 'STREAM.SEEK',
-  summary: 'The first offset whose record is of a time (ms since 1970) or later; the end when there is none',
+  summary:
+    'Returns the first offset with a timestamp at or after a Unix time in milliseconds, or the end offset',
   usage: `${partitionUsage} milliseconds`,
   rights: consumes,
   mayBeAtomic: false,
@@ -80,7 +81,7 @@ const streamSeek = read({
 const streamInfo = read({
   name: 'STREAM.INFO',
   summary:
-    "A partition's start, end, time of its last record (ms since 1970), bytes on the disk of who answers, and number of records",
+    "Returns a partition's start and end offsets, last timestamp, size on the responding node's disk, and number of records",
   usage: partitionUsage,
   rights: consumes,
   mayBeAtomic: false,
@@ -96,7 +97,7 @@ const streamInfo = read({
 
 const streamTrim = write({
   name: 'STREAM.TRIM',
-  summary: "Deletes the records before an offset; answers the partition's start",
+  summary: 'Deletes the records before an offset and returns the start offset',
   usage: `${partitionUsage} start`,
   rights: administersStream,
   frees: true,
@@ -110,7 +111,7 @@ const streamTrim = write({
 const streamDrop = write({
   name: 'STREAM.DROP',
   summary:
-    'All streams with ids below one are gone, but for those listed: removes their partitions, for good; answers how many',
+    'Permanently deletes the partitions of all streams with an ID below next, except those listed, and returns their number',
   usage: 'next [id …]',
   keys: 'every-shard',
   mayBeAtomic: false,
@@ -126,11 +127,14 @@ const streamDrop = write({
 
 const idsOf = (args: Parameters<Command['run']>[1]) => args.map(each => amountOf(each, 'stream id', 1))
 
-/** Files end at other offsets on other nodes: the answer is a proposal, and the TRIM that names it decides for all. */
+/**
+ * Segment boundaries differ between nodes, so the reply is only a proposal. The STREAM.TRIM that uses it decides for
+ * all.
+ */
 const streamRetain = read({
   name: 'STREAM.RETAIN',
   summary:
-    'Where a partition would be cut to fit so many bytes, and to hold nothing older than a time (- for either: any)',
+    'Returns the offset at which to truncate a partition to meet a size limit and an age limit; - means no limit',
   usage: `${partitionUsage} bytes|- milliseconds|-`,
   mayBeAtomic: false,
   check(args) {
@@ -145,10 +149,10 @@ const streamRetain = read({
   },
 })
 
-/** For the node's own housekeeping, a shard at a time. Items: the id below which, then those listed. */
+/** For a node's own cleanup, one shard at a time. The items are the ID bound, followed by the IDs of the exceptions. */
 const streamGone = read({
   name: 'STREAM.GONE',
-  summary: 'Deleted streams that a shard knows: all below an id but for those listed',
+  summary: 'Returns the streams that a shard knows to be deleted: all below an ID, except those listed',
   usage: '',
   keys: 'every-shard',
   gather: parts => ({
@@ -161,11 +165,11 @@ const streamGone = read({
   },
 })
 
-/** The reply's cursor is `<from> <to> <1 where deletions or trimmed records wait to be removed, else 0>`. */
+/** The reply's cursor is `<from> <to> <flag>`. The flag is 1 if tombstones or truncated records await removal. */
 const streamCompactable = read({
   name: 'STREAM.COMPACTABLE',
   summary:
-    'What the next STREAM.COMPACT is to keep of the records before a time; and whether it has deletions from before another to remove',
+    'Returns which records before the first time the next STREAM.COMPACT retains, and whether tombstones before the second time await removal',
   usage: `${partitionUsage} milliseconds milliseconds`,
   since: 3,
   mayBeAtomic: false,

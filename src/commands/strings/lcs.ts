@@ -7,16 +7,16 @@ import { parseIndex } from '../shared/lists.ts'
 import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
 import { count } from '../shared/replies.ts'
 
-/** A cell for each pair of bytes is filled while everybody waits: 4,000 by 4,000 of them. */
+/** The algorithm fills one cell per pair of bytes and blocks the node meanwhile. This allows 4,000 by 4,000 bytes. */
 const cellsMax = 16_000_000
 
 /**
- * The longest text whose bytes stand in both values in the same order. With IDX where its parts stand, the last first:
- * a list of `4-7 5-8` with the length 4 for each, and `len`.
+ * With IDX, the reply lists the matches, last first. A match is an item such as `4-7 5-8` with the value 4, its length.
+ * The last item is `len`.
  */
 export const lcs = read({
   name: 'LCS',
-  summary: 'The longest common subsequence of two values; LEN its length, IDX where its parts are',
+  summary: 'Returns the longest common subsequence of two strings; LEN returns its length, IDX its positions',
   usage: 'key1 key2 [LEN] [IDX] [MINMATCHLEN length] [WITHMATCHLEN]',
   returns: { default: 'data', LEN: 'integer', 'IDX WITHMATCHLEN': 'matches' },
   keys: 'pair',
@@ -55,7 +55,7 @@ function parse(args: readonly Bytes[]) {
     const option = toLatin1(args[i]!).toUpperCase()
     if (option === 'MINMATCHLEN' && i + 1 < args.length) partMin = parseIndex(args[++i]!)
     else if (['LEN', 'IDX', 'WITHMATCHLEN'].includes(option)) given.add(option)
-    else refuseSyntax('options are LEN, IDX, MINMATCHLEN and WITHMATCHLEN')
+    else refuseSyntax('the options are LEN, IDX, MINMATCHLEN and WITHMATCHLEN')
   }
   if (given.has('LEN') && given.has('IDX'))
     refuseOptions('If you want both the length and indexes, please just use IDX.')
@@ -70,13 +70,13 @@ function stringOf(keyspace: Keyspace, key: Bytes): Bytes {
 }
 
 interface Part {
-  /** Where it begins in the first value and in the second. */
+  /** The start offsets in the first and in the second value. */
   readonly a: number
   readonly b: number
   readonly length: number
 }
 
-/** Row by row the length of the longest common subsequence of what was read so far; then the way back. */
+/** Fills the table of subsequence lengths row by row, and then traces the result back from its last cell. */
 function commonOf(a: Bytes, b: Bytes): { length: number; parts: readonly Part[]; text: Bytes } {
   const width = b.length + 1
   if ((a.length + 1) * width > cellsMax)
@@ -113,7 +113,7 @@ function commonOf(a: Bytes, b: Bytes): { length: number; parts: readonly Part[];
   return { length, parts, text }
 }
 
-/** Redis nests what the list says in texts. */
+/** Converts the flat list into the nested reply of Redis. */
 function redisValueOf(reply: Reply, args: readonly Bytes[]): RedisValue | null {
   if (reply.kind !== 'list') return null
   const { withLengths } = parse(args)

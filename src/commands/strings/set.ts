@@ -8,12 +8,11 @@ import { integerBytes, revisionOf } from '../shared/integer.ts'
 import { done, notDone, valueOrNil } from '../shared/replies.ts'
 
 /**
- * SET replaces whatever the key held, its type and (without KEEPTTL) its expiry. An entry carries the expiry as PXAT,
- * whichever way it was given.
+ * SET replaces the key's value, its type and, without KEEPTTL, its expiry. The entry always stores an expiry as PXAT.
  */
 export const set = write({
   name: 'SET',
-  summary: 'Sets a key; IFEQ only if it holds that value, IFREV only if its last change has that revision',
+  summary: "Sets a string; IFEQ requires the current value, IFREV the revision of the key's last change",
   usage:
     'key value [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] [NX | XX | IFEQ value | IFREV revision] [GET]',
   returns: { default: 'boolean', GET: 'value' },
@@ -55,12 +54,12 @@ type Condition = 'NX' | 'XX' | 'IFEQ' | 'IFREV'
 interface Expiry {
   readonly unit: TimeUnit
   readonly amount: bigint
-  /** Of the unit's name among the arguments; the amount is next. */
+  /** The index of the unit's name among the arguments. The amount follows it. */
   readonly position: number
 }
 
 interface Options {
-  /** null = the key will not expire. */
+  /** null means that the key does not expire. */
   expiry: Expiry | 'keep' | null
   condition: Condition | null
   ifEqual: Bytes | undefined
@@ -75,7 +74,7 @@ const none: Options = {
   ifRevision: undefined,
   get: false,
 }
-/** Parsed options of recent calls: the node that receives a call and the leader parse the same arguments. */
+/** Caches parsed options, because `check`, `prepare` and `run` often receive the same arguments. */
 const parsed = new WeakMap<readonly Bytes[], Options>()
 
 /** Throws SYNTAX, NOT_INTEGER, INVALID_EXPIRE. */
@@ -104,7 +103,7 @@ function parseOptions(args: readonly Bytes[]): Options {
       options.ifRevision = revisionOf(args[++i]!)
     } else if (unit !== undefined && options.expiry === null && i + 1 < args.length) {
       options.expiry = { unit, amount: parseExpiry('set', args[i + 1]!), position: i++ }
-    } else throw new RoundhouseError('SYNTAX', { detail: `${quote(args[i]!)} does not fit here` })
+    } else throw new RoundhouseError('SYNTAX', { detail: `unexpected argument ${quote(args[i]!)}` })
   }
   return options
 }

@@ -25,7 +25,7 @@ import { set } from './set.ts'
 
 export const get = read({
   name: 'GET',
-  summary: "The key's value",
+  summary: 'Returns the value of a key',
   usage: 'key',
   redis: { since: '1.0.0', group: 'string', flags: 'fast', reply: 'bulk' },
   run: (keyspace, [key]) => valueOrNil(keyspace.getString(key!)),
@@ -33,7 +33,7 @@ export const get = read({
 
 const getrev = read({
   name: 'GETREV',
-  summary: "The key's value and the revision of its last change",
+  summary: 'Returns the value of a key and the revision of its last change',
   usage: 'key',
   returns: 'versioned',
   since: 3,
@@ -46,7 +46,7 @@ const getrev = read({
 
 const getdel = write({
   name: 'GETDEL',
-  summary: "The key's value; the key is deleted",
+  summary: 'Returns the value of a key and deletes the key',
   usage: 'key',
   takes: true,
   redis: { since: '6.2.0', group: 'string', flags: 'fast', reply: 'bulk' },
@@ -61,7 +61,7 @@ const getdel = write({
 
 const mset = write({
   name: 'MSET',
-  summary: 'Sets keys; atomic among keys of one hash tag only',
+  summary: 'Sets several keys; atomic only if they share a hash tag',
   usage: 'key value [key value …]',
   rights: writeOnly,
   events: 'set',
@@ -76,7 +76,7 @@ const mset = write({
 
 const mget = read({
   name: 'MGET',
-  summary: 'The values of keys, in order; nothing for a key that is missing or no string',
+  summary: 'Returns the values of keys in order, with nil for a key that is missing or not a string',
   usage: 'key [key …]',
   returns: 'values',
   keys: 'all',
@@ -91,7 +91,7 @@ const mget = read({
 
 const append = write({
   name: 'APPEND',
-  summary: "Appends to the key's value; answers its new length in bytes",
+  summary: 'Appends to a string and returns its new length in bytes',
   usage: 'key value',
   rights: writeOnly,
   redis: { since: '2.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
@@ -111,7 +111,7 @@ const append = write({
 
 const strlen = read({
   name: 'STRLEN',
-  summary: "Length of the key's value in bytes; 0 without the key",
+  summary: 'Returns the length of a string in bytes, or 0 if the key is missing',
   usage: 'key',
   redis: { since: '2.2.0', group: 'string', flags: 'fast', reply: 'integer' },
   run: (keyspace, [key]) => count(keyspace.getString(key!)?.length ?? 0),
@@ -119,7 +119,7 @@ const strlen = read({
 
 export const incr = write({
   name: 'INCR',
-  summary: 'Adds one to an integer',
+  summary: 'Increments an integer by one',
   usage: 'key',
   events: 'incrby',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
@@ -128,7 +128,7 @@ export const incr = write({
 
 const incrby = write({
   name: 'INCRBY',
-  summary: 'Adds to an integer',
+  summary: 'Increments an integer by an amount',
   usage: 'key amount',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   check: args => void parseAmount(args[1]!),
@@ -137,7 +137,7 @@ const incrby = write({
 
 const decr = write({
   name: 'DECR',
-  summary: 'Subtracts one from an integer',
+  summary: 'Decrements an integer by one',
   usage: 'key',
   events: 'incrby',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
@@ -146,12 +146,12 @@ const decr = write({
 
 const decrby = write({
   name: 'DECRBY',
-  summary: 'Subtracts from an integer',
+  summary: 'Decrements an integer by an amount',
   usage: 'key amount',
   events: 'incrby',
   redis: { since: '1.0.0', group: 'string', flags: 'denyoom fast', reply: 'integer' },
   check(args) {
-    // Its negation is no 64-bit integer; Redis refuses it whatever it would be taken from.
+    // The negated amount does not fit in 64 bits, so Redis rejects it regardless of the stored value.
     if (parseAmount(args[1]!) === int64Min)
       throw new RoundhouseError('OVERFLOW', { what: `-(${int64Min})`, words: 'decrement would overflow' })
   },
@@ -160,7 +160,7 @@ const decrby = write({
 
 const setnx = write({
   name: 'SETNX',
-  summary: 'Sets a key only if it is missing: 1 if it was',
+  summary: 'Sets a key only if it does not exist; returns 1 if it was set',
   usage: 'key value',
   returns: 'boolean',
   rights: writeOnly,
@@ -180,7 +180,7 @@ const psetex = setWithExpiry('PSETEX', milliseconds, 'milliseconds')
 
 const getset = write({
   name: 'GETSET',
-  summary: 'Sets a key and answers the value that it had',
+  summary: 'Sets a key and returns its previous value',
   usage: 'key value',
   events: 'set',
   takes: true,
@@ -193,11 +193,11 @@ const getset = write({
   },
 })
 
-/** In an entry an expiry is PXAT, whichever way it was given. */
+/** The entry always stores an expiry as PXAT. */
 const getex = write({
   name: 'GETEX',
   isReplyLong: true,
-  summary: "The key's value; sets or removes its expiry",
+  summary: 'Returns the value of a key, and sets or removes its expiry',
   usage:
     'key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]',
   events: (args, isGone) => (isGone ? 'del' : args.length === 2 ? 'persist' : 'expire'),
@@ -231,12 +231,12 @@ function optionOf(args: readonly Bytes[]): string | null {
   if (args.length === 1) return null
   const option = toLatin1(args[1]!).toUpperCase()
   const isKnown = args.length === 2 ? option === 'PERSIST' : Object.hasOwn(expiryUnits, option)
-  return isKnown ? option : refuseSyntax('one expiry with its time, or PERSIST')
+  return isKnown ? option : refuseSyntax('expected one expiry option with its time, or PERSIST')
 }
 
 const getrange = read({
   name: 'GETRANGE',
-  summary: "Bytes start to end of the key's value, both included; -1 is the last",
+  summary: 'Returns the bytes of a string from start to end, inclusive; -1 is the last byte',
   usage: 'key start end',
   returns: 'data',
   redis: { since: '2.4.0', group: 'string', reply: 'bulk' },
@@ -250,7 +250,7 @@ const getrange = read({
     const [start, end] = [parseIndex(startText!), parseIndex(endText!)]
     const length = value.length
     const from = Math.max(0, start < 0 ? length + start : start)
-    // An end before the beginning is the first byte, as in Redis, but where both are counted from the end.
+    // As in Redis, an end before the string means its first byte, unless both offsets are negative and reversed.
     const to = start < 0 && end < 0 && start > end ? 0 : Math.max(0, end < 0 ? length + end : end) + 1
     return { kind: 'value', value: value.subarray(from, Math.max(from, to)) }
   },
@@ -259,13 +259,13 @@ const getrange = read({
 const substr: Command = {
   ...getrange,
   name: 'SUBSTR',
-  summary: 'The old name of GETRANGE',
+  summary: 'Returns part of a string; the old name of GETRANGE',
   redis: { ...getrange.redis!, since: '1.0.0' },
 }
 
 const setrange = write({
   name: 'SETRANGE',
-  summary: "Overwrites the key's value from an offset on, padded with zeros; answers its length",
+  summary: 'Overwrites part of a string, padding it with zeros if needed, and returns its length',
   usage: 'key offset value',
   rights: writeOnly,
   redis: { since: '2.2.0', group: 'string', flags: 'denyoom', reply: 'integer' },
@@ -290,7 +290,7 @@ const setrange = write({
 
 const incrbyfloat = write({
   name: 'INCRBYFLOAT',
-  summary: 'Adds to a decimal number, 0 if it is missing; answers the new one',
+  summary: 'Increments a decimal number, starting from 0 if the key is missing, and returns the result',
   usage: 'key increment',
   returns: 'float',
   redis: { since: '2.6.0', group: 'string', flags: 'denyoom fast', reply: 'bulk' },
@@ -305,7 +305,7 @@ const incrbyfloat = write({
 
 const msetnx = write({
   name: 'MSETNX',
-  summary: 'Sets keys of one slot if none of them exists: 1 if it did',
+  summary: 'Sets keys in one slot only if none of them exists; returns 1 if they were set',
   usage: 'key value [key value …]',
   returns: 'boolean',
   rights: writeOnly,

@@ -37,7 +37,7 @@ describe('help', () => {
     assert.equal(code, 0)
     assert.match(
       out,
-      /^Usage: roundhouse run SET key value \[EX seconds[\s\S]*Sets a key[\s\S]*A write; its first/,
+      /^Usage: roundhouse run SET key value \[EX seconds[\s\S]*Sets a string[\s\S]*A write; its first/,
     )
     assert.equal((await help('run', '--help', 'SET')).out, out)
     assert.equal((await help('run', 'set', '-h')).out, out)

@@ -28,13 +28,14 @@ describe('options of a command', () => {
   })
 
   it('are refused by name where they are not known, with those that are', () => {
-    const known = /^SET: options are ex, px, exAt, pxAt, keepTtl, nx, xx, ifEqual, ifRevision; not ttl$/
+    const known =
+      /^SET: unknown option ttl; the options are ex, px, exAt, pxAt, keepTtl, nx, xx, ifEqual, ifRevision$/
     assert.throws(() => words('set', 'k', 'v', { ttl: 10 }), { name: 'TypeError', message: known })
     for (const [name, args, message] of [
-      ['set', ['k', 'v', 10], /^SET: options are .*, in an object; not 10$/],
-      ['set', ['k', 'v', 'GET'], /not GET$/],
-      ['set', ['k', 'v', { nx: 1 }], /^SET: nx: true or false is accepted, not 1$/],
-      ['set', ['k', 'v', { ex: 'soon' }], /such as 90s or 7d, is accepted, not "soon"/],
+      ['set', ['k', 'v', 10], /^SET: expected an object, got 10; the options are /],
+      ['set', ['k', 'v', 'GET'], /unknown option GET;/],
+      ['set', ['k', 'v', { nx: 1 }], /^SET: nx: expected true or false, got 1$/],
+      ['set', ['k', 'v', { ex: 'soon' }], /such as 90s or 7d, got "soon"/],
       ['zadd', ['z', 1], /^ZADD: expected an object or a Map, got 1$/],
       ['hset', ['h', 'field'], /^HSET: expected an object or a Map, got "field"$/],
       ['hset', ['h', 'a', '1', 'b'], /^HSET: each field needs a value/],
@@ -52,11 +53,14 @@ describe('what connect is given', () => {
       ['127.0.0.1:80800', /"127\.0\.0\.1:80800" is not host:port/],
       ['127.0.0.1;8081', /is not host:port/],
       ['256.0.0.1:8081', /is not host:port/],
-      [{ host: 'a', prot: 8081 }, /^connect: options are addresses, host, port, .*; not prot$/],
-      [{ host: 'a', addresses: 'b' }, /one of them is accepted/],
+      [{ host: 'a', prot: 8081 }, /^connect: unknown option prot; the options are addresses, host, port, /],
+      [{ host: 'a', addresses: 'b' }, /specify either addresses/],
       [{ host: 'a', port: 'x' }, /is not host:port/],
-      [{ addresses: 'a', retry: { tries: 3 } }, /^connect: retry: options are attempts, .*; not tries$/],
-      [{ addresses: 'a', timeout: '6m' }, /^connect: timeout: an integer from 1 to 300000/],
+      [
+        { addresses: 'a', retry: { tries: 3 } },
+        /^connect: retry: unknown option tries; the options are attempts, /,
+      ],
+      [{ addresses: 'a', timeout: '6m' }, /^connect: timeout: expected an integer from 1 to 300000/],
     ] as const) {
       const beganMs = performance.now()
       await assert.rejects(connect(given as never), { name: 'TypeError', message })

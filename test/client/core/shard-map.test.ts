@@ -101,6 +101,9 @@ describe('addresses', () => {
         name: 'TypeError',
         message: /is not host:port, host or a port/,
       })
-    assert.throws(() => parseAddresses([]), { name: 'TypeError', message: /no address of a node is given/ })
+    assert.throws(() => parseAddresses([]), {
+      name: 'TypeError',
+      message: /at least one node address is required/,
+    })
   })
 })

@@ -275,8 +275,8 @@ describe('a watch of the client', () => {
 
   it('refuses what can’t be', async () => {
     assert.throws(() => client.watch({} as { key: string }), TypeError)
-    assert.throws(() => client.watch({ key: 'a', from: 'yesterday' }), /a watch's cursor/)
-    assert.throws(() => client.watch({ prefix: 'a', from: 12 }), /a watch's cursor/)
+    assert.throws(() => client.watch({ key: 'a', from: 'yesterday' }), /the cursor of a watch/)
+    assert.throws(() => client.watch({ prefix: 'a', from: 12 }), /the cursor of a watch/)
     await assert.rejects(client.watch({ key: 'a', from: { 99: 1 } }).ready(), (error: CallError) => {
       assert.ok(error instanceof CallError)
       return error.code === 'INVALID_ARGUMENT'

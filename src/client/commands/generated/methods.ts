@@ -39,303 +39,303 @@ const georadiusRoOptions = { count: any(), any: flag, asc: flag, desc: flag }
 const georadiusbymemberRoOptions = { count: any(), any: flag, asc: flag, desc: flag }
 
 export const generatedMethods = {
-  /** Answers PONG, or the message. */
+  /** Returns PONG, or the message. */
   ping: method('PING', 'text', (message?: Input) => [...optional(message)]),
-  /** Answers the message. */
+  /** Returns the message. */
   echo: method('ECHO', 'text', (message: Input) => [message]),
-  /** Number of keys. */
+  /** Returns the number of keys. */
   dbsize: method('DBSIZE', 'integer', () => []),
-  /** A random key; nothing if there are no keys. */
+  /** Returns a random key, or nil if there are no keys. */
   randomkey: method('RANDOMKEY', 'value', () => []),
-  /** The revision of a key: higher after each change, 0 without the key. */
+  /** Returns the revision of the last change to a key, or 0 if the key is missing. */
   keyRevision: method('KEY.REVISION', 'integer', (key: Input) => [key]),
-  /** Deletes all keys; streams and consumer groups stay. */
+  /** Deletes all keys, but not streams or consumer groups. */
   flushall: method('FLUSHALL', 'done', (...options: [options?: types.FlushallOptions]) => [...wordsOf(options, flushallOptions, 'FLUSHALL')]),
-  /** Deletes all keys; streams and consumer groups stay. */
+  /** Deletes all keys, but not streams or consumer groups. */
   flushdb: method('FLUSHDB', 'done', (...options: [options?: types.FlushdbOptions]) => [...wordsOf(options, flushdbOptions, 'FLUSHDB')]),
-  /** Deletes keys of any type; answers how many there were. */
+  /** Deletes keys of any type and returns how many existed. */
   del: method('DEL', 'integer', (...keys: Input[]) => [...keys]),
-  /** Deletes a key if it holds that value, or if its last change has that revision. */
+  /** Deletes a key; IFEQ requires the current value, IFREV the revision of the key's last change. */
   delex: method('DELEX', 'boolean', (key: Input, ...options: [options?: types.DelexOptions]) => [key, ...wordsOf(options, delexOptions, 'DELEX')]),
-  /** How many of the keys exist; a key named twice counts twice. */
+  /** Returns how many of the keys exist; a key named twice counts twice. */
   exists: method('EXISTS', 'integer', (...keys: Input[]) => [...keys]),
-  /** What a key holds: string, hash, list, set, zset or none. */
+  /** Returns the type of a key: string, hash, list, set, zset or none. */
   type: method('TYPE', 'text', (key: Input) => [key]),
-  /** Lets a key expire in so many seconds. */
+  /** Sets the time to live of a key in seconds. */
   expire: method('EXPIRE', 'boolean', (key: Input, seconds: Duration, ...options: [options?: types.ExpireOptions]) => [key, converted(amount(1_000), seconds), ...wordsOf(options, expireOptions, 'EXPIRE')]),
-  /** Lets a key expire in so many milliseconds. */
+  /** Sets the time to live of a key in milliseconds. */
   pexpire: method('PEXPIRE', 'boolean', (key: Input, milliseconds: Duration, ...options: [options?: types.PexpireOptions]) => [key, converted(amount(1), milliseconds), ...wordsOf(options, pexpireOptions, 'PEXPIRE')]),
-  /** Lets a key expire at a time in seconds since 1970. */
+  /** Sets the expiry of a key as Unix time in seconds. */
   expireat: method('EXPIREAT', 'boolean', (key: Input, unixTimeSeconds: number | Date, ...options: [options?: types.ExpireatOptions]) => [key, converted(moment(1_000), unixTimeSeconds), ...wordsOf(options, expireatOptions, 'EXPIREAT')]),
-  /** Lets a key expire at a time in milliseconds since 1970. */
+  /** Sets the expiry of a key as Unix time in milliseconds. */
   pexpireat: method('PEXPIREAT', 'boolean', (key: Input, unixTimeMilliseconds: number | Date, ...options: [options?: types.PexpireatOptions]) => [key, converted(moment(1), unixTimeMilliseconds), ...wordsOf(options, pexpireatOptions, 'PEXPIREAT')]),
-  /** Seconds until the key expires, rounded; -1 if never, -2 without the key. */
+  /** Returns the time to live in seconds, rounded; -1 if the key has no expiry, -2 if it is missing. */
   ttl: method('TTL', 'integer', (key: Input) => [key]),
-  /** Milliseconds until the key expires; -1 if never, -2 without the key. */
+  /** Returns the time to live in milliseconds; -1 if the key has no expiry, -2 if it is missing. */
   pttl: method('PTTL', 'integer', (key: Input) => [key]),
-  /** Removes a key's expiry; 1 if it had one. */
+  /** Removes the expiry of a key; returns 1 if it had one. */
   persist: method('PERSIST', 'boolean', (key: Input) => [key]),
-  /** Renames a key within its slot; overwrites a key that has the new name. */
+  /** Renames a key within its slot, overwriting a key that has the new name. */
   rename: method('RENAME', 'done', (key: Input, newkey: Input) => [key, newkey]),
-  /** Copies a value and its expiry to another key of the same slot: 1 if it did. */
+  /** Copies a value and its expiry to another key in the same slot; returns 1 if it was copied. */
   copy: method('COPY', 'boolean', (source: Input, destination: Input, ...options: [options?: types.CopyOptions]) => [source, destination, ...wordsOf(options, copyOptions, 'COPY')]),
-  /** Deletes keys of any type; answers how many there were. */
+  /** Deletes keys of any type and returns how many existed. */
   unlink: method('UNLINK', 'integer', (...keys: Input[]) => [...keys]),
-  /** How many of the keys exist; a key named twice counts twice. */
+  /** Returns how many of the keys exist; a key named twice counts twice. */
   touch: method('TOUCH', 'integer', (...keys: Input[]) => [...keys]),
-  /** Renames a key within its slot if the new name is free: 1 if it was. */
+  /** Renames a key within its slot only if the new name is free; returns 1 if it was renamed. */
   renamenx: method('RENAMENX', 'boolean', (key: Input, newkey: Input) => [key, newkey]),
-  /** When the key expires, in seconds since 1970; -1 if never, -2 without the key. */
+  /** Returns the expiry as Unix time in seconds; -1 if the key has none, -2 if it is missing. */
   expiretime: method('EXPIRETIME', 'integer', (key: Input) => [key]),
-  /** When the key expires, in milliseconds since 1970; -1 if never, -2 without the key. */
+  /** Returns the expiry as Unix time in milliseconds; -1 if the key has none, -2 if it is missing. */
   pexpiretime: method('PEXPIRETIME', 'integer', (key: Input) => [key]),
-  /** About how many bytes a key and what it holds take. */
+  /** Returns the approximate size of a key and its value in bytes. */
   memoryUsage: method('MEMORY', 'maybeInteger', (key: Input, ...options: [options?: types.MemoryUsageOptions]) => ['USAGE', key, ...wordsOf(options, memoryUsageOptions, 'MEMORY')]),
-  /** All keys that match a pattern; use SCAN where there are many. */
+  /** Returns all keys that match a pattern; use SCAN if there are many. */
   keys: method('KEYS', 'list', (pattern: Input) => [pattern]),
-  /** Elements of a list, set or sorted set in order; STORE makes a list of them. */
+  /** Sorts the elements of a list, set or sorted set; STORE saves the result as a list. */
   sort: method('SORT', 'values', (key: Input, ...options: [options?: types.SortOptions]) => [key, ...wordsOf(options, sortOptions, 'SORT')]),
   /** `sort` with STORE. */
   sortStore: method('SORT', 'integer', (key: Input, destination: Input, ...options: [options?: types.SortOptions]) => [key, ...wordsOf(options, sortOptions, 'SORT'), 'STORE', destination]),
-  /** Elements of a list, set or sorted set in order. */
+  /** Returns the sorted elements of a list, set or sorted set. */
   sortRo: method('SORT_RO', 'values', (key: Input, ...options: [options?: types.SortRoOptions]) => [key, ...wordsOf(options, sortRoOptions, 'SORT_RO')]),
-  /** Sets a key; IFEQ only if it holds that value, IFREV only if its last change has that revision. */
+  /** Sets a string; IFEQ requires the current value, IFREV the revision of the key's last change. */
   set: method('SET', 'boolean', (key: Input, value: Input, ...options: [options?: types.SetOptions]) => [key, value, ...wordsOf(options, setOptions, 'SET')]),
   /** `set` with GET. */
   setGet: method('SET', 'value', (key: Input, value: Input, ...options: [options?: types.SetOptions]) => [key, value, ...wordsOf(options, setOptions, 'SET'), 'GET']),
-  /** The key's value. */
+  /** Returns the value of a key. */
   get: method('GET', 'value', (key: Input) => [key]),
-  /** The key's value and the revision of its last change. */
+  /** Returns the value of a key and the revision of its last change. */
   getrev: method('GETREV', 'versioned', (key: Input) => [key]),
-  /** The key's value; the key is deleted. */
+  /** Returns the value of a key and deletes the key. */
   getdel: method('GETDEL', 'value', (key: Input) => [key]),
-  /** Sets keys; atomic among keys of one hash tag only. */
+  /** Sets several keys; atomic only if they share a hash tag. */
   mset: method('MSET', 'done', (values: Fields) => [...pairs('MSET', values)]),
-  /** The values of keys, in order; nothing for a key that is missing or no string. */
+  /** Returns the values of keys in order, with nil for a key that is missing or not a string. */
   mget: method('MGET', 'values', (...keys: Input[]) => [...keys]),
-  /** Appends to the key's value; answers its new length in bytes. */
+  /** Appends to a string and returns its new length in bytes. */
   append: method('APPEND', 'integer', (key: Input, value: Input) => [key, value]),
-  /** Length of the key's value in bytes; 0 without the key. */
+  /** Returns the length of a string in bytes, or 0 if the key is missing. */
   strlen: method('STRLEN', 'integer', (key: Input) => [key]),
-  /** Adds one to an integer. */
+  /** Increments an integer by one. */
   incr: method('INCR', 'integer', (key: Input) => [key]),
-  /** Adds to an integer. */
+  /** Increments an integer by an amount. */
   incrby: method('INCRBY', 'integer', (key: Input, amount: number | bigint) => [key, amount]),
-  /** Subtracts one from an integer. */
+  /** Decrements an integer by one. */
   decr: method('DECR', 'integer', (key: Input) => [key]),
-  /** Subtracts from an integer. */
+  /** Decrements an integer by an amount. */
   decrby: method('DECRBY', 'integer', (key: Input, amount: number | bigint) => [key, amount]),
-  /** Sets a key only if it is missing: 1 if it was. */
+  /** Sets a key only if it does not exist; returns 1 if it was set. */
   setnx: method('SETNX', 'boolean', (key: Input, value: Input) => [key, value]),
-  /** Sets a key that expires in so many seconds. */
+  /** Sets a key with a time to live in seconds. */
   setex: method('SETEX', 'done', (key: Input, seconds: Duration, value: Input) => [key, converted(amount(1_000), seconds), value]),
-  /** Sets a key that expires in so many milliseconds. */
+  /** Sets a key with a time to live in milliseconds. */
   psetex: method('PSETEX', 'done', (key: Input, milliseconds: Duration, value: Input) => [key, converted(amount(1), milliseconds), value]),
-  /** Sets a key and answers the value that it had. */
+  /** Sets a key and returns its previous value. */
   getset: method('GETSET', 'value', (key: Input, value: Input) => [key, value]),
-  /** The key's value; sets or removes its expiry. */
+  /** Returns the value of a key, and sets or removes its expiry. */
   getex: method('GETEX', 'value', (key: Input, ...options: [options?: types.GetexOptions]) => [key, ...wordsOf(options, getexOptions, 'GETEX')]),
-  /** Bytes start to end of the key's value, both included; -1 is the last. */
+  /** Returns the bytes of a string from start to end, inclusive; -1 is the last byte. */
   getrange: method('GETRANGE', 'data', (key: Input, start: number, end: number) => [key, start, end]),
-  /** The old name of GETRANGE. */
+  /** Returns part of a string; the old name of GETRANGE. */
   substr: method('SUBSTR', 'data', (key: Input, start: number, end: number) => [key, start, end]),
-  /** Overwrites the key's value from an offset on, padded with zeros; answers its length. */
+  /** Overwrites part of a string, padding it with zeros if needed, and returns its length. */
   setrange: method('SETRANGE', 'integer', (key: Input, offset: number, value: Input) => [key, offset, value]),
-  /** Adds to a decimal number, 0 if it is missing; answers the new one. */
+  /** Increments a decimal number, starting from 0 if the key is missing, and returns the result. */
   incrbyfloat: method('INCRBYFLOAT', 'float', (key: Input, increment: number | string) => [key, increment]),
-  /** Sets keys of one slot if none of them exists: 1 if it did. */
+  /** Sets keys in one slot only if none of them exists; returns 1 if they were set. */
   msetnx: method('MSETNX', 'boolean', (values: Fields) => [...pairs('MSETNX', values)]),
-  /** The longest common subsequence of two values; LEN its length, IDX where its parts are. */
+  /** Returns the longest common subsequence of two strings; LEN returns its length, IDX its positions. */
   lcs: method('LCS', 'data', (key1: Input, key2: Input, ...options: [options?: types.LcsOptions]) => [key1, key2, ...wordsOf(options, lcsOptions, 'LCS')]),
   /** `lcs` with LEN. */
   lcsLen: method('LCS', 'integer', (key1: Input, key2: Input, ...options: [options?: types.LcsOptions]) => [key1, key2, ...wordsOf(options, lcsOptions, 'LCS'), 'LEN']),
   /** `lcs` with IDX WITHMATCHLEN. */
   lcsIdx: method('LCS', 'matches', (key1: Input, key2: Input, ...options: [options?: types.LcsOptions]) => [key1, key2, ...wordsOf(options, lcsOptions, 'LCS'), 'IDX', 'WITHMATCHLEN']),
-  /** Sets a field of a hash only if it is missing: 1 if it was. */
+  /** Sets a field only if it does not exist; returns 1 if it was set. */
   hsetnx: method('HSETNX', 'boolean', (key: Input, field: Input, value: Input) => [key, field, value]),
-  /** The values of fields of a hash, in order; nothing for a field that is missing. */
+  /** Returns the values of fields in order, with nil for a missing field. */
   hmget: method('HMGET', 'values', (key: Input, ...fields: Input[]) => [key, ...fields]),
-  /** All fields of a hash and their values, in the order of the fields. */
+  /** Returns all fields of a hash with their values, ordered by field. */
   hgetall: method('HGETALL', 'record', (key: Input) => [key]),
-  /** All fields of a hash, in order. */
+  /** Returns all fields of a hash in order. */
   hkeys: method('HKEYS', 'list', (key: Input) => [key]),
-  /** All values of a hash, in the order of its fields. */
+  /** Returns all values of a hash, ordered by field. */
   hvals: method('HVALS', 'list', (key: Input) => [key]),
-  /** Number of fields of a hash. */
+  /** Returns the number of fields in a hash. */
   hlen: method('HLEN', 'integer', (key: Input) => [key]),
-  /** Whether a hash has a field: 1 or 0. */
+  /** Returns 1 if a hash has the field, otherwise 0. */
   hexists: method('HEXISTS', 'boolean', (key: Input, field: Input) => [key, field]),
-  /** Adds to an integer in a field of a hash. */
+  /** Increments the integer in a field. */
   hincrby: method('HINCRBY', 'integer', (key: Input, field: Input, amount: number | bigint) => [key, field, amount]),
   /** Sets fields of a hash; the old form of HSET. */
   hmset: method('HMSET', 'done', (key: Input, values: Fields) => [key, ...pairs('HMSET', values)]),
-  /** Length of a field's value in bytes; 0 without the field. */
+  /** Returns the length of a field's value in bytes, or 0 if the field is missing. */
   hstrlen: method('HSTRLEN', 'integer', (key: Input, field: Input) => [key, field]),
-  /** Adds to a decimal number in a field of a hash; answers the new one. */
+  /** Increments the decimal number in a field and returns the result. */
   hincrbyfloat: method('HINCRBYFLOAT', 'float', (key: Input, field: Input, increment: number | string) => [key, field, increment]),
-  /** A random field of a hash, or count of them; they may repeat if count is negative. */
+  /** Returns one random field, or count fields; a negative count allows repeats. */
   hrandfield: withCount(method('HRANDFIELD', 'value', (key: Input) => [key]), method('HRANDFIELD', 'list', (key: Input, count: number) => [key, count])),
   /** `hrandfield` with WITHVALUES. */
   hrandfieldWithValues: method('HRANDFIELD', 'entries', (key: Input, count: number) => [key, count, 'WITHVALUES']),
-  /** Adds elements at the head of a list, one after another; answers its new length. */
+  /** Adds elements to the head of a list one by one, and returns its new length. */
   lpush: method('LPUSH', 'integer', (key: Input, ...elements: Input[]) => [key, ...elements]),
-  /** Adds elements at the tail of a list, one after another; answers its new length. */
+  /** Adds elements to the tail of a list one by one, and returns its new length. */
   rpush: method('RPUSH', 'integer', (key: Input, ...elements: Input[]) => [key, ...elements]),
-  /** Removes and answers the element at the head of a list, or count of them. */
+  /** Removes and returns one element, or count elements, from the head of a list. */
   lpop: withCount(method('LPOP', 'value', (key: Input) => [key]), method('LPOP', 'maybeList', (key: Input, count: number) => [key, count])),
-  /** Removes and answers the element at the tail of a list, or count of them. */
+  /** Removes and returns one element, or count elements, from the tail of a list. */
   rpop: withCount(method('RPOP', 'value', (key: Input) => [key]), method('RPOP', 'maybeList', (key: Input, count: number) => [key, count])),
-  /** Number of elements of a list. */
+  /** Returns the length of a list. */
   llen: method('LLEN', 'integer', (key: Input) => [key]),
-  /** Elements start to stop of a list, both included; -1 is the last. */
+  /** Returns the elements from start to stop, inclusive; -1 is the last element. */
   lrange: method('LRANGE', 'list', (key: Input, start: number, stop: number) => [key, start, stop]),
-  /** An element of a list; 0 is the first, -1 the last. */
+  /** Returns the element at an index; 0 is the first and -1 the last. */
   lindex: method('LINDEX', 'value', (key: Input, index: number) => [key, index]),
-  /** Trims a list to elements start to stop, both included. */
+  /** Trims a list to the elements from start to stop, inclusive. */
   ltrim: method('LTRIM', 'done', (key: Input, start: number, stop: number) => [key, start, stop]),
-  /** Removes elements equal to one: the first count, the last if count is negative, all if it is 0. */
+  /** Removes the first count occurrences of an element, the last ones if count is negative, or all if it is 0. */
   lrem: method('LREM', 'integer', (key: Input, count: number, element: Input) => [key, count, element]),
-  /** Adds elements at the head of a list that exists; answers its length. */
+  /** Adds elements to the head of a list only if it exists, and returns its length. */
   lpushx: method('LPUSHX', 'integer', (key: Input, ...elements: Input[]) => [key, ...elements]),
-  /** Adds elements at the tail of a list that exists; answers its length. */
+  /** Adds elements to the tail of a list only if it exists, and returns its length. */
   rpushx: method('RPUSHX', 'integer', (key: Input, ...elements: Input[]) => [key, ...elements]),
-  /** Inserts an element before or after the first that equals pivot; answers the new length, -1 without a pivot. */
+  /** Inserts an element before or after the first occurrence of pivot; returns the new length, or -1 if pivot is not found. */
   linsert: method('LINSERT', 'integer', (key: Input, where: 'BEFORE' | 'AFTER', pivot: Input, element: Input) => [key, where, pivot, element]),
-  /** The index of an element of a list; with COUNT of so many, 0 for all. */
+  /** Returns the index of an element; COUNT returns that many indexes, or all if it is 0. */
   lpos: method('LPOS', 'maybeInteger', (key: Input, element: Input, ...options: [options?: types.LposOptions]) => [key, element, ...wordsOf(options, lposOptions, 'LPOS')]),
   /** `lpos` with COUNT. */
   lposCount: method('LPOS', 'integers', (key: Input, element: Input, count: number, ...options: [options?: types.LposOptions]) => [key, element, ...wordsOf(options, lposOptions, 'LPOS'), 'COUNT', count]),
-  /** Moves an element from an end of a list to an end of another in the same slot. */
+  /** Moves an element from one end of a list to one end of another list in the same slot. */
   lmove: method('LMOVE', 'value', (source: Input, destination: Input, from: 'LEFT' | 'RIGHT', to: 'LEFT' | 'RIGHT') => [source, destination, from, to]),
-  /** Moves the last element of a list to the head of another in the same slot. */
+  /** Moves the last element of a list to the head of another list in the same slot. */
   rpoplpush: method('RPOPLPUSH', 'value', (source: Input, destination: Input) => [source, destination]),
-  /** Removes and answers elements at an end of the first list that is not empty. */
+  /** Removes and returns elements from one end of the first list that is not empty. */
   lmpop: method('LMPOP', 'popped', (keys: readonly Input[], side: 'LEFT' | 'RIGHT', ...options: [options?: types.LmpopOptions]) => [...counted('LMPOP', keys), side, ...wordsOf(options, lmpopOptions, 'LMPOP')]),
-  /** Adds members to a set; answers how many were not there before. */
+  /** Adds members to a set and returns how many are new. */
   sadd: method('SADD', 'integer', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** Removes members of a set; answers how many were there. */
+  /** Removes members from a set and returns how many existed. */
   srem: method('SREM', 'integer', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** All members of a set, in order. */
+  /** Returns all members of a set in order. */
   smembers: method('SMEMBERS', 'list', (key: Input) => [key]),
-  /** Whether a set has a member: 1 or 0. */
+  /** Returns 1 if a set has the member, otherwise 0. */
   sismember: method('SISMEMBER', 'boolean', (key: Input, member: Input) => [key, member]),
-  /** Number of members of a set. */
+  /** Returns the number of members in a set. */
   scard: method('SCARD', 'integer', (key: Input) => [key]),
-  /** Whether a set has each of the members: 1 or 0, in order. */
+  /** Returns 1 or 0 for each member, depending on whether the set has it. */
   smismember: method('SMISMEMBER', 'booleans', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** Moves a member to another set in the same slot: 1 if it was there. */
+  /** Moves a member to another set in the same slot; returns 1 if it existed. */
   smove: method('SMOVE', 'boolean', (source: Input, destination: Input, member: Input) => [source, destination, member]),
-  /** Removes a random member of a set, or count of them, and answers them. */
+  /** Removes and returns one random member, or count members. */
   spop: withCount(method('SPOP', 'value', (key: Input) => [key]), method('SPOP', 'list', (key: Input, count: number) => [key, count])),
-  /** A random member of a set, or count of them; they may repeat if count is negative. */
+  /** Returns one random member, or count members; a negative count allows repeats. */
   srandmember: withCount(method('SRANDMEMBER', 'value', (key: Input) => [key]), method('SRANDMEMBER', 'list', (key: Input, count: number) => [key, count])),
-  /** Members that all of the sets have. */
+  /** Returns the intersection of sets. */
   sinter: method('SINTER', 'list', (...keys: Input[]) => [...keys]),
-  /** Members that any of the sets has. */
+  /** Returns the union of sets. */
   sunion: method('SUNION', 'list', (...keys: Input[]) => [...keys]),
-  /** Members that the first set has and no other. */
+  /** Returns the difference between the first set and the others. */
   sdiff: method('SDIFF', 'list', (...keys: Input[]) => [...keys]),
-  /** Makes a set of members that all of the sets have; answers how many. */
+  /** Stores the intersection of sets and returns its size. */
   sinterstore: method('SINTERSTORE', 'integer', (destination: Input, ...keys: Input[]) => [destination, ...keys]),
-  /** Makes a set of members that any of the sets has; answers how many. */
+  /** Stores the union of sets and returns its size. */
   sunionstore: method('SUNIONSTORE', 'integer', (destination: Input, ...keys: Input[]) => [destination, ...keys]),
-  /** Makes a set of members that the first set has and no other; answers how many. */
+  /** Stores the difference between the first set and the others and returns its size. */
   sdiffstore: method('SDIFFSTORE', 'integer', (destination: Input, ...keys: Input[]) => [destination, ...keys]),
-  /** How many members all of the sets have; counts no further than LIMIT. */
+  /** Returns the size of the intersection of sets, counting up to LIMIT. */
   sintercard: method('SINTERCARD', 'integer', (keys: readonly Input[], ...options: [options?: types.SintercardOptions]) => [...counted('SINTERCARD', keys), ...wordsOf(options, sintercardOptions, 'SINTERCARD')]),
-  /** Removes members of a sorted set; answers how many were there. */
+  /** Removes members from a sorted set and returns how many existed. */
   zrem: method('ZREM', 'integer', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** The score of a member of a sorted set. */
+  /** Returns the score of a member. */
   zscore: method('ZSCORE', 'maybeFloat', (key: Input, member: Input) => [key, member]),
-  /** Number of members of a sorted set. */
+  /** Returns the number of members in a sorted set. */
   zcard: method('ZCARD', 'integer', (key: Input) => [key]),
-  /** Adds to a member's score, 0 if it is missing; answers the new one. */
+  /** Increments the score of a member, starting from 0 if it is missing, and returns the result. */
   zincrby: method('ZINCRBY', 'maybeFloat', (key: Input, increment: number | string, member: Input) => [key, increment, member]),
-  /** Rank of a member of a sorted set, from 0 for the lowest score. */
+  /** Returns the rank of a member, where 0 is the lowest score. */
   zrank: method('ZRANK', 'maybeInteger', (key: Input, member: Input) => [key, member]),
-  /** The scores of members of a sorted set, in order; nothing for one that is missing. */
+  /** Returns the scores of members in order, with nil for a missing member. */
   zmscore: method('ZMSCORE', 'maybeFloats', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** Rank of a member of a sorted set, from 0 for the highest score. */
+  /** Returns the rank of a member, where 0 is the highest score. */
   zrevrank: method('ZREVRANK', 'maybeInteger', (key: Input, member: Input) => [key, member]),
-  /** How many members of a sorted set have scores from min to max. */
+  /** Returns the number of members with a score from min to max. */
   zcount: method('ZCOUNT', 'integer', (key: Input, min: Input, max: Input) => [key, min, max]),
-  /** How many members of a sorted set of one score stand from min to max by name. */
+  /** Returns the number of members with a name from min to max, if all scores are equal. */
   zlexcount: method('ZLEXCOUNT', 'integer', (key: Input, min: Input, max: Input) => [key, min, max]),
-  /** Members of a sorted set by rank, the highest first. */
+  /** Returns the members in a range of ranks, highest score first. */
   zrevrange: method('ZREVRANGE', 'list', (key: Input, start: number, stop: number) => [key, start, stop]),
   /** `zrevrange` with WITHSCORES. */
   zrevrangeWithScores: method('ZREVRANGE', 'scored', (key: Input, start: number, stop: number) => [key, start, stop, 'WITHSCORES']),
-  /** Members of a sorted set with scores from min to max. */
+  /** Returns the members with a score from min to max. */
   zrangebyscore: method('ZRANGEBYSCORE', 'list', (key: Input, min: Input, max: Input, ...options: [options?: types.ZrangebyscoreOptions]) => [key, min, max, ...wordsOf(options, zrangebyscoreOptions, 'ZRANGEBYSCORE')]),
   /** `zrangebyscore` with WITHSCORES. */
   zrangebyscoreWithScores: method('ZRANGEBYSCORE', 'scored', (key: Input, min: Input, max: Input, ...options: [options?: types.ZrangebyscoreOptions]) => [key, min, max, ...wordsOf(options, zrangebyscoreOptions, 'ZRANGEBYSCORE'), 'WITHSCORES']),
-  /** Members of a sorted set with scores from max down to min. */
+  /** Returns the members with a score from max down to min. */
   zrevrangebyscore: method('ZREVRANGEBYSCORE', 'list', (key: Input, max: Input, min: Input, ...options: [options?: types.ZrevrangebyscoreOptions]) => [key, max, min, ...wordsOf(options, zrevrangebyscoreOptions, 'ZREVRANGEBYSCORE')]),
   /** `zrevrangebyscore` with WITHSCORES. */
   zrevrangebyscoreWithScores: method('ZREVRANGEBYSCORE', 'scored', (key: Input, max: Input, min: Input, ...options: [options?: types.ZrevrangebyscoreOptions]) => [key, max, min, ...wordsOf(options, zrevrangebyscoreOptions, 'ZREVRANGEBYSCORE'), 'WITHSCORES']),
-  /** Members of a sorted set of one score, from min to max by name. */
+  /** Returns the members with a name from min to max, if all scores are equal. */
   zrangebylex: method('ZRANGEBYLEX', 'list', (key: Input, min: Input, max: Input, ...options: [options?: types.ZrangebylexOptions]) => [key, min, max, ...wordsOf(options, zrangebylexOptions, 'ZRANGEBYLEX')]),
-  /** Members of a sorted set of one score, from max down to min by name. */
+  /** Returns the members with a name from max down to min, if all scores are equal. */
   zrevrangebylex: method('ZREVRANGEBYLEX', 'list', (key: Input, max: Input, min: Input, ...options: [options?: types.ZrevrangebylexOptions]) => [key, max, min, ...wordsOf(options, zrevrangebylexOptions, 'ZREVRANGEBYLEX')]),
-  /** Removes and answers the member with the lowest score, or count of them, with scores. */
+  /** Removes the member with the lowest score, or count members, and returns them with their scores. */
   zpopmin: withCount(method('ZPOPMIN', 'maybeScored', (key: Input) => [key]), method('ZPOPMIN', 'scored', (key: Input, count: number) => [key, count])),
-  /** Removes and answers the member with the highest score, or count of them, with scores. */
+  /** Removes the member with the highest score, or count members, and returns them with their scores. */
   zpopmax: withCount(method('ZPOPMAX', 'maybeScored', (key: Input) => [key]), method('ZPOPMAX', 'scored', (key: Input, count: number) => [key, count])),
-  /** Removes and answers members with the lowest or highest scores of the first sorted set that is not empty. */
+  /** Removes and returns the members with the lowest or highest scores from the first sorted set that is not empty. */
   zmpop: method('ZMPOP', 'poppedScored', (keys: readonly Input[], side: 'MIN' | 'MAX', ...options: [options?: types.ZmpopOptions]) => [...counted('ZMPOP', keys), side, ...wordsOf(options, zmpopOptions, 'ZMPOP')]),
-  /** A random member of a sorted set, or count of them; they may repeat if count is negative. */
+  /** Returns one random member, or count members; a negative count allows repeats. */
   zrandmember: withCount(method('ZRANDMEMBER', 'value', (key: Input) => [key]), method('ZRANDMEMBER', 'list', (key: Input, count: number) => [key, count])),
   /** `zrandmember` with WITHSCORES. */
   zrandmemberWithScores: method('ZRANDMEMBER', 'scored', (key: Input, count: number) => [key, count, 'WITHSCORES']),
-  /** Removes members of a sorted set by rank, both ends included; answers how many. */
+  /** Removes the members with a rank from start to stop, inclusive, and returns their number. */
   zremrangebyrank: method('ZREMRANGEBYRANK', 'integer', (key: Input, start: number, stop: number) => [key, start, stop]),
-  /** Removes members of a sorted set with scores from min to max; answers how many. */
+  /** Removes the members with a score from min to max and returns their number. */
   zremrangebyscore: method('ZREMRANGEBYSCORE', 'integer', (key: Input, min: Input, max: Input) => [key, min, max]),
-  /** Removes members of a sorted set of one score from min to max by name; answers how many. */
+  /** Removes the members with a name from min to max, if all scores are equal, and returns their number. */
   zremrangebylex: method('ZREMRANGEBYLEX', 'integer', (key: Input, min: Input, max: Input) => [key, min, max]),
-  /** Members that any of the sorted sets has, scores summed. */
+  /** Returns the union of sorted sets; by default scores are summed. */
   zunion: method('ZUNION', 'list', (keys: readonly Input[], ...options: [options?: types.ZunionOptions]) => [...counted('ZUNION', keys), ...wordsOf(options, zunionOptions, 'ZUNION')]),
   /** `zunion` with WITHSCORES. */
   zunionWithScores: method('ZUNION', 'scored', (keys: readonly Input[], ...options: [options?: types.ZunionOptions]) => [...counted('ZUNION', keys), ...wordsOf(options, zunionOptions, 'ZUNION'), 'WITHSCORES']),
-  /** Members that all of the sorted sets have, scores summed. */
+  /** Returns the intersection of sorted sets; by default scores are summed. */
   zinter: method('ZINTER', 'list', (keys: readonly Input[], ...options: [options?: types.ZinterOptions]) => [...counted('ZINTER', keys), ...wordsOf(options, zinterOptions, 'ZINTER')]),
   /** `zinter` with WITHSCORES. */
   zinterWithScores: method('ZINTER', 'scored', (keys: readonly Input[], ...options: [options?: types.ZinterOptions]) => [...counted('ZINTER', keys), ...wordsOf(options, zinterOptions, 'ZINTER'), 'WITHSCORES']),
-  /** Members that the first sorted set has and no other. */
+  /** Returns the members of the first sorted set that are in none of the others. */
   zdiff: method('ZDIFF', 'list', (keys: readonly Input[]) => [...counted('ZDIFF', keys)]),
   /** `zdiff` with WITHSCORES. */
   zdiffWithScores: method('ZDIFF', 'scored', (keys: readonly Input[]) => [...counted('ZDIFF', keys), 'WITHSCORES']),
-  /** Makes a sorted set of the members of several, scores summed; answers how many. */
+  /** Stores the union of sorted sets and returns its size. */
   zunionstore: method('ZUNIONSTORE', 'integer', (destination: Input, keys: readonly Input[], ...options: [options?: types.ZunionstoreOptions]) => [destination, ...counted('ZUNIONSTORE', keys), ...wordsOf(options, zunionstoreOptions, 'ZUNIONSTORE')]),
-  /** Makes a sorted set of the members that several have in common; answers how many. */
+  /** Stores the intersection of sorted sets and returns its size. */
   zinterstore: method('ZINTERSTORE', 'integer', (destination: Input, keys: readonly Input[], ...options: [options?: types.ZinterstoreOptions]) => [destination, ...counted('ZINTERSTORE', keys), ...wordsOf(options, zinterstoreOptions, 'ZINTERSTORE')]),
-  /** Makes a sorted set of what the first has and no other; answers how many members. */
+  /** Stores the difference between the first sorted set and the others, and returns its size. */
   zdiffstore: method('ZDIFFSTORE', 'integer', (destination: Input, keys: readonly Input[]) => [destination, ...counted('ZDIFFSTORE', keys)]),
-  /** How many members all of the sorted sets have; counts no further than LIMIT. */
+  /** Returns the size of the intersection of sorted sets, counting up to LIMIT. */
   zintercard: method('ZINTERCARD', 'integer', (keys: readonly Input[], ...options: [options?: types.ZintercardOptions]) => [...counted('ZINTERCARD', keys), ...wordsOf(options, zintercardOptions, 'ZINTERCARD')]),
-  /** Sets a bit of the key's value, padded with zeros; answers the old bit. */
+  /** Sets a bit, padding the string with zeros if needed, and returns the previous bit. */
   setbit: method('SETBIT', 'integer', (key: Input, offset: number, bit: 0 | 1) => [key, offset, bit]),
-  /** A bit of the key's value; 0 past its end. */
+  /** Returns a bit of a string, or 0 past its end. */
   getbit: method('GETBIT', 'integer', (key: Input, offset: number) => [key, offset]),
-  /** How many bits of the key's value are 1. */
+  /** Returns the number of 1 bits in a string. */
   bitcount: method('BITCOUNT', 'integer', (key: Input, start?: number, end?: number, unit?: 'BYTE' | 'BIT') => [key, ...optional(start), ...optional(end), ...optional(unit)]),
-  /** The first bit that is 0, or 1; -1 where there is none. */
+  /** Returns the position of the first 0 or 1 bit, or -1 if there is none. */
   bitpos: method('BITPOS', 'integer', (key: Input, bit: 0 | 1, start?: number, end?: number, unit?: 'BYTE' | 'BIT') => [key, bit, ...optional(start), ...optional(end), ...optional(unit)]),
-  /** Stores the bitwise AND, OR, XOR or NOT of values in the same slot; answers its length in bytes. */
+  /** Stores the bitwise AND, OR, XOR or NOT of strings and returns its length in bytes. */
   bitop: method('BITOP', 'integer', (operation: 'AND' | 'OR' | 'XOR' | 'NOT', destination: Input, ...keys: Input[]) => [operation, destination, ...keys]),
-  /** Adds elements to a HyperLogLog: 1 if its count may have changed. */
+  /** Adds elements to a HyperLogLog; returns 1 if its count may have changed. */
   pfadd: method('PFADD', 'boolean', (key: Input, ...elements: Input[]) => [key, ...elements]),
-  /** Approximate number of distinct elements in HyperLogLogs. */
+  /** Returns the approximate number of distinct elements in HyperLogLogs. */
   pfcount: method('PFCOUNT', 'integer', (...keys: Input[]) => [...keys]),
-  /** Merges HyperLogLogs into the first. */
+  /** Merges HyperLogLogs into the first key. */
   pfmerge: method('PFMERGE', 'done', (destination: Input, ...keys: Input[]) => [destination, ...keys]),
-  /** How far two places are from each other, in metres or the unit given. */
+  /** Returns the distance between two members, in meters or the given unit. */
   geodist: method('GEODIST', 'maybeFloat', (key: Input, member1: Input, member2: Input, unit?: 'M' | 'KM' | 'FT' | 'MI') => [key, member1, member2, ...optional(unit)]),
-  /** Places as geohash.org writes them, 11 letters each; nothing for one that is missing. */
+  /** Returns the 11-character geohashes of members, with nil for a missing member. */
   geohash: method('GEOHASH', 'values', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** Longitude and latitude of places; nothing for one that is missing. */
+  /** Returns the longitude and latitude of members, with nil for a missing member. */
   geopos: method('GEOPOS', 'positions', (key: Input, ...members: Input[]) => [key, ...members]),
-  /** Places within a circle around a position; GEOSEARCH does the same. */
+  /** Returns the members within a radius of a position; an older form of GEOSEARCH. */
   georadius: method('GEORADIUS', 'list', (key: Input, longitude: number, latitude: number, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusOptions]) => [key, longitude, latitude, radius, unit, ...wordsOf(options, georadiusOptions, 'GEORADIUS')]),
   /** `georadius` with WITHCOORD WITHDIST WITHHASH. */
   georadiusWithDetails: method('GEORADIUS', 'locations', (key: Input, longitude: number, latitude: number, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusOptions]) => [key, longitude, latitude, radius, unit, ...wordsOf(options, georadiusOptions, 'GEORADIUS'), 'WITHCOORD', 'WITHDIST', 'WITHHASH']),
@@ -343,7 +343,7 @@ export const generatedMethods = {
   georadiusStore: method('GEORADIUS', 'integer', (key: Input, longitude: number, latitude: number, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', destination: Input, ...options: [options?: types.GeoradiusOptions]) => [key, longitude, latitude, radius, unit, ...wordsOf(options, georadiusOptions, 'GEORADIUS'), 'STORE', destination]),
   /** `georadius` with STOREDIST. */
   georadiusStoreDist: method('GEORADIUS', 'integer', (key: Input, longitude: number, latitude: number, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', destination: Input, ...options: [options?: types.GeoradiusOptions]) => [key, longitude, latitude, radius, unit, ...wordsOf(options, georadiusOptions, 'GEORADIUS'), 'STOREDIST', destination]),
-  /** Places within a circle around a member; GEOSEARCH does the same. */
+  /** Returns the members within a radius of a member; an older form of GEOSEARCH. */
   georadiusbymember: method('GEORADIUSBYMEMBER', 'list', (key: Input, member: Input, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusbymemberOptions]) => [key, member, radius, unit, ...wordsOf(options, georadiusbymemberOptions, 'GEORADIUSBYMEMBER')]),
   /** `georadiusbymember` with WITHCOORD WITHDIST WITHHASH. */
   georadiusbymemberWithDetails: method('GEORADIUSBYMEMBER', 'locations', (key: Input, member: Input, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusbymemberOptions]) => [key, member, radius, unit, ...wordsOf(options, georadiusbymemberOptions, 'GEORADIUSBYMEMBER'), 'WITHCOORD', 'WITHDIST', 'WITHHASH']),
@@ -351,11 +351,11 @@ export const generatedMethods = {
   georadiusbymemberStore: method('GEORADIUSBYMEMBER', 'integer', (key: Input, member: Input, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', destination: Input, ...options: [options?: types.GeoradiusbymemberOptions]) => [key, member, radius, unit, ...wordsOf(options, georadiusbymemberOptions, 'GEORADIUSBYMEMBER'), 'STORE', destination]),
   /** `georadiusbymember` with STOREDIST. */
   georadiusbymemberStoreDist: method('GEORADIUSBYMEMBER', 'integer', (key: Input, member: Input, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', destination: Input, ...options: [options?: types.GeoradiusbymemberOptions]) => [key, member, radius, unit, ...wordsOf(options, georadiusbymemberOptions, 'GEORADIUSBYMEMBER'), 'STOREDIST', destination]),
-  /** Places within a circle around a position; GEOSEARCH does the same. */
+  /** Returns the members within a radius of a position; an older form of GEOSEARCH. */
   georadiusRo: method('GEORADIUS_RO', 'list', (key: Input, longitude: number, latitude: number, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusRoOptions]) => [key, longitude, latitude, radius, unit, ...wordsOf(options, georadiusRoOptions, 'GEORADIUS_RO')]),
   /** `georadiusRo` with WITHCOORD WITHDIST WITHHASH. */
   georadiusRoWithDetails: method('GEORADIUS_RO', 'locations', (key: Input, longitude: number, latitude: number, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusRoOptions]) => [key, longitude, latitude, radius, unit, ...wordsOf(options, georadiusRoOptions, 'GEORADIUS_RO'), 'WITHCOORD', 'WITHDIST', 'WITHHASH']),
-  /** Places within a circle around a member; GEOSEARCH does the same. */
+  /** Returns the members within a radius of a member; an older form of GEOSEARCH. */
   georadiusbymemberRo: method('GEORADIUSBYMEMBER_RO', 'list', (key: Input, member: Input, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusbymemberRoOptions]) => [key, member, radius, unit, ...wordsOf(options, georadiusbymemberRoOptions, 'GEORADIUSBYMEMBER_RO')]),
   /** `georadiusbymemberRo` with WITHCOORD WITHDIST WITHHASH. */
   georadiusbymemberRoWithDetails: method('GEORADIUSBYMEMBER_RO', 'locations', (key: Input, member: Input, radius: number, unit: 'M' | 'KM' | 'FT' | 'MI', ...options: [options?: types.GeoradiusbymemberRoOptions]) => [key, member, radius, unit, ...wordsOf(options, georadiusbymemberRoOptions, 'GEORADIUSBYMEMBER_RO'), 'WITHCOORD', 'WITHDIST', 'WITHHASH']),
