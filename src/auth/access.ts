@@ -11,11 +11,11 @@ import { anonymous } from './principal.ts'
 import { allRights, clientRights, noRights, type Rights } from './rules/rights.ts'
 import type { PasswordHash } from './rules/users.ts'
 
-/** What the files say. */
+/** The contents of the users file and the policy. */
 export interface AccessFiles {
-  /** null: there are no passwords. */
+  /** Null if there is no users file. */
   readonly users: ReadonlyMap<string, PasswordHash> | null
-  /** null: authenticated users may do everything. */
+  /** Null if there is no policy. Authenticated users may then do everything. */
   readonly rules: Rules | null
 }
 
@@ -29,9 +29,9 @@ export interface Origin {
 export interface Identity {
   readonly by: 'password' | 'certificate' | 'nothing'
   readonly user: string
-  /** Of a certificate with OU=admin. */
+  /** Whether it comes from a certificate with OU=admin. */
   readonly isAdmin: boolean
-  /** Equal where all of that is. */
+  /** Equal for identities whose other fields are equal. */
   readonly key: string
 }
 
@@ -47,11 +47,11 @@ export class AccessControl {
   private readonly passwords: Passwords
   private readonly peerProof: Buffer | null
   private readonly onEvent: OnAccess
-  /** Only nodes write to it; null: there is none. */
+  /** The stream that only nodes may write to, if there is one. */
   private readonly auditStream: string | null
   private change = new AbortController()
 
-  /** `peerProof`: what nodes show that know the secret; null: they have certificates. */
+  /** `peerProof` is derived from the shared secret. It is null if nodes identify themselves by certificates. */
   constructor(
     files: AccessFiles,
     peerProof: string | null,
@@ -65,7 +65,7 @@ export class AccessControl {
     this.auditStream = auditStream
   }
 
-  /** Connections stay; what is under way and not allowed any more ends. */
+  /** Connections stay open. Streaming calls that are no longer allowed end. */
   replace(files: AccessFiles): void {
     this.files = files
     this.passwords.change(files.users ?? new Map())
@@ -97,7 +97,7 @@ export class AccessControl {
         this.onEvent({ event: 'login', who: user, what: 'password', from })
         return identityOf('password', user)
       }
-      // A name that is none may be a password in the wrong place.
+      // An unknown name is not logged, because it may be a password typed into the wrong field.
       const who = this.passwords.has(user) ? user : 'an unknown user'
       const why = 'wrong user name or password'
       this.onEvent({ event: 'refusal', who, what: why, from })
@@ -137,20 +137,20 @@ export class AccessControl {
     const refuse = (why: string): never => {
       throw new RoundhouseError('UNAUTHENTICATED', { why })
     }
-    if (by === 'password' && !this.passwords.has(user)) refuse('this user is no more')
-    // To Casbin a user and a role of one name are one: a certificate of that name would have what its members have.
+    if (by === 'password' && !this.passwords.has(user)) refuse('this user has been removed')
+    // Casbin does not distinguish users from roles, so a certificate with a role's name would get that role's rights.
     if (rules?.roles.has(user) === true) refuse('this is the name of a role, not of a user')
     // An admin's certificate allows everything unless the policy names its user, whatever the model.
     if (isAdmin && rules?.names.has(user) !== true) return allRights
     const own = rules?.rightsOf(user) ?? null
     if (own !== null) return own
-    if (by === 'nothing') refuse('give a user and a password, or show a certificate')
+    if (by === 'nothing') refuse('provide a user name and password, or a certificate')
     if (rules !== null) return noRights
     return by === 'password' ? allRights : clientRights
   }
 }
 
-/** Of one length, to be compared in constant time. */
+/** Gives both sides the same length, as a constant-time comparison requires. */
 function digestOf(text: string): Buffer {
   return createHmac('sha256', 'roundhouse').update(text).digest()
 }

@@ -1,7 +1,7 @@
 /**
- * `--audit-stream`: who logged in, what was refused, what administrators did and how the rules changed, each a record of a
- * stream. No call waits for it or fails because of it: events go into a queue, and while the stream can't be written to, a
- * full queue loses the newest ones and says how many.
+ * Writes logins, rejections, administrative calls and rule changes to the stream named by `--audit-stream`. No call
+ * waits for it or fails because of it. Events are queued while the stream is unavailable. A full queue drops the newest
+ * ones and later reports how many.
  */
 import { type Clock, sleep } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
@@ -11,7 +11,7 @@ import type { AccessEvent } from './events.ts'
 
 export const auditLimits = { queueMax: 10_000, batchMax: 500, retryMs: 1_000, timeoutMs: 5_000 } as const
 
-/** Shards refuse older sessions that they don't know. */
+/** A session is replaced at this age, because shards reject old sessions that they do not know. */
 const sessionMsMax = 40 * 60_000
 
 interface AuditOptions {
@@ -34,7 +34,7 @@ export class AuditTrail {
     this.options = options
   }
 
-  /** From here on what was noted is written. */
+  /** Starts writing the queued events. */
   open(streams: StreamService): void {
     this.streams = streams
     void this.write()
@@ -68,7 +68,7 @@ export class AuditTrail {
     this.isWriting = false
   }
 
-  /** Until it is done. The session makes one of several tries. */
+  /** Retries until it succeeds. The session ensures that the records are appended once. */
   private async append(streams: StreamService, values: readonly Uint8Array[]): Promise<void> {
     const { stream, clock, log } = this.options
     const records = values.map(value => ({ value, key: null, headers: [], type: 0 }))
@@ -77,7 +77,7 @@ export class AuditTrail {
     let isReported = false
     while (!this.isClosed) {
       try {
-        // One partition, so that there is one order.
+        // A single partition keeps all events in one order.
         await streams.produce({ stream, partition: 0, records, session, timeoutMs: auditLimits.timeoutMs })
         return
       } catch (error) {
@@ -102,7 +102,7 @@ export class AuditTrail {
     )
   }
 
-  /** Its name is six bytes of time, and chance. */
+  /** A session ID is six bytes of time followed by random bytes. */
   private newSession(): Session {
     const { clock, random } = this.options
     const id = Buffer.from(random.bytes(16))

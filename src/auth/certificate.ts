@@ -10,13 +10,13 @@ export type Authentication =
   | { readonly caller: null; readonly error: RoundhouseError }
 
 export function checkCertificate(socket: Socket, wallMs: number): Authentication {
-  const why = isTls(socket) ? refusalOf(socket, wallMs) : 'the connection is none of TLS'
+  const why = isTls(socket) ? refusalOf(socket, wallMs) : 'the connection does not use TLS'
   return why === null
     ? { caller: callerOfCertificate((socket as TLSSocket).getPeerX509Certificate()!), error: null }
     : { caller: null, error: new RoundhouseError('UNAUTHENTICATED', { why }) }
 }
 
-/** `authorized` alone would not do: a resumed session without a certificate counts as authorized. */
+/** `authorized` alone is not enough, because a resumed session without a certificate counts as authorized. */
 function refusalOf(socket: TLSSocket, wallMs: number): string | null {
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined)
@@ -32,7 +32,7 @@ function isTls(socket: Socket): socket is TLSSocket {
   return typeof (socket as TLSSocket).getPeerX509Certificate === 'function'
 }
 
-/** OpenSSL's name of what is wrong; the type says Error, and it is a text. */
+/** Returns OpenSSL's error code. Node.js types it as an Error, but it is a string. */
 function codeOf(error: unknown): string {
   return typeof error === 'string' ? error : ((error as NodeJS.ErrnoException | null)?.code ?? 'not verified')
 }

@@ -1,4 +1,4 @@
-/** Logins, refusals and administration, for the log and the audit stream, with a limit for floods. */
+/** Reports logins, rejections and administrative calls to the log and the audit stream, with rate limits. */
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
@@ -10,11 +10,11 @@ export interface AccessEvent {
   /** A user, or what is known of an unauthenticated caller. */
   readonly who: string
   readonly what: string
-  /** Address of the caller, where a connection stands for one. */
+  /** The caller's address, if the event belongs to a connection. */
   readonly from?: string
-  /** Of an administrator's call that failed. */
+  /** Why an administrative call failed. */
   readonly error?: string
-  /** Refusals of the same caller before this one that were not reported. */
+  /** How many earlier rejections of this caller were left out. */
   readonly unreported?: number
 }
 
@@ -23,7 +23,7 @@ export type OnAccess = (event: AccessEvent) => void
 /** HTTP authenticates each request: repeated logins from the same host within this time are not reported. */
 const sameLoginMs = 60_000
 const loginsMax = 10_000
-/** A flood of one caller must not hide what others are refused, nor may many fill the disk together. */
+/** Each caller has its own rate limit, so that one cannot hide the others. A total limit protects the disk. */
 const callersMax = 1_000
 const allReportsMax = 100
 

@@ -1,9 +1,8 @@
 /**
- * The node as one caller may use it: the same ports, with an authorization check before each call. Protocols get this in
- * place of the node, so none of them can skip the check.
+ * A view of the node for one principal: the same interface, with an authorization check before each call.
  *
- * Rights are looked up with each call and each record, key or message that is handed out: what is withdrawn ends at once,
- * also in the middle of a stream.
+ * Rights are looked up for every call, and for every record, key or message that is delivered. A revoked right
+ * therefore takes effect at once, even in the middle of a stream.
  */
 
 import type { Reply } from '../commands/command.ts'
@@ -25,17 +24,16 @@ import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
 import { type Action, objectOf, type Rights } from './rules/rights.ts'
 
 export interface Guard {
-  /** For people. */
+  /** The name used in error messages. */
   readonly who: string
-  /** As they are now. Throws UNAUTHENTICATED where the caller is not known (any more). */
+  /** The current rights. Throws UNAUTHENTICATED if the caller is unknown or has been removed. */
   rights(): Rights
   /** Aborts at the next change of the rules. */
   changed(): AbortSignal
-  /** The stream that only nodes write to; null: there is none. */
+  /** The stream that only nodes may write to, if there is one. */
   readonly auditStream: string | null
-  /** What was refused. */
   onDenied(error: RoundhouseError): void
-  /** What an administrator did, or tried: `error` says why it failed. */
+  /** Reports an administrative call, with its error if it failed. */
   onAdministered(what: string, error: Error | null): void
 }
 
@@ -53,7 +51,7 @@ export function guardedService(service: Service, guard: Guard): Service {
   const authorize = (action: Action, object: string) => {
     if (!guard.rights().may(action, object)) deny(action, object)
   }
-  /** Records of the audit stream come from nodes alone, whatever rights a caller has. */
+  /** Only nodes may append to the audit stream, whatever rights a caller has. */
   const authorizeAppend = (action: Action, object: string) => {
     if (object === auditObject) deny('produce', object)
     authorize(action, object)
@@ -69,18 +67,18 @@ export function guardedService(service: Service, guard: Guard): Service {
     switch (found?.kind) {
       case undefined:
       case 'names':
-        // Also where the command is refused for itself: unauthenticated callers must not learn what exists.
+        // Checked even for an invalid command, so that an unauthenticated caller learns nothing.
         guard.rights()
         return
       case 'objects':
         guard.rights()
-        // The only streams among them are those that fences write to.
+        // The only streams among these objects are the targets of fences.
         for (const { action, object } of found.needs) authorizeAppend(action, object)
         return
       case 'several':
         for (const { command, args } of found.operations) {
           const needs = needsOf(command, args)
-          // Neither is allowed within an entry, and what would refuse it comes later.
+          // Neither kind is valid inside an atomic entry, but that is checked only later.
           if (needs?.kind === 'several' || needs?.kind === 'names') authorize('write', 'key:*')
           else authorizeAll(needs)
         }
@@ -101,7 +99,7 @@ export function guardedService(service: Service, guard: Guard): Service {
       }
     }
   }
-  /** One that is not in the catalogue may have been there: only who may do it to all may know. */
+  /** An unknown ID may belong to a deleted stream, so it requires the right on all streams. */
   const streamObject = (id: number) => {
     const found = service.streams.list().find(each => each.id === id)
     return found === undefined ? 'stream:*' : objectOf('stream', found.name)
@@ -191,7 +189,7 @@ export function guardedService(service: Service, guard: Guard): Service {
   return guarded
 }
 
-/** It writes to all keys at once. */
+/** Whether the command writes to all keys at once. */
 function isFlush(needs: CommandNeeds | null): boolean {
   if (needs?.kind !== 'objects' || needs.needs.length !== 1) return false
   const { action, object } = needs.needs[0]!
@@ -204,7 +202,7 @@ function refusePeer(guard: Guard, what: string): never {
   throw error
 }
 
-/** The calls of nodes, for callers that are none. */
+/** A peer service that rejects every call, for callers that are not nodes. */
 export function noPeerService(guard: Guard): PeerService {
   const deny = (): never => refusePeer(guard, 'speak as a peer')
   return { admit: deny, receive: deny, ask: async () => deny() }
@@ -216,7 +214,7 @@ function readableOf(reply: Reply, kind: 'key' | 'geo', rights: Rights): Reply {
 }
 
 type Authorize = (action: Action, object: string) => void
-/** Demands `admin` of the object, and notes what was done. */
+/** Requires `admin` on the object, runs the operation and reports it. */
 type Administer = <Result>(what: string, object: string, run: () => Promise<Result>) => Promise<Result>
 
 async function noted<Result>(guard: Guard, what: string, running: Promise<Result>): Promise<Result> {
@@ -298,7 +296,7 @@ function guardedStreams(
       consume(place)
       const changed = guard.changed()
       const isMore = await streams.wait(place, offset, timeoutMs, AbortSignal.any([signal, changed]))
-      // A follower reads again, and is refused then if it has lost the right.
+      // After a rule change the consumer reads again, which rejects it if it has lost the right.
       return isMore || (changed.aborted && !signal.aborted)
     },
     servers(name, partition) {
@@ -308,7 +306,7 @@ function guardedStreams(
   }
 }
 
-/** A copy of a shard has all that is in it. */
+/** A copy of a shard contains all of its data, so it requires the right to read everything. */
 function guardedCopies(copies: CopyService, authorize: Authorize, guard: Guard): CopyService {
   const authorizeAll = () => {
     authorize('admin', 'cluster')
@@ -349,7 +347,7 @@ function guardedThings(things: ThingWatchService, authorize: Authorize): ThingWa
   }
 }
 
-/** How long a watch goes on at most before its right is looked at again. */
+/** The longest time for which a waiting watch does not check its rights. */
 const watchLookMs = 1_000
 
 function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guard): WatchService {
@@ -363,7 +361,7 @@ function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guar
       check()
       return checkedWatch(await watches.open(options), check, news => {
         const rights = guard.rights()
-        // A prefix shows what its watcher may read; the cursor goes on.
+        // A prefix watch leaves out the keys that the caller may not read. Its cursor still advances.
         return { ...news, changes: news.changes.filter(each => rights.may('read', `key:${each.key}`)) }
       })
     },
@@ -372,7 +370,7 @@ function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guar
 
 type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
 
-/** `check` throws when the right is gone. */
+/** `check` throws if the right has been revoked. */
 function checkedWatch(watch: OpenWatch, check: () => void, visible: (news: Changes) => Changes): OpenWatch {
   return {
     get cursor() {
@@ -394,11 +392,11 @@ function checkedWatch(watch: OpenWatch, check: () => void, visible: (news: Chang
 }
 
 function guardedChannels(channels: ChannelService, authorize: Authorize, guard: Guard): ChannelService {
-  /** By the subscriber: `unsubscribe` names it again. */
+  /** The filtering listener of each subscriber, which `unsubscribe` has to find again. */
   const listeners = new WeakMap<Subscriber, Subscriber>()
   return {
     subscribe(kind, name, subscriber) {
-      // What a pattern leaves open must be open in the rule, too.
+      // Each wildcard of the pattern must be covered by a wildcard of the rule.
       authorize('read', `channel:${kind === 'pattern' ? name.replaceAll(/\\.|\[[^\]]*\]?|\?/g, '*') : name}`)
       const listener: Subscriber = (channel, message, pattern) => {
         let isAllowed = false

@@ -1,6 +1,6 @@
 /**
- * How nodes of a cluster with rules prove to each other that they are nodes: each call has a header with what only they can
- * know, made of the shared secret, or it says that the certificate of the connection is the proof.
+ * How nodes identify themselves to each other in a cluster with rules. Each call has a header that either carries a
+ * value derived from the shared secret or refers to the connection's certificate.
  */
 import { createHmac } from 'node:crypto'
 

@@ -1,4 +1,4 @@
-/** What the node serves on its ports: the list of wires, and what they share. */
+/** Assembles the protocols that a node serves, and the listener and limits that they share. */
 
 import { authenticator } from '../auth/authenticator.ts'
 import { Refusals } from '../net/refusals.ts'
@@ -22,22 +22,24 @@ import {
 export type { ServerOptions } from './shared/options.ts'
 
 export interface Server {
-  /** Accepted at a time. */
+  /** The limit of client connections. */
   readonly connectionsMax: number
   /** The names that `listen` takes. */
   readonly protocols: readonly string[]
-  /** Serves there all wires, or the one of this name; the answer is the port. Rejects with PORT_IN_USE or CONFIG. */
+  /**
+   * Serves the shared port's protocols, or only the named one. Returns the port. Rejects with PORT_IN_USE or CONFIG.
+   */
   listen(host: string, port: number, wire?: string): Promise<number>
   /**
-   * Listens no more, sends clients elsewhere and serves what they begin until they know. Resolves when they have gone, or
-   * after `graceMs`; peers stay connected.
+   * Stops listening and tells clients to go elsewhere, but serves the calls that they start before they notice.
+   * Resolves when they have left, or after `graceMs`. Other nodes stay connected.
    */
   drain(graceMs: number): Promise<void>
-  /** Drains, unless that was done, then cuts what is left. */
+  /** Drains if that has not happened yet, then closes all remaining connections. */
   close(graceMs: number): Promise<void>
 }
 
-/** Interval between searches for calls that do not end by themselves. */
+/** How often a draining server ends the streaming calls that have started since the last time. */
 const endStreamsMs = 100
 
 export function createServer(given: ServerOptions): Server {
@@ -56,7 +58,7 @@ export function createServer(given: ServerOptions): Server {
   const http2 = new Http2Requests(http, options.messageTimeoutMs)
   const redis = new Dispatcher(options)
   const wires: readonly Wire[] = [new Http2Wire([grpc, http2]), http1, new RespWire(redis, 'standalone')]
-  /** Only on ports of their own: no first bytes tell them from the others. */
+  /** These need ports of their own, because their first bytes do not distinguish them from the others. */
   const apart: readonly Wire[] = [
     new RespWire(redis, 'cluster'),
     new LoggerheadWire('read', options),
@@ -66,7 +68,7 @@ export function createServer(given: ServerOptions): Server {
 
   let drained: Promise<void> | null = null
   let cancelEnd = () => {}
-  /** Some are begun until their clients know. */
+  /** Repeated, because clients start new streaming calls until they notice the shutdown. */
   const endStreams = () => {
     grpc.endStreams()
     http2.endStreams()

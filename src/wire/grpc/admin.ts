@@ -1,4 +1,4 @@
-/** roundhouse.v1.Admin, what operators ask; and Shards, the part of it that clients need who route by themselves. */
+/** roundhouse.v1.Admin for operators, and roundhouse.v1.Shards for clients that route calls themselves. */
 
 import { RoundhouseError } from '../../errors.ts'
 import {
@@ -54,7 +54,7 @@ export const adminMethods = {
   restore: rawMethod(AdminService.restore, RestoreRequest),
 }
 
-/** Served by the same `map`. */
+/** Served by the `map` handler of Admin. */
 export const shardsMethods = { map: rawMethod(ShardsService.map, MapRequest) }
 
 const rebalanceActions = ['show', 'pause', 'resume'] as const

@@ -1,4 +1,4 @@
-/** Header blocks of answers: the same bytes for all callers, whatever came before. */
+/** The header blocks of gRPC responses. They use no HPACK state, so the same bytes work on every connection. */
 
 import type { GrpcStatus } from '../../net/grpc/status.ts'
 import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
@@ -8,12 +8,12 @@ const answerFields = [':status', '200', 'content-type', 'application/grpc+proto'
 export const answerHeaders = encodeHeaders(answerFields)
 export const okTrailers = encodeHeaders(['grpc-status', '0', 'grpc-message', 'OK'])
 
-/** Trailers of an error. */
+/** The trailers that end a call with an error. */
 export function statusTrailers(status: GrpcStatus): Buffer {
   return encodeHeaders(statusFields(status))
 }
 
-/** The same where nothing else was answered. */
+/** A trailers-only response, for an error that comes before any other output. */
 export function statusAlone(status: GrpcStatus): Buffer {
   return encodeHeaders([...answerFields, ...statusFields(status)])
 }

@@ -11,8 +11,7 @@ import type { CallResult, Service, Session } from '../../node/ports.ts'
 import { readRequest, readSession, writeResponse } from '../../peer/call-codec.ts'
 
 /**
- * clusterpb.ClusterNode/Atomic: commands and appends of records as the arguments of one ATOMIC call, and its replies apart
- * again.
+ * A clusterpb.ClusterNode/Atomic request, with its commands and appends converted to the arguments of one ATOMIC call.
  */
 export interface RequestedAtomic {
   readonly command: 'ATOMIC'
@@ -20,7 +19,7 @@ export interface RequestedAtomic {
   readonly session: Session | null
 }
 
-/** Throws INVALID_ARGUMENT, NO_SUCH_STREAM, NO_SUCH_PARTITION, and what each command is refused with by its own check. */
+/** Throws INVALID_ARGUMENT, NO_SUCH_STREAM, NO_SUCH_PARTITION, or the error of a command's own check. */
 export async function readAtomic(
   request: AtomicRequest,
   service: Service,

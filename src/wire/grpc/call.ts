@@ -33,7 +33,7 @@ export type Handlers<Methods> = {
     : never
 }
 
-/** Of messages that come; answers are not compressed. */
+/** The accepted encodings of requests. Responses are never compressed. */
 export const encodings = ['identity', 'deflate', 'gzip'] as const
 export type Encoding = (typeof encodings)[number]
 
@@ -41,11 +41,10 @@ export function isEncoding(name: string): name is Encoding {
   return encodings.some(each => each === name)
 }
 
-/** Timers of Node.js end at once beyond it. */
+/** A Node.js timer with a longer delay fires at once. */
 const timerMsMax = 2 ** 31 - 1
 
 export class GrpcCall extends EventEmitter implements Call<unknown>, StreamReceiver {
-  /** Of a call with one request. */
   request: unknown
   readonly principal: Principal
   readonly memory: CallMemory
@@ -59,12 +58,12 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   private readonly reader: GrpcReader
   private timer: NodeJS.Timeout | null = null
   private isPaused = false
-  /** A compressed message is made readable; those behind it wait. */
+  /** Set while a message is being decompressed. Later messages wait. */
   private isInflating = false
   private inflated: Buffer | null = null
   private isRequestOver = false
   private isEndReported = false
-  /** Of a call with one request. */
+  /** Whether the only request of a non-streaming call has arrived. */
   private hasRequest = false
   private isAnswered = false
   private isClosed = false
@@ -91,7 +90,10 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.onDenied = options.onDenied
   }
 
-  /** The caller is allowed to make it: with requests one after another its handler begins now. */
+  /**
+   * Starts an authorized call. A handler that takes a stream of requests runs now, and any other when its request is
+   * complete.
+   */
   begin(): void {
     const { deadlineMs } = this
     if (deadlineMs !== Number.POSITIVE_INFINITY) {
@@ -106,7 +108,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     if (this.method.requestStream) this.handler(this, this.answer)
   }
 
-  // What handlers use.
+  // --- Called by the handler ---
 
   sendHeaders(): void {
     this.stream.respond(answerHeaders)
@@ -132,11 +134,11 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
 
   resume(): void {
     this.isPaused = false
-    // Not from within the handler that says so.
+    // Deferred, so that the handler that resumes is not reentered.
     setImmediate(() => this.deliver())
   }
 
-  // What the stream tells.
+  // --- Called by the HTTP/2 stream ---
 
   data(bytes: Buffer): void {
     if (this.isAnswered) return
@@ -154,7 +156,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     this.isClosed = true
     if (this.timer !== null) clearTimeout(this.timer)
     this.isAnswered = true
-    // What may still come is read and forgotten: the connection's window is for all of its calls.
+    // Further data is read and discarded, because all calls of the connection share its flow-control window.
     this.stream.release()
     this.memory.close()
     this.cancel()
@@ -221,7 +223,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   }
 
   private take(message: Buffer): void {
-    // A handler that hands over what came means this message, not what waits behind it.
+    // Charged separately, so that `handOver` releases this message and not those buffered behind it.
     this.memory.received(framePrefixBytes + message.length)
     if (this.method.requestStream) {
       this.emit('data', this.read(message))
@@ -264,7 +266,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     if (error.code === status.PERMISSION_DENIED) this.onDenied(error.details)
     if (this.stream.isAnswered) this.stream.finish(statusTrailers(error))
     else this.stream.respond(statusAlone(error), true)
-    // What was begun for it ends, whether its caller reads the answer or not.
+    // Stop the call's work now, whether or not the client reads the status.
     this.cancel()
   }
 }

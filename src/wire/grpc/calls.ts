@@ -6,8 +6,8 @@
  *
  * ```
  *  request   HEADERS, DATA*: 0 (1: compressed), length (4 bytes, big-endian), message; END_STREAM
- *  answer    HEADERS, DATA in the same form, HEADERS with grpc-status 0
- *  refusal   HEADERS with grpc-status, grpc-message (percent-encoded), details; END_STREAM
+ *  response  HEADERS, DATA in the same form, HEADERS with grpc-status 0
+ *  error     HEADERS with grpc-status, grpc-message (percent-encoded), details; END_STREAM
  * ```
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
@@ -34,15 +34,15 @@ import { needOf } from './needs.ts'
 import { knownPath } from './service-names.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
 
-/** What a handler of a unary call is given, whichever way the call came. */
+/** What the RunCommand handler needs of a call, on the fast path or not. */
 export interface UnaryArrival<Message> {
   readonly request: Arrived<Message>
   readonly principal: Principal
   readonly memory: CallMemory
-  /** Wall-clock ms; Infinity: the caller waits for ever. */
+  /** Wall-clock time in ms; Infinity if the caller set no deadline. */
   readonly deadlineMs: number
   readonly isCancelled: boolean
-  /** Runs at the end of every call, too: a handler that has answered ignores it. */
+  /** `run` is also called at the normal end of a call. A handler that has responded must ignore it. */
   onCancelled(run: () => void): void
 }
 
@@ -52,20 +52,19 @@ export interface CommandMethod<Message> {
   readonly serve: (call: UnaryArrival<Message>, respond: Respond) => void
 }
 
-/** With the form of its messages, which is protobuf; not grpc-web. */
+/** Matches content types such as `application/grpc+proto`, but not grpc-web. */
 const grpcType = /^application\/grpc([+;]|$)/
-/** Whether the request is a call of gRPC. */
 export function isGrpc(headers: HeaderList): boolean {
   if (headerOf(headers, ':method') !== 'POST') return false
   const type = headerOf(headers, 'content-type') ?? ''
   return type === 'application/grpc' || grpcType.test(type)
 }
 
-/** 1 to 8 digits and a unit, as the protocol has it. */
+/** One to eight digits and a unit, as the gRPC protocol defines it. */
 const timeoutPattern = /^(\d{1,8})([HMSmun])$/
 const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 1e-3, n: 1e-6 }
 
-/** Wall-clock ms; null where the header is none. */
+/** Returns wall-clock time in ms, or null if the header is malformed. */
 function deadlineOf(header: string | undefined): number | null {
   if (header === undefined) return Number.POSITIVE_INFINITY
   const found = timeoutPattern.exec(header)
@@ -86,11 +85,11 @@ interface Served {
   readonly what: string
 }
 
-/** All methods that are served, and who serves them. */
+/** The table of methods and their handlers. */
 export class GrpcCalls implements RequestService {
   private readonly unary = new Map<string, CommandMethod<unknown>>()
   private readonly others = new Map<string, Served>()
-  /** By path: adds its service. */
+  /** By path, the function that loads the method's service. */
   private readonly later = new Map<string, () => void>()
 
   add<Message>(method: CommandMethod<Message>): void {
@@ -114,7 +113,7 @@ export class GrpcCalls implements RequestService {
     }
   }
 
-  /** For services whose library takes long to load: `add` is called when one of its methods is, for the first time. */
+  /** Registers a service whose library is slow to load. `add` runs on the first call of one of its methods. */
   addServiceLater(service: string, methods: readonly string[], add: () => void): void {
     for (const method of methods) this.later.set(`/${service}/${method}`, add)
   }
@@ -157,11 +156,8 @@ export class GrpcCalls implements RequestService {
     const start = (principal: Principal): StreamReceiver => {
       try {
         // Nodes pull snapshots and forward calls through the methods that clients use.
-        connection.admit(
-          principal,
-          peerProof !== undefined && need === 'client' && principal.may('node') ? 'node' : need,
-          what,
-        )
+        const isNode = need === 'client' && peerProof !== undefined && principal.may('node')
+        connection.admit(principal, isNode ? 'node' : need, what)
       } catch (error) {
         return deny(error)
       }
@@ -240,7 +236,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   }
 
   data(chunk: Buffer): void {
-    // What still comes of a refused one is read, so that it does not stand in others' way, and forgotten.
+    // The rest of a rejected request is read and discarded, so that it does not block the connection.
     if (this.stream.isAnswered) return
     this.memory.received(chunk.length)
     this.reader.push(chunk)

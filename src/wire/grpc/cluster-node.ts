@@ -1,6 +1,6 @@
 /**
- * clusterpb.ClusterNode: decodes requests into calls for the node, and encodes their results. What a command means and where
- * it runs is decided by the layers below.
+ * clusterpb.ClusterNode: decodes requests into calls of the node and encodes their results. The layers below decide
+ * what a command means and where it runs.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -44,7 +44,7 @@ export const clusterNodeMethods = {
   heartbeat: rawMethod(ClusterNodeService.heartbeat, HeartbeatRequest),
   runCommand: rawMethod(ClusterNodeService.runCommand, decodeRequest),
   atomic: rawMethod(ClusterNodeService.atomic, AtomicRequest),
-  // A chunk weighs in the window before it is read, so that a few large ones fill it.
+  // A snapshot chunk counts toward the window before it is read, so a few large ones fill the window.
   streamCommand: rawMethod(ClusterNodeService.streamCommand, decodeRequest, it => it.transfer?.length ?? 0),
 }
 
@@ -70,12 +70,11 @@ export class ClusterNodeHandlers {
     }
   }
 
-  /** Open StreamCommand calls. */
   get openStreams(): number {
     return this.streams.size
   }
 
-  /** Every open stream answers what it has begun, then ends with SHUTTING_DOWN. */
+  /** Every open stream responds to the requests it has started, then ends with SHUTTING_DOWN. */
   endStreams(): void {
     const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const window of this.streams) window.finish(status)
@@ -161,7 +160,7 @@ export class ClusterNodeHandlers {
   private streamCommand(stream: CommandStream): void {
     let use: 'commands' | 'bulk' | null = null
     const abort = new AbortController()
-    // Each call of the window may listen.
+    // Every call in the window may listen.
     setMaxListeners(0, abort.signal)
     const order = new CallOrder()
     const memory = stream.memory
@@ -180,7 +179,7 @@ export class ClusterNodeHandlers {
     stream.once('close', () => this.streams.delete(window))
   }
 
-  /** Never rejects. Invoked in request order, and so is `execute`: the node keeps the order of a shard's calls from there. */
+  /** Never rejects. It calls `execute` in request order, and the router keeps that order on each shard. */
   private command(
     message: CommandRequest,
     stream: CommandStream,
@@ -193,7 +192,7 @@ export class ClusterNodeHandlers {
       if (message.transfer !== undefined) throw misplacedTransfer()
       const requested = readRequest(message, isKeyed)
       requireForwarder(caller, requested)
-      // Field by field: a spread with more fields behind it takes V8 as long as all the rest of the call's way in.
+      // Copied field by field. In V8, a spread followed by more fields costs as much as the rest of the request path.
       const call: Call = {
         command: requested.command,
         args: requested.args,
@@ -257,7 +256,7 @@ function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
   }
 }
 
-/** What only a node that forwards may say: that the call has come a way already, and which part of it this is. */
+/** Only a node may send a hop count or name the shard of a call. */
 function requireForwarder(caller: Caller | null, { hops, shard }: RequestedCall): void {
   if (hops > 0 || shard !== null) requireNode(caller, 'forward calls')
 }
@@ -270,8 +269,8 @@ function misplacedTransfer(): RoundhouseError {
 }
 
 /**
- * A call with its signal made on demand: an AbortController costs a tenth of a whole call, and most end without one
- * having looked. (So copy it field by field: a spread would leave the signal behind.)
+ * A call whose signal is created on demand. An AbortController costs a tenth of a whole call, and most calls never use
+ * it. Copy this object field by field, because a spread would lose the signal.
  */
 class UnaryCall implements Call {
   readonly command: string
@@ -282,7 +281,7 @@ class UnaryCall implements Call {
   readonly hops: number
   readonly shard: number | null
   readonly timeoutMs: number
-  /** A stream that ends says "cancelled" at the end of every call; after an answer it means nothing. */
+  /** Every call ends with a cancellation event, which means nothing after the response. */
   isAnswered = false
   private readonly arrival: UnaryArrival<CommandRequest>
   private controller: AbortController | null = null

@@ -14,14 +14,14 @@ export interface ConsumerOptions {
   readonly signal: AbortSignal
   readonly find: () => Promise<PartitionPlace>
   readonly position: Position
-  /** Of one read and one response. */
+  /** The size limit of one read and one response. */
   readonly bytesMax: number
   readonly recordsMax: number
-  /** Ends when nothing came for so long; null: never. */
+  /** The call ends if no record arrives for this long. Null means never. */
   readonly idleMs: number | null
   readonly isLinearizable: boolean
   readonly isBatched: boolean
-  /** Of one read. */
+  /** The timeout of one read. */
   readonly timeoutMs: number
 }
 
@@ -36,7 +36,7 @@ export class Consumer {
     this.writer = new PacedWriter(options.stream)
   }
 
-  /** Resolves when the call is over; rejects with what it shall end with. */
+  /** Resolves when the call is over, or rejects with the error that should end it. */
   async run(): Promise<void> {
     const { streams, stream, position, recordsMax, isLinearizable } = this.options
     const place = await this.options.find()
@@ -60,7 +60,7 @@ export class Consumer {
     stream.end()
   }
 
-  /** Ends the call from outside, with `status`. */
+  /** Ends the call with an error status. */
   end(status: GrpcStatus): void {
     if (this.hasEnded) return
     this.over.abort()

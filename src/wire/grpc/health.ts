@@ -1,6 +1,6 @@
 /**
- * grpc.health.v1.Health: SERVING when the node has joined and its loop turns; a shard without a leader does not change
- * it. A check looks at the node when it is asked; watchers hear of a change within `healthRefreshMs`.
+ * grpc.health.v1.Health. A node is SERVING when it has joined and is responsive, even if a shard has no leader. `Check`
+ * evaluates the node at once, and `Watch` reports a change within `healthRefreshMs`.
  */
 import { createRequire } from 'node:module'
 import type { HealthImplementation } from 'grpc-health-check'
@@ -14,7 +14,7 @@ import { grpcLimits } from './limits.ts'
 
 type Library = typeof import('grpc-health-check')
 
-/** The empty name is the server as a whole. */
+/** The empty name stands for the whole server. */
 const names = [
   '',
   'clusterpb.ClusterNode',
@@ -25,7 +25,7 @@ const names = [
 export class Health {
   private readonly isServing: () => boolean
   private readonly clock: Clock
-  /** null: nobody has asked yet. */
+  /** Null until the first call. */
   private implementation: HealthImplementation | null = null
   private readonly openCalls = new Set<Call<unknown>>()
   private known: boolean | null = null
@@ -54,14 +54,14 @@ export class Health {
     this.implementation.addToServer(server as Parameters<HealthImplementation['addToServer']>[0])
   }
 
-  /** NOT_SERVING from now on: load balancers should look elsewhere while the last calls end. */
+  /** Reports NOT_SERVING from now on, so that load balancers move away while the last calls finish. */
   close(): void {
     this.isClosing = true
     this.cancelTimer()
     this.refresh()
   }
 
-  /** Watchers have no other end. */
+  /** Ends the Watch calls, which never end by themselves. */
   endStreams(): void {
     for (const call of this.openCalls) call.fail(statusOf(new RoundhouseError('SHUTTING_DOWN', {})))
   }

@@ -1,22 +1,24 @@
 export const grpcLimits = {
-  /** A request; the error says so in our words. Batches of values are why it is above the largest value (8 MiB). */
+  /** The size of a request. It exceeds the largest value (8 MiB) to leave space for batches. */
   requestBytesMax: 16 * 1024 * 1024,
-  /** What grpc-js refuses by itself. Frames of peers come here too: one entry may be as large as a request. */
+  /** The size of any message. It also covers frames between nodes, in which one entry can be as large as a request. */
   messageBytesMax: 20 * 1024 * 1024,
   /** Concurrent calls on one connection. */
   concurrentStreamsMax: 1000,
-  /** Of a connection: calls that were taken back, or timed out, and are at work still. */
+  /** Requests per connection that are still running although their calls were canceled or timed out. */
   lingeringMax: 10_000,
   /**
-   * What a connection, and each call on it, may send before it is read. With HTTP/2's own 64 KiB a pipelining producer
-   * stops at every fourth batch of 100 records and waits for a turn of this node.
+   * The flow-control window of a connection and of each call. With the HTTP/2 default of 64 KiB, a pipelining producer
+   * stalls at every fourth batch of 100 records.
    */
   receiveWindowBytes: 512 * 1024,
-  /** Of one StreamCommand: what was read and not yet answered. Beyond it, reading stops until answers have left. */
+  /**
+   * Requests in flight on one streaming call. Beyond this or `windowBytesMax`, reading pauses until responses are sent.
+   */
   windowRequestsMax: 256,
   windowBytesMax: 8 * 1024 * 1024,
-  /** How long a connection that was cut at shutdown may take to go. */
+  /** The time allowed for a connection to close at shutdown. */
   cutMs: 500,
-  /** How often watchers of the health service may hear of a change. */
+  /** How often the health status is refreshed for watchers. */
   healthRefreshMs: 500,
 } as const

@@ -1,7 +1,7 @@
 /**
- * Records on the wire of log.v1, by hand: they are many, and each passes here once in and once out. What comes in is
- * bounded while it is read (two bytes can make an element of a repeated field, and a hundred bytes of memory); what goes
- * out is measured first and written into a buffer that fits.
+ * A hand-written protobuf codec for the records of log.v1, which are on the hot path. Input is limited while it is
+ * decoded, because two bytes can create a repeated element that takes a hundred bytes of memory. Output is measured
+ * first and then written into a buffer of the exact size.
  */
 import type { BinaryReader } from '@bufbuild/protobuf/wire'
 import type { ProduceRequest } from '../../gen/log/v1/log.ts'
@@ -13,16 +13,16 @@ import type { Decoder } from '../../net/grpc/proto-io.ts'
 import type { Produced, ProducedRecord } from '../../node/ports.ts'
 import { produceLimits } from '../../node/streams/batch.ts'
 
-/** A ProduceRequest with its records as the node takes them. */
+/** A decoded ProduceRequest. */
 export interface ArrivedBatch extends Pick<ProduceRequest, 'stream' | 'session' | 'sequence' | 'ackedBelow'> {
   readonly partition: number | null
-  /** One more than are accepted says that there were too many. */
+  /** At most one more than the limit, which signals that there were too many. */
   readonly records: readonly ProducedRecord[]
   readonly acks: number
 }
 
 const nothing = Buffer.alloc(0)
-/** Field number and wire type of what is read and written. */
+/** The protobuf tags: field number and wire type. */
 const tag = {
   value: (1 << 3) | 2,
   offset: (2 << 3) | 0,
@@ -113,7 +113,7 @@ function skipTo(reader: BinaryReader, end: number): void {
 
 // --- Out ------------------------------------------------------------------------------------------------------------
 
-/** What a response says of the partition beside its records. */
+/** The facts about the partition that a response includes besides its records. */
 export interface PartitionState {
   readonly streamId: number
   readonly start: number
@@ -121,7 +121,7 @@ export interface PartitionState {
   readonly lagMs: number
 }
 
-/** A ProduceResponse. */
+/** Encodes a ProduceResponse. */
 export function encodeProduced({ partition, offset, count }: Produced): Buffer {
   const out = new Cursor(varintField(8, offset) + varintField(128, partition) + varintField(136, count))
   out.field(8, offset)
@@ -130,12 +130,12 @@ export function encodeProduced({ partition, offset, count }: Produced): Buffer {
   return out.buffer
 }
 
-/** A ConsumeResponse with one record in `record`. */
+/** Encodes a ConsumeResponse with one record in `record`. */
 export function encodeRecordResponse(kept: Bytes, offset: number, partition: PartitionState): Buffer {
   return encodeResponse([kept], () => offset, 18, partition)
 }
 
-/** A ConsumeResponse with all of them in `records`. */
+/** Encodes a ConsumeResponse with all records in `records`. */
 export function encodeBatchResponse(
   kept: readonly Bytes[],
   offsetOf: (i: number) => number,
@@ -145,9 +145,9 @@ export function encodeBatchResponse(
 }
 
 /**
- * Twice over the records, to measure and to write, and nothing is made of any of them but where its parts lie. Its
- * checksum is not computed again: the log from which it was read has one over the same bytes, and the consumer gets it.
- * Throws CORRUPT for what is no kept record.
+ * Makes two passes over the stored records, one to measure and one to write, without decoding them into objects.
+ * Checksums are not computed again: the log has verified the same bytes, and the consumer receives each record's
+ * checksum. Throws CORRUPT for a malformed record.
  */
 function encodeResponse(
   kept: readonly Bytes[],
@@ -211,14 +211,14 @@ function writeRecord(out: Cursor, at: RecordPositions, kept: Bytes, offset: numb
 
 type VisitHeader = (name: Bytes, value: number, valueEnd: number) => void
 
-/** One for all: they are read one after another. */
+/** Reused, because records are read one at a time. */
 const places = new RecordPositions()
 
 function eachHeader(at: RecordPositions, kept: Bytes, visit: VisitHeader): void {
   if (at.headerCount === 0) return
   const reader = new ByteReader(kept, at.headers)
   for (let left = at.headerCount; left > 0; left--) {
-    // Through a text: readers of protobuf refuse a message with bytes that are none.
+    // Invalid UTF-8 is replaced, because protobuf readers would reject the whole message.
     const name = fromUtf8(toUtf8(reader.sized()))
     const valueBytes = reader.varint()
     const value = reader.at
@@ -235,7 +235,7 @@ function sizedField(fieldTag: number, length: number): number {
   return varintBytes(fieldTag) + varintBytes(length) + length
 }
 
-/** A zero is not written: it is what absence means. */
+/** The encoded size of a varint field. Protobuf omits a zero. */
 function varintField(fieldTag: number, value: number): number {
   return value === 0 ? 0 : varintBytes(fieldTag) + varintBytes(value)
 }
@@ -263,7 +263,7 @@ class Cursor {
     this.varint(value)
   }
 
-  /** The bytes of `source` from `from` to `to`, as a field. */
+  /** Writes `source[from, to)` as a field. */
   part(fieldTag: number, source: Bytes, from: number, to: number): void {
     this.varint(fieldTag)
     this.varint(to - from)

@@ -1,6 +1,6 @@
 /**
- * log.v1.Log: records by stream and partition, on the wire of the seeds. Without a stream it is `default`, without more
- * than an offset it is partition 0.
+ * log.v1.Log, compatible with Proglog's service. A request that names no stream uses `default`, and one that names no
+ * partition uses partition 0.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -50,17 +50,14 @@ export const logMethods = {
 }
 
 export const logLimits = {
-  /**
-   * Of one read and one response, where a consumer does not say; and the most that it may ask for: clients take 4 MiB by
-   * default.
-   */
+  /** The default and the maximum size of one read and response. gRPC clients accept 4 MiB by default. */
   readBytes: 512 * 1024,
   readBytesMax: 3 * 1024 * 1024,
-  /** ConsumeStream calls of this node. */
+  /** ConsumeStream calls per node. */
   consumersMax: 10_000,
 } as const
 
-/** An answer is two small numbers: a producer need not wait to find that out. */
+/** A response is only two numbers, so a producer can use the whole window from the start. */
 const windowLimits = {
   requestsMax: grpcLimits.windowRequestsMax,
   bytesMax: grpcLimits.windowBytesMax,
@@ -92,7 +89,7 @@ export class LogHandlers {
       produceStream: stream => this.produceStream(stream),
       getServers: this.unary<GetServersRequest>(async ({ stream, partition }, call) => {
         const { streams } = call.principal.service
-        // To ask who would lead `default` does not make it.
+        // Looking up the leader of `default` must not create that stream.
         const isDefault = (stream === '' || stream === defaultStream) && partition === 0
         if (!isDefault) await streams.find(stream, partition)
         return encodeMessage(GetServersResponse, {
@@ -106,12 +103,13 @@ export class LogHandlers {
     }
   }
 
-  /** Open ConsumeStream and ProduceStream calls. */
   get openStreams(): number {
     return this.producers.size + this.consumers.size
   }
 
-  /** Producers get the answers of what they have begun; all end with SHUTTING_DOWN. */
+  /**
+   * Ends all streaming calls with SHUTTING_DOWN. Producers first get the responses of the batches that have started.
+   */
   endStreams(): void {
     const status = statusOf(new RoundhouseError('SHUTTING_DOWN', {}))
     for (const window of this.producers) window.finish(status)
@@ -150,11 +148,14 @@ export class LogHandlers {
 
   private produceStream(stream: ProduceStream): void {
     const abort = new AbortController()
-    // Each batch of the window listens.
+    // Every batch in the window listens.
     setMaxListeners(0, abort.signal)
     const order = new CallOrder()
     let begun = 0
-    /** The first batch that failed: what is behind it is not begun, its place would be the wrong one; what is before goes on. */
+    /**
+     * The first batch that failed. Earlier batches continue. Later ones do not start, because they would be out of
+     * order.
+     */
     let failedAt = Number.POSITIVE_INFINITY
     let isGone = false
     const refuse = (number: number, error: unknown): GrpcStatus => {
@@ -193,7 +194,7 @@ export class LogHandlers {
 
   // --- Consuming ----------------------------------------------------------------------------------------------------
 
-  /** One read. The end has no record yet, and saying so is not for a replica that may lag. */
+  /** Reads once. Only the leader may report that there is no record, because another replica may lag. */
   private async consume(message: ConsumeRequest, call: Unary<ConsumeRequest>): Promise<Buffer> {
     const { service } = call.principal
     const { streams } = service
@@ -235,7 +236,7 @@ export class LogHandlers {
     const memory = call.memory
     memory.begun()
     const abort = new AbortController()
-    // Said at the end of every call, too.
+    // This event also fires at the normal end of a call.
     call.once('cancelled', () => abort.abort())
     let consumer: Consumer | null = null
     call.once('close', () => {
@@ -265,7 +266,7 @@ export class LogHandlers {
     if (consumer !== null) this.consumers.delete(consumer)
   }
 
-  /** A group says where to begin where the request does not. Throws INVALID_ARGUMENT. */
+  /** If the request names a group and no position, reading starts at the group's offset. Throws INVALID_ARGUMENT. */
   private positionOf(service: Service, message: ConsumeRequest): Position {
     const { group, from, offset } = message
     if (group === '' || from !== From.OFFSET || offset !== 0n) return positionOf(message)
@@ -294,7 +295,7 @@ function placeOf(
   return streams.find(stream, partition, toSafeInteger(streamId, 'stream_id'))
 }
 
-/** Stands behind an error in a window, where nothing is sent any more. */
+/** A placeholder for requests behind an error in the window. It is never sent. */
 const noAnswer = Buffer.alloc(0)
 
 function readSession({ session: id, sequence, ackedBelow }: ArrivedBatch): Session | null {
@@ -334,7 +335,6 @@ function readBytesOf({ maxBytes }: ConsumeRequest): number {
   return maxBytes === 0 ? logLimits.readBytes : Math.min(maxBytes, logLimits.readBytesMax)
 }
 
-/** Made when somebody asks: an AbortController costs a tenth of a whole call. */
 function signalOf(call: Unary<unknown>): AbortSignal {
   const controller = new AbortController()
   if (call.isCancelled) controller.abort()

@@ -15,19 +15,22 @@ import type { Handler } from './call.ts'
 import { grpcLimits } from './limits.ts'
 import type { Sized } from './ordered-window.ts'
 
-/** A request as it came, or why it is none. */
+/** A decoded request, or the error that made it unreadable. */
 export type Arrived<Message> = Sized &
   (
     | { readonly message: Message; readonly error: null }
     | { readonly message: null; readonly error: RoundhouseError }
   )
 
-/** Fields of a request, arguments among them: the arguments' own limit is told by their number, this by its kind. */
+/** The limit of protobuf fields in a request. It exceeds the limit of arguments, which has a more specific error. */
 const fieldsMax = callLimits.argumentsMax + 100
 
 type Decode<Message> = (bytes: Bytes) => Message
 
-/** The method with our ways in and out. `sizeOf` adds what the answer will weigh, where the request says so. */
+/**
+ * Describes a method whose decoding never throws. `sizeOf` returns the size of the response if the request determines
+ * it.
+ */
 export function rawMethod<Message>(
   method: { readonly path: string; readonly requestStream: boolean },
   type: Decoder<Message> | Decode<Message>,
@@ -71,7 +74,7 @@ function arrive<Message>(
 
 export type OnUnexpected = (error: unknown) => void
 
-/** Ends a unary call with an error; what was not expected is reported and its text kept inside. */
+/** Ends a unary call with an error. An unexpected error is reported, and its text is not sent to the client. */
 export function fail(
   callback: Respond,
   memory: CallMemory,
@@ -84,7 +87,7 @@ export function fail(
   callback(status)
 }
 
-/** Runs `answer` and sends what it encodes, or its error. */
+/** Runs `answer` and sends its encoded result or its error. */
 export function respond(
   callback: Respond,
   memory: CallMemory,

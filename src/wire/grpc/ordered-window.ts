@@ -1,14 +1,13 @@
 /**
- * A stream's requests in flight: read in order, begun in order, run side by side, answered in order. What was read and
- * has not left yet is bounded in number and bytes (of the requests and of answers that wait for their turn); at a bound
- * reading pauses, and the client's flow control window pushes back from there. A response keeps its place until
- * it has been sent. All of it counts as the connection's, too.
+ * The requests in flight on a streaming call. They start in order, run concurrently, and are answered in order. Their
+ * number and size are limited until their responses have been sent. At a limit, reading pauses and HTTP/2 flow control
+ * slows the client down. The bytes also count toward the connection's limit.
  *
- * How long an answer will be is not known when its request is begun, and 256 short requests may bring 8 MiB each. So a
- * request that runs weighs at least what the largest answer before it did, which fades as smaller ones come; at first,
- * much: a stream begins with few.
+ * The size of a response is unknown when its request starts, and 256 short requests could return 8 MiB each. A running
+ * request therefore counts as much as the largest recent response. The first estimate is high, so a stream starts with
+ * few requests.
  *
- *   requests in →  [ answered | running | answered | running ]  → responses out, from the left, as far as answered
+ *   requests in → [ done | running | done | running ] → responses out, from the left, up to the first running one
  */
 import type { ServerCall } from '../../net/grpc/server-call.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
@@ -17,28 +16,27 @@ import type { CallMemory } from '../shared/connections.ts'
 export interface WindowLimits {
   readonly requestsMax: number
   readonly bytesMax: number
-  /** What the first answers are taken to be, where that is known; `firstAnswerBytes`. */
+  /** The expected size of the first responses. Defaults to `firstAnswerBytes`. */
   readonly answerBytes?: number
 }
 
-/** Requests know what they weigh. */
 export interface Sized {
   readonly bytes: number
 }
 
-/** Of the first answers of a stream: 32 of them fill a window of 8 MiB. */
+/** The default expected size of a response. A window of 8 MiB holds 32 of them. */
 export const firstAnswerBytes = 256 * 1024
-/** What each smaller answer leaves of the weight that a larger one gives to the requests after it. */
+/** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
 
 interface Slot {
   readonly requestBytes: number
-  /** What it weighs now. */
+  /** The bytes that it currently counts toward the window. */
   bytes: number
   response: Answer | null
 }
 
-/** An error ends the stream with its status in its turn: what came before it is answered, what comes after it is not. */
+/** An error ends the stream when its turn comes. Earlier requests get their responses, and later ones do not. */
 type Answer = Buffer | GrpcStatus
 
 export class OrderedWindow<Request extends Sized> {
@@ -46,7 +44,7 @@ export class OrderedWindow<Request extends Sized> {
   private readonly limits: WindowLimits
   private readonly memory: CallMemory
   private readonly answer: (request: Request) => Promise<Answer> | Answer
-  /** Oldest first; those before `head` have left, those before `next` are written. */
+  /** Oldest first. The slots before `head` have been sent, and those before `next` have been written. */
   private slots: Slot[] = []
   private head = 0
   private next = 0
@@ -57,7 +55,7 @@ export class OrderedWindow<Request extends Sized> {
   private isOver = false
   private endError: GrpcStatus | null = null
 
-  /** `answer` is called in the order of the requests and never rejects: an error is a response too. */
+  /** `answer` is called in request order and must not reject. It returns an error as a response. */
   constructor(
     stream: ServerCall<Request>,
     limits: WindowLimits,
@@ -77,14 +75,14 @@ export class OrderedWindow<Request extends Sized> {
     return this.slots.length - this.head
   }
 
-  /** Begins nothing more, answers what was begun, then ends the stream: with `error`, where there is one. */
+  /** Starts no further request, responds to those in flight, and then ends the stream, with `error` if one is given. */
   finish(error: GrpcStatus | null = null): void {
     this.isEnding = true
     this.endError ??= error
     this.flush()
   }
 
-  /** The client is gone: nothing is written any more. */
+  /** Stops writing because the client is gone. */
   abandon(): void {
     this.isOver = true
     this.slots = []
@@ -144,7 +142,7 @@ export class OrderedWindow<Request extends Sized> {
     const slot = this.slots[this.head++]!
     this.bytes -= slot.bytes
     this.memory.add(-slot.bytes)
-    // Not a shift an answer: that would move the whole window each time.
+    // Slots are removed in batches, because a shift per response would move the whole window each time.
     if (this.head === this.slots.length || this.head > this.limits.requestsMax) {
       this.slots.splice(0, this.head)
       this.next -= this.head

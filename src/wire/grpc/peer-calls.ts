@@ -1,6 +1,7 @@
 /**
- * Peer.Calls, the leader's side (peer/call-stream.ts has the other). Each call in it counts as one of its connection, and waits
- * for room like any other. The stream ends when its sender has ended it and all is answered.
+ * The server side of Peer.Calls; peer/call-stream.ts is the client side. Each forwarded call is charged to the
+ * connection and waits for space like any other call. The stream ends when the sender has ended it and every call has
+ * its response.
  */
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -22,7 +23,7 @@ interface Answer {
 export class PeerCalls {
   private readonly stream: CallsStream
   private readonly options: ProtocolOptions
-  /** Of the calls whose answers have not left yet. */
+  /** The accounts of the calls whose responses have not been sent. */
   private readonly held = new Set<CallMemory>()
   private unanswered = 0
   private answers: Answer[] = []
@@ -43,7 +44,7 @@ export class PeerCalls {
     stream.once('close', () => {
       for (const memory of this.held) memory.close()
     })
-    // The sender learns from these headers that it is served.
+    // The headers tell the sender that the stream was accepted.
     stream.sendHeaders()
   }
 
@@ -68,7 +69,7 @@ export class PeerCalls {
     this.held.add(memory)
     this.unanswered++
     const answer = (outcome: Outcome) => {
-      // A tick comes after all promises that are settled now: the answers of one turn leave together.
+      // The responses of one turn leave together: a tick runs after all promises that are settled now.
       if (this.answers.push({ id, outcome, memory }) === 1) process.nextTick(() => this.flush())
     }
     const ended = (outcome: Outcome) => {

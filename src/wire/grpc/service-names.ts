@@ -1,13 +1,13 @@
 /**
- * The services of the first clients have a second name each, in the package whose files every language compiles
- * (proto/roundhouse/v1). Both names are one service: paths are looked up by the first.
+ * ClusterNode and Log are also served in the package roundhouse.v1, whose files compile in every language. This maps
+ * each alias to the original name, under which its methods are registered.
  */
 const firstNames: ReadonlyMap<string, string> = new Map([
   ['roundhouse.v1.ClusterNode', 'clusterpb.ClusterNode'],
   ['roundhouse.v1.Log', 'log.v1.Log'],
 ])
 
-/** Of `/package.Service/Method`, by whichever name it was called. */
+/** Returns `/package.Service/Method` with the service's original name. */
 export function knownPath(path: string): string {
   if (!path.startsWith('/roundhouse.v1.')) return path
   const [, service = '', method] = path.split('/')

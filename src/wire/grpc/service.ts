@@ -21,14 +21,14 @@ import { addReflection } from './reflection.ts'
 import { streamsHandlers, streamsMethods } from './streams.ts'
 import { WatchHandlers, watchMethods } from './watch.ts'
 
-// grpc-js prints errors that it also returns: what is worth a line is logged where it is handled.
+// grpc-js prints errors that it also returns. They are logged where they are handled instead.
 setLogVerbosity(logVerbosity.NONE)
 
 export class GrpcService implements RequestService {
   private readonly calls: GrpcCalls
   private readonly health: Health
   private readonly peers: PeerHandlers
-  /** Those whose calls have no end of their own. */
+  /** The services that have calls that never end by themselves. */
   private readonly streaming: readonly { endStreams(): void }[]
 
   constructor(options: ProtocolOptions, connections: Connections) {
@@ -68,7 +68,7 @@ export class GrpcService implements RequestService {
     return this.calls.take(stream, headers, connection)
   }
 
-  /** Calls of clients that have no end of their own get one, and health says NOT_SERVING. */
+  /** Ends the streaming calls of clients and makes the health service report NOT_SERVING. */
   endStreams(): void {
     this.health.close()
     for (const each of this.streaming) each.endStreams()

@@ -1,4 +1,4 @@
-/** roundhouse.v1.Streams: the catalogue of streams. */
+/** roundhouse.v1.Streams: creates, lists, changes and deletes streams. */
 
 import { RoundhouseError } from '../../errors.ts'
 import {
@@ -102,7 +102,7 @@ export function streamsHandlers({ onUnexpected }: ProtocolOptions): Handlers<typ
   }
 }
 
-/** 0 stands for "no limit", null here. */
+/** In a request, 0 means no limit. That becomes null. */
 function amountOf(value: bigint | undefined, what: string): number | null | undefined {
   if (value === undefined) return undefined
   return value === 0n ? null : toSafeInteger(value, what)

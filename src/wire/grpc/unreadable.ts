@@ -1,4 +1,4 @@
-/** What is answered where bytes came that are no request. */
+/** The errors for bytes that are not a gRPC request. */
 import { RoundhouseError } from '../../errors.ts'
 import type { Unreadable } from '../../net/grpc/reader.ts'
 

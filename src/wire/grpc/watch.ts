@@ -1,9 +1,9 @@
 /**
- * roundhouse.v1.Watch: one call is one watch. What it holds is bounded by what its client takes: while more than
- * `aheadBytesMax` of what was written has not left, nothing more is read from the rings. So a client that stops reading costs
- * a message or two, and learns that it fell behind when it reads on: by the status for certain, by the message with the
- * cursor where its library gives out what came before a status. grpc-js drops what nobody took yet: such a client has the
- * cursor of the status, or that of a watch begun anew.
+ * roundhouse.v1.Watch: one call is one watch. Changes are read only as fast as the client takes them, so a client that
+ * stops reading costs a message or two.
+ *
+ * A client that has fallen too far behind gets a last message with a cursor, and then a COMPACTED status. grpc-js drops
+ * unread messages when a status arrives. Such a client uses the cursor in the status or starts a new watch.
  */
 import { setMaxListeners } from 'node:events'
 import { isError, RoundhouseError } from '../../errors.ts'
@@ -28,14 +28,14 @@ import { PacedWriter } from './paced-writer.ts'
 export const watchMethods = { watch: rawMethod(WatchContract.watch, WatchRequest) }
 
 export const watchWireLimits = {
-  /** Of one message, about; an entry that is longer goes in several. */
+  /** The approximate size limit of a message. A longer entry is split over several. */
   messageBytes: 512 * 1024,
   progressMs: 10_000,
   progressMsMin: 100,
   progressMsMax: 600_000,
 } as const
 
-/** What a change takes in a message beside its key and value, about. */
+/** The approximate encoded size of a change without its key and value. */
 const changeBytes = 48
 const kinds = {
   set: WatchChange_Kind.SET,
@@ -48,14 +48,14 @@ type Changes = Extract<WatchResult, { readonly kind: 'changes' }>
 
 export class WatchHandlers {
   private readonly options: ProtocolOptions
-  /** Of the calls that are open: ends them with that error. */
+  /** For each open call, the function that ends it with an error. */
   private readonly ends = new Set<(error: unknown) => void>()
 
   constructor(options: ProtocolOptions) {
     this.options = options
   }
 
-  /** All end with SHUTTING_DOWN. */
+  /** Ends all watches with SHUTTING_DOWN. */
   endStreams(): void {
     for (const end of [...this.ends]) end(new RoundhouseError('SHUTTING_DOWN', {}))
   }
@@ -66,7 +66,7 @@ export class WatchHandlers {
 
   private async watch(stream: Stream): Promise<void> {
     const abort = new AbortController()
-    // A watch of all shards asks each leader.
+    // A watch of all shards queries every leader, and each query listens.
     setMaxListeners(0, abort.signal)
     let watch: OpenWatch | null = null
     const over = () => {
@@ -81,7 +81,7 @@ export class WatchHandlers {
       stream.fail(statusOf(cause))
     }
     this.ends.add(end)
-    // Said at the end of every call, too.
+    // This event also fires at the normal end of a call.
     stream.once('cancelled', over)
     const memory = stream.memory
     memory.begun()
@@ -118,7 +118,7 @@ class Watching {
     this.progressMs = progressMs
   }
 
-  /** Throws what the watch ends with. */
+  /** Throws the error that ends the watch. */
   async run(): Promise<void> {
     const { watch, sending } = this
     await sending.write({ $case: 'created', value: this.tell(watch.cursor) })
@@ -172,7 +172,7 @@ class Watching {
     })
   }
 
-  /** Places that the client does not know yet, or all of them. */
+  /** Returns the positions that the client has not been sent yet, or all of them if `isWhole`. */
   private tell(cursor: ReadonlyMap<number, number>, isWhole = false): WatchCursor {
     const places = new Map<number, bigint>()
     for (const [shard, place] of cursor) {

@@ -1,7 +1,10 @@
 import type { ListItem } from '../../commands/command.ts'
 import { formatFloat } from './numbers.ts'
 
-/** Lines that tell where things are: `1.0,namespace,id,latitude,longitude`, and of a subscription its id before all that. */
+/**
+ * The parts of a position line: `1.0,namespace,id,latitude,longitude`. For a subscription, its ID precedes the
+ * namespace.
+ */
 
 const [version, comma, lineEnd] = ['1.0,', ',', '\n'].map(text => Buffer.from(text)) as [
   Buffer,
@@ -9,7 +12,7 @@ const [version, comma, lineEnd] = ['1.0,', ',', '\n'].map(text => Buffer.from(te
   Buffer,
 ]
 
-/** `position` is as GEO.GET writes it. */
+/** `position` has the format of a GEO.GET reply. */
 export function lineOf(namespace: Uint8Array, id: Uint8Array, position: Uint8Array): Uint8Array[] {
   const degrees = Buffer.from(position)
     .toString('latin1')

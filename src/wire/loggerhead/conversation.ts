@@ -107,7 +107,7 @@ export class Conversation implements PipelineProtocol<Request> {
   }
 
   /**
-   * Writes to one thing keep their order, without waiting for each other where its shard is led here; all others run
+   * Writes to one object keep their order, and overlap if this node leads its shard. All other queries run
    * concurrently.
    */
   private async inTurn(query: Query & { readonly kind: 'save' | 'delete' | 'get' }): Promise<Buffer> {
@@ -137,8 +137,8 @@ export class Conversation implements PipelineProtocol<Request> {
   }
 
   /**
-   * What a client saves is saved, also where it does not stay for the answer. Its programs don't know how to repeat a write: under
-   * a session of this node's own the router does, and it is applied once.
+   * A write that has started is completed even if the client leaves. Loggerhead clients cannot retry safely, so the
+   * router retries for them under a session of this node, and the write is applied once.
    */
   private async execute(command: string, args: readonly Uint8Array[], order?: CallOrder) {
     const { service } = this
@@ -161,7 +161,7 @@ export class Conversation implements PipelineProtocol<Request> {
     return errorLine(factsOf(error).text)
   }
 
-  /** Sends page after page, each when the client has taken the one before; answers the last line. */
+  /** Sends each page after the client has taken the previous one. Returns the last line. */
   private async sendArea({ namespace, box }: Query & { readonly kind: 'area' }): Promise<Buffer> {
     try {
       const words = [...box, 'LIMIT', String(areaThingsMax), 'CURSOR'].map(word => Buffer.from(word))
@@ -187,7 +187,7 @@ export class Conversation implements PipelineProtocol<Request> {
     }
   }
 
-  /** Lines that answer no query: never between those of an answer. */
+  /** Sends a subscription's lines, but never in the middle of a response. */
   private async push(lines: Buffer): Promise<void> {
     while (this.streaming !== null) await this.streaming
     await this.pipeline.send(lines)

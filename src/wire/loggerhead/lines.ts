@@ -1,11 +1,11 @@
-/** Lines of a connection, each without its LF and a CR before that; null: one that is too long, of which nothing is kept. */
+/** A longer line is discarded, and the splitter yields null for it. Lines are yielded without their LF or CRLF. */
 export const lineBytesMax = 64 * 1024
 
 export class LineSplitter {
   private begun: Buffer[] = []
   private begunBytes = 0
 
-  /** Of the line that has not ended. */
+  /** The length of the unfinished line. */
   get pendingBytes(): number {
     return this.begunBytes
   }
@@ -31,7 +31,7 @@ export class LineSplitter {
 
   private keep(piece: Buffer): void {
     this.begunBytes += piece.length
-    // A copy: a view would hold all that came with it.
+    // Copied, because a view would keep the whole chunk alive.
     if (this.begunBytes > lineBytesMax + 1) this.begun = []
     else this.begun.push(Buffer.from(piece))
   }

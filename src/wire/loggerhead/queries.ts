@@ -3,15 +3,15 @@ import { limits } from '../../keyspace/limits.ts'
 import { parseFloat64 } from './numbers.ts'
 
 /**
- * What a line of Loggerhead's asks for, and what is refused in its own words. Words stand between single spaces; ids and
- * namespaces are any bytes else.
+ * A parsed Loggerhead query. Words are separated by single spaces, and IDs and namespaces can contain any other bytes.
+ * Errors use Loggerhead's texts.
  */
 export type Query =
-  /** One command, and what it answers. */
+  /** A query that maps to one command. */
   | { readonly kind: 'save' | 'delete' | 'get'; readonly command: string; readonly args: readonly Buffer[] }
-  /** An area in GEO.WITHIN's words. */
+  /** An area query. `box` holds the arguments of GEO.WITHIN. */
   | { readonly kind: 'area'; readonly namespace: Buffer; readonly box: readonly string[] }
-  /** The same, of which all that is saved there is to be told, and first what is there if `hasDump`. */
+  /** A subscription to the objects saved in an area. With `hasDump`, the current objects are sent first. */
   | {
       readonly kind: 'subscription'
       readonly id: Buffer
@@ -19,7 +19,7 @@ export type Query =
       readonly namespace: Buffer
       readonly box: readonly string[]
     }
-  /** Lines that are known at once. */
+  /** A response that needs no command, such as an error. */
   | { readonly kind: 'answer'; readonly lines: string }
 
 export type PortKind = 'read' | 'write'
@@ -45,7 +45,7 @@ export function readQuery(line: Buffer, port: PortKind): Query {
 function wordsOf(line: Buffer): Buffer[] {
   const words: Buffer[] = []
   let from = 0
-  // No query has more: what follows makes it invalid as well as any other.
+  // No query has more words, so the rest need not be split to find it invalid.
   for (let at = line.indexOf(32); at !== -1 && words.length < 8; at = line.indexOf(32, from)) {
     words.push(line.subarray(from, at))
     from = at + 1
@@ -54,7 +54,7 @@ function wordsOf(line: Buffer): Buffer[] {
   return words
 }
 
-/** Whether there can be such a thing: its namespace and id are the second and third word. */
+/** Whether the second and third words are a valid namespace and ID. */
 function isName([, namespace, id]: readonly Buffer[]): boolean {
   const isWithin = (name: Buffer, bytesMax: number) => name.length > 0 && name.length <= bytesMax
   return isWithin(namespace!, limits.namespaceBytesMax) && isWithin(id!, limits.keyBytesMax)
@@ -88,7 +88,7 @@ function subscription([verb, namespace, id, dump, ...numbers]: readonly Buffer[]
   if (id!.length === 0 || (hasDump !== 'true' && hasDump !== 'false')) return invalidQuery
   const area = poly([verb!, namespace!, ...numbers])
   if (area.kind === 'area') return { ...area, kind: 'subscription', id: id!, hasDump: hasDump === 'true' }
-  // Nothing can be there.
+  // No object can be in this area.
   return area === nothingThere ? answer('subscribed') : area
 }
 

@@ -4,17 +4,17 @@ import type { OpenWatch, ThingWatchService } from '../../node/watch/ports.ts'
 import { areaLines } from './answers.ts'
 import type { Query } from './queries.ts'
 
-/** What one connection has subscribed to, by the ids that the client gave: one that is given again replaces the first. */
+/** The connection that receives the lines of subscriptions. */
 export interface Listener {
   /** Resolves when the client has taken them. */
   push(lines: Buffer): Promise<void>
   refusalOf(error: unknown): Buffer
-  /** Ends the connection, after what was pushed. */
+  /** Ends the connection after the lines that were pushed. */
   end(): void
 }
 
 const subscriptionsMax = 100
-/** Of changes that are read at a time: no more is read before the client has taken the lines. */
+/** The changes that are read at a time. The next read waits until the client has taken their lines. */
 const changesBytesMax = 256 * 1024
 const lookMs = 60_000
 
@@ -22,7 +22,7 @@ export class Subscriptions {
   private readonly things: ThingWatchService
   private readonly signal: AbortSignal
   private readonly listener: Listener
-  /** A char a byte. */
+  /** By the client's ID for the subscription, as a latin1 string. Reusing an ID replaces its subscription. */
   private readonly watches = new Map<string, OpenWatch>()
 
   /** `signal`: aborted when the connection closes. */
@@ -37,7 +37,9 @@ export class Subscriptions {
     return this.watches.size
   }
 
-  /** Resolves when all that comes from now on will be pushed; what is there is given to `dump` before, if it is asked for. */
+  /**
+   * Resolves when all later changes will be pushed. If the query asks for them, the current objects go to `dump` first.
+   */
   async add(
     query: Query & { readonly kind: 'subscription' },
     dump: (lines: Buffer) => Promise<void>,
@@ -87,7 +89,7 @@ export class Subscriptions {
       }
     } catch (error) {
       if (!isOpen()) return
-      // A client that went on after a gap would not know that there was one.
+      // The connection ends, because a client that continued would not notice the gap.
       await this.listener.push(
         isError(error, 'COMPACTED')
           ? Buffer.concat([Buffer.from('1.0,"subscription '), id, Buffer.from(' fell behind"\n')])

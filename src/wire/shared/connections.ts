@@ -1,20 +1,18 @@
 /**
- * A connection of any protocol: who is at its other end, and how many bytes it may make this node hold.
+ * A connection of any protocol: who is at its other end, and how much memory it may make this node hold.
  *
- * Each call is counted from its first to its last moment: what it costs by being open, the bytes of its request as they
- * come, and its answer until the caller's side has taken it. Counting is all that happens while a connection keeps within
- * its limits. Beyond them:
+ * Each call is charged a fixed cost, its request bytes as they arrive, and its response until that has been sent. Two
+ * rules limit the total:
  *
- * - Answers that are not read push back: as in ordered-window.ts, a running call weighs what the largest answer before it
- *   did, which fades as smaller ones come, and a call without room waits for its turn. A client that reads is served a
- *   little later; one that does not makes its own calls wait, until they are OVERLOADED.
- * - The size of an answer is known only when it exists, and that of requests is up to the client: a connection that holds far
- *   more than that is cut, as is the one that holds most when all together hold too much. Its calls are then of unknown
- *   outcome, as with any connection that breaks.
+ * - Unread responses cause back-pressure. A running call is expected to return as much as the largest recent response,
+ *   and a call waits until there is space for that. A client that does not read delays only its own calls, until they
+ *   fail with OVERLOADED.
+ * - Estimates can be wrong, and the client chooses the size of its requests. A connection that exceeds its hard limit
+ *   is closed. If all connections together exceed theirs, the largest is closed. Its calls then have an unknown
+ *   outcome, as after any broken connection.
  *
- * Of a stream that takes one request after another, complete requests are counted by their receiver (`handOver`): of frames
- * of peers too, whose receiver takes them at once. So a stream that is never finished counts, even one that says that it is a
- * node's.
+ * On a streaming call, the handler takes over the accounting of each complete request (`handOver`). An incomplete one
+ * stays charged here, even if the caller claims to be a node.
  */
 import type { Socket } from 'node:net'
 import type { Credentials } from '../../auth/authenticator.ts'
@@ -25,35 +23,35 @@ import type { Refusals } from '../../net/refusals.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 
-/** What an open call takes by itself, about: stream, headers, timers. */
+/** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
-/** Of the first answers of a connection. */
+/** The expected size of a response until the connection has seen real ones. */
 export const firstAnswerBytes = 256 * 1024
 
-/** A call waits here for room. */
+/** A call that waits until there is space for its response. */
 interface Waiting {
   readonly begin: () => void
   readonly cancelTimer: () => void
 }
 
-/** One connection: who is at its other end, and what all of its calls hold. */
+/** One connection, with its credentials and the memory that its calls hold. */
 export class Connection {
   readonly socket: Socket
-  /** Address and port of the other side. */
+  /** The remote address and port. */
   readonly from: string
-  /** What its calls hold now: requests, answers, themselves. */
+  /** Total bytes charged to this connection. */
   bytes = 0
-  /** Of these, answers of unary calls. */
+  /** The part of `bytes` that is unsent responses of unary calls. */
   unreadBytes = 0
-  /** What answers of running calls may bring. */
+  /** The expected total size of the responses of running calls. */
   expectedBytes = 0
-  /** What the next answer is taken to be. */
+  /** The expected size of the next response. */
   answerBytes = firstAnswerBytes
-  /** It carries Raft's frames: when the node stops it ends last. */
+  /** Whether it carries Raft frames. Such a connection is closed last at shutdown. */
   isPeer = false
-  /** Requests at work of calls that are over: taken back, or timed out. */
+  /** Requests that are still running although their calls were canceled or timed out. */
   lingering = 0
-  /** Oldest first; no more than calls may be open. */
+  /** Oldest first. The limit of open calls bounds its size. */
   readonly waiting = new Set<Waiting>()
   isServing = false
   isCut = false
@@ -103,28 +101,28 @@ export class Connection {
     this.accepted.stopDeadline()
   }
 
-  /** So many bytes more are held that belong to no call; fewer, where it is negative. */
+  /** Charges bytes that belong to no call, or releases them if `bytes` is negative. */
   hold(bytes: number): void {
     this.connections.add(this, bytes)
   }
 
-  /** A call has begun: what it holds is counted until it is closed. */
+  /** Opens the account of a new call. */
   begin(): CallMemory {
     return new CallMemory(this.connections, this)
   }
 }
 
-/** What one call holds, from its first to its last moment. */
+/** The memory that one call holds. */
 export class CallMemory {
   private readonly connections: Connections
-  /** null: the call is not counted. */
+  /** Null if the call is not accounted for. */
   private readonly connection: Connection | null
   private bytes = 0
   private requestBytes = 0
   private unreadBytes = 0
   private expectedBytes = 0
   private waiting: Waiting | null = null
-  /** Requests that were begun and not answered. */
+  /** Requests that have started and not finished. */
   private running = 0
   private isClosed = false
 
@@ -148,28 +146,28 @@ export class CallMemory {
     return new CallMemory(this.connections, this.connection)
   }
 
-  /** So many bytes more are held for this call; fewer, where it is negative. */
+  /** Charges bytes to this call, or releases them if `bytes` is negative. */
   add(bytes: number): void {
     if (this.connection === null || this.isClosed) return
     this.bytes += bytes
     this.connections.add(this.connection, bytes)
   }
 
-  /** Part of a request came. */
+  /** Charges part of a request that has arrived. */
   received(bytes: number): void {
     this.requestBytes += bytes
     this.add(bytes)
   }
 
-  /** The requests that came until now are counted by their receiver. */
+  /** Releases the request bytes received so far, because the handler now accounts for them. */
   handOver(): void {
     this.add(-this.requestBytes)
     this.requestBytes = 0
   }
 
   /**
-   * Runs `begin` once there is room for what the call will answer, or `refuse` where there is none within `timeoutMs`.
-   * Neither is run when the caller goes meanwhile. `answered` is due after `begin`.
+   * Runs `begin` once there is space for the response, or `refuse` if there is none within `timeoutMs`. Neither runs if
+   * the caller leaves first. After `begin`, the handler must call `answered`.
    */
   admit(timeoutMs: number, begin: () => void, refuse: (error: RoundhouseError) => void): void {
     const { connection } = this
@@ -187,8 +185,8 @@ export class CallMemory {
   }
 
   /**
-   * A request is at work. One whose call is taken back weighs on its connection until it has ended: so a caller that
-   * takes calls back as fast as it makes them gets no more done at a time than others, and may do so.
+   * Marks a request as running. If its call is canceled, it counts against the connection until `ended`. A client
+   * therefore gains no extra concurrency by canceling calls as fast as it makes them.
    */
   begun(): void {
     this.running++
@@ -199,7 +197,7 @@ export class CallMemory {
     if (this.isClosed && this.connection !== null) this.connection.lingering--
   }
 
-  /** The answer, or what stands for it, is under way to the caller. */
+  /** Charges the response or error that is being sent. */
   answered(bytes: number): void {
     const { connection } = this
     if (connection === null || this.isClosed) return
@@ -214,7 +212,7 @@ export class CallMemory {
     this.connections.serve(connection)
   }
 
-  /** The caller has it all, or is gone. */
+  /** Releases everything, because the response has been sent or the caller is gone. */
   close(): void {
     const { connection } = this
     if (connection === null || this.isClosed) return
@@ -285,7 +283,7 @@ export class Connections {
       this.cut(this.largest(), `of all connections, which hold more than ${allBytesMax} bytes, it holds most`)
   }
 
-  /** null: it has begun. */
+  /** Returns null if the call started at once. */
   admit(
     connection: Connection,
     timeoutMs: number,
@@ -308,7 +306,10 @@ export class Connections {
     return waiting
   }
 
-  /** Begins what has waited and has room, a moment later: calls that are given up together end one by one. */
+  /**
+   * Starts the waiting calls that now fit. It waits one turn, so that calls that are canceled together are all gone
+   * first.
+   */
   serve(connection: Connection): void {
     if (connection.waiting.size === 0 || connection.isServing) return
     connection.isServing = true
@@ -325,7 +326,7 @@ export class Connections {
 
   private hasRoom({ unreadBytes, expectedBytes, answerBytes }: Connection): boolean {
     const held = unreadBytes + expectedBytes
-    // One always may, however large the last one was.
+    // One call may always run, however large the last response was.
     return held === 0 || held + answerBytes <= this.limits.unreadBytesMax
   }
 
@@ -340,10 +341,10 @@ export class Connections {
     connection.isCut = true
     this.cuts++
     this.refusals.report('connection', connection.from, why)
-    // Not from within one of its own calls.
+    // Deferred, because this can be called from inside one of the connection's handlers.
     setImmediate(() => {
       this.open.get(connection)?.()
-      // Under TLS the socket below it: its own waits for a write that is stuck.
+      // Destroys the TCP socket. A TLS socket would wait for its stuck write.
       connection.accepted.socket.destroy()
     })
   }

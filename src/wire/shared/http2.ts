@@ -1,6 +1,6 @@
 /**
- * The wire of HTTP/2, which several services share: each takes the requests that are its own, by their headers. Requests that
- * no service takes are answered with 415.
+ * HTTP/2, shared by gRPC and the HTTP API. Each service recognizes its requests by their headers. A request that no
+ * service takes gets status 415.
  */
 
 import { errorCodes } from '../../net/http2/frame.ts'
@@ -11,9 +11,8 @@ import { grpcLimits } from '../grpc/limits.ts'
 import type { Connection } from './connections.ts'
 import type { Session, Wire } from './listener.ts'
 
-/** Serves requests of HTTP/2. */
 export interface RequestService {
-  /** Who takes the request; null: it is not ours, and nothing was done with `stream`. */
+  /** Returns the receiver of the request, or null without touching `stream` if it is for another service. */
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null
 }
 

@@ -55,12 +55,12 @@ export interface Session {
 }
 
 export const listenerLimits = {
-  /** First bytes that no wire is sure of: HTTP's first line may carry a key of 1,024 bytes, each as `%xx`. */
+  /** The most bytes read to recognize a protocol. An HTTP request line can hold a key of 1,024 bytes, each as `%xx`. */
   headBytesMax: 8 * 1024,
   aliveMs: 10_000,
 } as const
 
-/** TLS's first byte. */
+/** The first byte of a TLS handshake. */
 const tlsHandshake = 0x16
 const noBytes: Buffer = Buffer.alloc(0)
 
@@ -90,8 +90,8 @@ export class Listener {
   }
 
   /**
-   * Serves these wires there, on all addresses of a name; the answer is the port (asked for 0, one that was free). Rejects
-   * with PORT_IN_USE, or with CONFIG where no address is one of this machine or it needs rights.
+   * Serves these protocols on every address of `host`, and returns the port. Port 0 selects a free one. Rejects with
+   * PORT_IN_USE, or with CONFIG if no address belongs to this machine or the port needs privileges.
    */
   async listen(host: string, port: number, wires: readonly Wire[]): Promise<number> {
     const asked = host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
@@ -111,7 +111,7 @@ export class Listener {
     return bound
   }
 
-  /** Accepts nothing more and drains what is open. Resolves when all of it has ended, but for peers' connections. */
+  /** Stops accepting and drains the open connections. Resolves when only those of other nodes are left. */
   drain(): Promise<void> {
     this.isDraining = true
     this.stopListening()
@@ -123,7 +123,7 @@ export class Listener {
     return isEmpty
   }
 
-  /** Cuts what is left. */
+  /** Closes all remaining connections. */
   close(): void {
     this.cancelTick()
     this.stopListening()
@@ -142,7 +142,7 @@ export class Listener {
       server.once('error', reject)
       server.listen(port, address, () => {
         server.removeListener('error', reject)
-        // Such as no descriptor for one more connection: those that are open go on.
+        // An accept can fail, for example for lack of descriptors. Open connections are not affected.
         server.on('error', () => {})
         this.servers.add(server)
         resolve((server.address() as { readonly port: number }).port)
@@ -162,7 +162,8 @@ export class Listener {
       ALPNProtocols: wires.flatMap(({ alpn }) => alpn),
       allowHalfOpen: true,
       noDelay: true,
-      // A caller without a valid certificate is refused in words, at its first call.
+      // The handshake succeeds without a valid certificate, so that the protocol can tell the client why it is
+      // rejected.
       requestCert: certificates.current.server.caPem !== null,
       rejectUnauthorized: false,
     })
@@ -204,7 +205,7 @@ export class Listener {
       socket.removeListener('data', take)
       socket.removeListener('end', end)
       if (wire === null || wire === undefined) {
-        // TLS where there is none fails at the caller's side; peers and clients try whether it is there.
+        // Nodes and clients probe for TLS, so a handshake on a plaintext port is not worth a log line.
         if (head[0] !== tlsHandshake)
           connection.reportDenied('connection', 'it speaks no protocol that is served here')
         socket.destroy()
@@ -261,7 +262,7 @@ export function reject({ socket, accepted }: Connection, message: Buffer): void 
   socket.resume()
 }
 
-/** Whose these first bytes are; null: more of them are needed; undefined: no protocol's. */
+/** Returns the protocol of these first bytes, null if more bytes are needed, or undefined if none matches. */
 function wireOf(head: Buffer, wires: readonly Wire[]): Wire | null | undefined {
   for (const wire of wires) {
     const isIts = wire.recognizes(head)

@@ -28,58 +28,59 @@ export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isWell' | 'isServing
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */
 export interface ProtocolOptions {
   readonly node: NodeView
-  /** Whether the command has keys: then an empty key reaches it, and it says so by name. */
+  /**
+   * Whether the command takes keys. An empty key is passed on to such a command, so that its error names the problem.
+   */
   readonly isKeyed: (command: string) => boolean
-  /** `message_timeout`: no call waits longer. */
+  /** The `message_timeout` setting: the longest that a call may wait. */
   readonly messageTimeoutMs: number
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void
-  /** Names by which browsers may call this node, beside its own and those of all members; `.example.com` for all under it. */
+  /** Host names that HTTP requests may use besides those of the members. `.example.com` covers all subdomains. */
   readonly allowedHosts?: readonly string[]
-  /** What `/metrics` has beside the node's own counters. */
+  /** The measurements that `/metrics` reports besides the node's counters. */
   readonly measured?: Measured
-  /** Of Loggerhead's ports; those of `loggerheadLimits` where left out. */
+  /** Defaults to `loggerheadLimits`. */
   readonly loggerhead?: LoggerheadLimits
 }
 
-/** Of each of Loggerhead's ports. */
+/** The limits of each Loggerhead port. */
 export interface LoggerheadLimits {
-  /** Open at a time. */
   readonly connectionsMax: number
-  /** A client that has ended its input is disconnected when it reads no answer for so long. */
+  /** A client that has ended its input is disconnected if it reads no response for this long. */
   readonly eofWaitMs: number
 }
 
 export const loggerheadLimits: LoggerheadLimits = { connectionsMax: 1_000, eofWaitMs: 30_000 }
 
 export interface Measured {
-  /** By command. */
+  /** Latencies by command. */
   readonly commands: Durations
   /** Commands that failed, by kind of error. */
   readonly failures: ReadonlyMap<string, number>
   /** Writes that their shard's leader did not commit, by kind of error. */
   readonly proposalFailures: ReadonlyMap<string, number>
-  /** Of the journal, of applying what was committed, and of checkpoints: under no name. */
+  /** Durations of journal syncs, of applying committed entries, and of checkpoints. They have no labels. */
   readonly syncs: Durations
   readonly applies: Durations
   readonly checkpoints: Durations
-  /** By step. */
+  /** Durations by snapshot step. */
   readonly snapshots: Durations
   readonly release: string
 }
 
-/** What all that connects may take of this node; see connections.ts. */
+/** The resources that connections may use. See connections.ts and connection-table.ts. */
 export interface ConnectionLimits {
   /** Client connections on all ports together. See also `reservedConnections`. */
   readonly connectionsMax: number
-  /** From a connection's first packet to the end of its TLS handshake and HTTP/2's first frame. */
+  /** The time allowed for the TLS handshake and the first request. */
   readonly handshakeMsMax: number
-  /** Answers that a connection has not read, and those that its running calls may bring: beyond it, its calls wait. */
+  /** Unread and expected responses of one connection. Beyond it, its calls wait. */
   readonly unreadBytesMax: number
-  /** Requests and answers that a connection makes this node hold. Beyond it, it is cut. */
+  /** The memory that one connection may hold. Beyond it, the connection is closed. */
   readonly connectionBytesMax: number
-  /** The same of all connections. Beyond it, the one that holds most is cut. */
+  /** The memory that all connections may hold. Beyond it, the largest connection is closed. */
   readonly allBytesMax: number
 }
 
@@ -92,8 +93,8 @@ export const connectionLimits: ConnectionLimits = {
 }
 
 /**
- * Connections that a process with so many descriptors may accept. The other half is for what it must not be without: its
- * disk (journal, state, a file for each partition that is written to, snapshots) and its own way to other nodes.
+ * The limit of client connections for a process with this many descriptors. Half of them are kept for the node's files
+ * (journal, state, active partitions, snapshots), its connections to other nodes, and the reserved connections.
  */
 export function connectionsWithin(openFilesMax: number | null): number {
   const { connectionsMax } = connectionLimits
