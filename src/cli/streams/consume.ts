@@ -1,8 +1,8 @@
 /** `consume STREAM`: records as they come, of one partition, of all, or of those that a group gives this reader. */
 
 import { recordJson } from '../../api/json/record.ts'
+import { parseStartPosition } from '../../api/streams/start-position.ts'
 import type { ConsumeOptions } from '../../client/streams/consumer.ts'
-import { parseAge } from '../../lib/units.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson, printValue } from '../core/print.ts'
 import { UsageError, type Verb } from '../core/shell.ts'
@@ -111,21 +111,8 @@ export const consumeVerb: Verb = {
 
 /** Throws UsageError. */
 export function startOf(text: string, nowMs: number): 'earliest' | 'latest' | number | Date {
-  if (text === 'earliest' || text === 'latest') return text
-  if (/^[0-9]+$/.test(text) && Number.isSafeInteger(Number(text))) return Number(text)
-  const age = parseAge(text)
-  if (age !== undefined) return new Date(Math.max(0, nowMs - age))
-  const ms = timeOf(text)
-  if (!Number.isNaN(ms) && ms >= 0) return new Date(ms)
-  throw new UsageError([`--from: ${JSON.stringify(text)} is not ${fromAccepted}`])
-}
-
-const timePattern =
-  /^(\d{4})-(\d{2})-(\d{2})(?:[T ](\d{2}:\d{2}(?::\d{2}(?:\.\d+)?)?(?:Z|[+-]\d{2}:\d{2})?))?$/
-
-/** Local time where it does not say which: Date.parse takes a day alone for UTC's, and 31 June for 1 July. */
-function timeOf(text: string): number {
-  const [, year, month, day, time = '00:00'] = timePattern.exec(text) ?? []
-  const isDay = new Date(Date.UTC(Number(year), Number(month) - 1, Number(day))).getUTCDate() === Number(day)
-  return isDay ? Date.parse(`${year}-${month}-${day}T${time}`) : Number.NaN
+  const position = parseStartPosition(text, nowMs, true)
+  if (position === null) throw new UsageError([`--from: ${JSON.stringify(text)} is not ${fromAccepted}`])
+  if (position.kind === 'time') return new Date(position.timestampMs)
+  return position.kind === 'offset' ? position.offset : position.kind
 }

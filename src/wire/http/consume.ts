@@ -5,11 +5,11 @@
  */
 import { setMaxListeners } from 'node:events'
 import { recordJson } from '../../api/json/record.ts'
+import { parseStartPosition } from '../../api/streams/start-position.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { decodeKept } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { parseAge } from '../../lib/units.ts'
 import { offsetAt, type PartitionPlace } from '../../node/ports.ts'
 import { type FollowOptions, follow, type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -140,7 +140,7 @@ async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: 
   const { streams } = request.principal.service
   const only = integerOf(request.query, 'partition', null, 0, 1023)
   const text = resumedFrom(request)
-  const cursor = text?.includes(':') && !text.includes('T') ? parseCursor(text) : null
+  const cursor = text !== null && /^[^T-]*:[^T]*$/.test(text) ? parseCursor(text) : null
   const position = cursor === null ? positionOf(text ?? 'earliest', clock.wall()) : null
   const first = await streams.find(name, only ?? 0)
   const count = only === null ? (streams.list().find(each => each.name === first.stream)?.partitions ?? 1) : 1
@@ -164,13 +164,8 @@ async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: 
 
 /** Throws INVALID_ARGUMENT. */
 function positionOf(text: string, nowMs: number): Position {
-  if (text === 'earliest' || text === 'latest') return { kind: text }
-  if (/^\d{1,16}$/.test(text) && Number.isSafeInteger(Number(text)))
-    return { kind: 'offset', offset: Number(text) }
-  const age = parseAge(text)
-  if (age !== undefined) return { kind: 'time', timestampMs: Math.max(0, nowMs - age) }
-  const timestampMs = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN
-  if (timestampMs >= 0) return { kind: 'time', timestampMs }
+  const position = parseStartPosition(text, nowMs, false)
+  if (position !== null) return position
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: 'from',
     accepted:
