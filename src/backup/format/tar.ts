@@ -1,129 +1,83 @@
+/**
+ * A backup as one byte stream: its files in a tar archive, with the manifest last. `tar x` turns it into the directory that
+ * `backup` would have written.
+ */
 import { createReadStream } from 'node:fs'
-import { open, stat } from 'node:fs/promises'
+import { stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
 import { RoundhouseError } from '../../errors.ts'
 
-/**
- * A backup as one stream of bytes: its files in a tar archive (POSIX ustar), the manifest last. `tar x` makes the directory of it
- * that `backup` would have made.
- */
+/** Loaded on demand, because most commands and all nodes never need it. */
+const loadTar = async () => (await import('tar-stream')).default
+
 const blockBytes = 512
-const sizeAt = 124
-const sizeDigits = 11
-const sumAt = 148
 
-/** The archive's bytes for one file. */
-export async function* packFile(directory: string, name: string): AsyncGenerator<Uint8Array> {
-  const path = join(directory, name)
-  const { size } = await stat(path)
-  yield headerOf(name, size)
-  for await (const chunk of createReadStream(path, { highWaterMark: 256 * 1024 })) yield chunk as Buffer
-  yield Buffer.alloc(-size & (blockBytes - 1))
+export interface ArchiveWriter {
+  /** Resolves once the file is no longer needed. Calls must not overlap. */
+  add(directory: string, name: string): Promise<void>
+  /** Writes the end marker, without which the archive counts as truncated. */
+  finish(): Promise<void>
 }
 
-export const endOfArchive: Uint8Array = Buffer.alloc(2 * blockBytes)
-
-function headerOf(name: string, size: number): Buffer {
-  const header = Buffer.alloc(blockBytes)
-  header.write(name, 0, 100)
-  header.write('0000600\0' + '0000000\0'.repeat(2), 100)
-  if (size < 8 ** sizeDigits) header.write(size.toString(8).padStart(sizeDigits, '0'), sizeAt)
-  else {
-    // As GNU tar writes what octal digits can't say.
-    header[sizeAt] = 0x80
-    header.writeBigUInt64BE(BigInt(size), sizeAt + 4)
+export async function openArchive(write: (bytes: Uint8Array) => Promise<void>): Promise<ArchiveWriter> {
+  const pack = (await loadTar()).pack()
+  const written = (async () => {
+    for await (const bytes of pack) await write(bytes as Uint8Array)
+  })()
+  // A failure destroys the pack, so `add` or `finish` reports it.
+  written.catch(() => {})
+  return {
+    async add(directory, name) {
+      const path = join(directory, name)
+      const entry = pack.entry({ name, size: (await stat(path)).size, mode: 0o600 })
+      await pipeline(createReadStream(path, { highWaterMark: 256 * 1024 }), entry)
+    },
+    async finish() {
+      pack.finalize()
+      await written
+    },
   }
-  header.write(
-    Math.floor(Date.now() / 1_000)
-      .toString(8)
-      .padStart(sizeDigits, '0'),
-    136,
-  )
-  header.write('0', 156)
-  header.write('ustar\0' + '00', 257)
-  header.write(`${sumOf(header).toString(8).padStart(6, '0')}\0 `, sumAt)
-  return header
 }
 
-/** Over the header, as if its own field were spaces. */
-function sumOf(header: Buffer): number {
-  let sum = 0
-  for (const [at, byte] of header.entries()) sum += at >= sumAt && at < sumAt + 8 ? 0x20 : byte
-  return sum
-}
-
-/** Writes the archive's files into the directory: those that `isWanted`. Throws CORRUPT where it is damaged or cut off. */
+/** Writes the wanted files of an archive into the directory. Throws CORRUPT if the archive is damaged or truncated. */
 export async function unpack(
-  chunks: AsyncIterable<Uint8Array | string>,
+  chunks: AsyncIterable<Uint8Array>,
   directory: string,
   isWanted: (name: string) => boolean,
 ): Promise<void> {
-  const input = new Blocks(chunks)
-  let last = 'its beginning'
+  const extract = (await loadTar()).extract()
+  let last = 'its start'
+  let readBytes = 0
+  let entriesBytes = 0
   const corrupt = (what: string) =>
     new RoundhouseError('CORRUPT', { where: `the backup after ${last}`, what })
-  for (;;) {
-    const header = await input.take(blockBytes)
-    if (header === null) throw corrupt('it ends there')
-    if (header.every(byte => byte === 0)) {
-      if ((await input.take(blockBytes)) === null) throw corrupt('it ends there')
-      return
+  async function* counted(): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      readBytes += chunk.length
+      yield chunk
     }
-    const isSound = Number.parseInt(header.toString('latin1', sumAt, sumAt + 6), 8) === sumOf(header)
-    const name = header.toString('utf8', 0, 100).replace(/\0.*$/s, '').replace(/^\.\//, '')
-    if (!isSound) throw corrupt('no header of an archive')
-    const size =
-      header[sizeAt] === 0x80
-        ? Number(header.readBigUInt64BE(sizeAt + 4))
-        : Number.parseInt(header.toString('latin1', sizeAt, sizeAt + sizeDigits), 8)
-    if (!Number.isSafeInteger(size)) throw corrupt(`a file of no size: ${name}`)
-    const file = isWanted(name) ? await open(join(directory, name), 'w', 0o600) : null
-    try {
-      let left = size + (-size & (blockBytes - 1))
-      for (let written = 0; left > 0; ) {
-        const piece = await input.some(left)
-        if (piece === null) throw corrupt(`it ends within ${name}`)
-        left -= piece.length
-        const wanted = piece.subarray(0, size - written)
-        written += wanted.length
-        await file?.writeFile(wanted)
-      }
-    } finally {
-      await file?.close()
+  }
+  // A failure destroys the extractor, so the loop below reports it.
+  pipeline(counted, extract).catch(() => {})
+  try {
+    for await (const entry of extract) {
+      const {
+        name: path,
+        size = 0,
+        byteOffset,
+      } = entry.header as typeof entry.header & { byteOffset: number }
+      const name = path.replace(/^\.\//, '')
+      if (isWanted(name))
+        await writeFile(join(directory, name), entry as AsyncIterable<Uint8Array>, { mode: 0o600 })
+      else for await (const _ of entry);
+      last = name
+      entriesBytes = byteOffset + Math.ceil(size / blockBytes) * blockBytes
     }
-    last = name
+  } catch (error) {
+    // A system error, such as a full disk, is not the archive's fault.
+    throw 'errno' in (error as Error) ? error : corrupt((error as Error).message)
   }
-}
-
-class Blocks {
-  private readonly chunks: AsyncIterator<Uint8Array | string>
-  private rest: Buffer = Buffer.alloc(0)
-
-  constructor(chunks: AsyncIterable<Uint8Array | string>) {
-    this.chunks = chunks[Symbol.asyncIterator]()
-  }
-
-  /** At most so many; null at the end. */
-  async some(bytesMax: number): Promise<Buffer | null> {
-    while (this.rest.length === 0) {
-      const { done, value } = await this.chunks.next()
-      if (done === true) return null
-      this.rest = typeof value === 'string' ? Buffer.from(value, 'latin1') : Buffer.from(value)
-    }
-    const taken = this.rest.subarray(0, bytesMax)
-    this.rest = this.rest.subarray(taken.length)
-    return taken
-  }
-
-  /** Exactly so many; null where there are fewer. */
-  async take(bytes: number): Promise<Buffer | null> {
-    const pieces: Buffer[] = []
-    for (let left = bytes; left > 0; ) {
-      const piece = await this.some(left)
-      if (piece === null) return null
-      pieces.push(piece)
-      left -= piece.length
-    }
-    return Buffer.concat(pieces)
-  }
+  // tar-stream does not require the end marker of two empty blocks.
+  if (readBytes < entriesBytes + 2 * blockBytes) throw corrupt('the archive is truncated')
 }

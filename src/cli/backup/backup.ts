@@ -6,7 +6,7 @@ import { slotsOfShard, tagOfSlot } from '../../api/slot.ts'
 import { type BackupSource, backUp, isOurs, verifyBackup } from '../../backup/dump/backup.ts'
 import { fullSpeed, sharingMachine } from '../../backup/dump/pace.ts'
 import { bytesOf, finishedManifest, type Manifest, type StreamEntry } from '../../backup/format/manifest.ts'
-import { endOfArchive, packFile, unpack } from '../../backup/format/tar.ts'
+import { type ArchiveWriter, openArchive, unpack } from '../../backup/format/tar.ts'
 import { isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
@@ -89,6 +89,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
     const place = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
     try {
       const source = await sourceOf(nodes)
+      const archive = isPiped ? await archiveOn(shell.stdout) : null
       const isCut = input.options.barrier === true
       const manifest = await backUp(source, {
         ...{ directory: place, openState, signal: shell.signal },
@@ -96,7 +97,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
         // Until a cut is copied, nodes keep in memory what is written.
         pace: isCut || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
         since: input.options.since === undefined ? null : String(input.options.since),
-        ...(isPiped ? { onFile: name => passOn(place, name, shell.stdout) } : {}),
+        ...(archive === null ? {} : { onFile: name => moveInto(archive, place, name) }),
         onProgress: shards => {
           if (!shell.stderr.isTerminal) return
           const detail = bytesText(bytesOf(shards))
@@ -104,7 +105,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
         },
       })
       progress.stop()
-      if (isPiped) shell.stdout.write(endOfArchive)
+      await archive?.finish()
       report(isPiped ? shell.stderr : shell.stdout, isJson, manifest, 'backed up')
       return exitCodes.done
     } catch (error) {
@@ -117,12 +118,15 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
   },
 })
 
-/** Into the pipe, and off the disk. */
-async function passOn(directory: string, name: string, output: Output): Promise<void> {
-  for await (const bytes of packFile(directory, name)) {
+function archiveOn(output: Output): Promise<ArchiveWriter> {
+  return openArchive(async bytes => {
     output.write(bytes)
     await output.drained?.()
-  }
+  })
+}
+
+async function moveInto(archive: ArchiveWriter, directory: string, name: string): Promise<void> {
+  await archive.add(directory, name)
   await rm(join(directory, name))
 }
 

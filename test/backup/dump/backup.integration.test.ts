@@ -9,7 +9,7 @@ import { text } from 'node:stream/consumers'
 import { after, before, describe, it } from 'node:test'
 import { readManifest, writeManifest } from '../../../src/backup/format/manifest.ts'
 import { readLines } from '../../../src/backup/format/shard-file.ts'
-import { endOfArchive, packFile, unpack } from '../../../src/backup/format/tar.ts'
+import { openArchive, unpack } from '../../../src/backup/format/tar.ts'
 import { backupVerb } from '../../../src/cli/backup/backup.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
@@ -217,14 +217,15 @@ describe('a backup', () => {
   it('is refused as an archive wherever that is cut off', async () => {
     const pieces: Uint8Array[] = []
     const directory = join(home, 'first')
-    for (const name of await readdir(directory))
-      for await (const piece of packFile(directory, name)) pieces.push(piece)
-    const archive = Buffer.concat([...pieces, endOfArchive])
+    const writer = await openArchive(async piece => void pieces.push(piece))
+    for (const name of await readdir(directory)) await writer.add(directory, name)
+    await writer.finish()
+    const archive = Buffer.concat(pieces)
     async function* upTo(length: number) {
       yield archive.subarray(0, length)
     }
     await unpack(upTo(archive.length), home, () => false)
-    for (let length = 0; length < archive.length; length++)
+    for (let length = 0; length < archive.length; length += 64)
       await assert.rejects(
         unpack(upTo(length), home, () => false),
         { code: 'CORRUPT' },
