@@ -4,6 +4,7 @@ clean: true
 inputs:
   - directory: proto
     exclude_paths: [proto/roundhouse/v1/cluster.proto, proto/roundhouse/v1/log.proto]
+  - directory: proto-internal
 plugins:
   - local: ./node_modules/.bin/protoc-gen-ts_proto
     out: src/gen

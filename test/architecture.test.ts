@@ -11,7 +11,7 @@ const floors: Record<string, readonly string[]> = {
   gen: [],
   geometry: [],
   api: ['gen', 'lib'],
-  net: base,
+  net: ['gen', ...base],
   config: base,
   'config.ts': ['config', 'net', ...base],
   raft: base,

@@ -37,57 +37,12 @@ function makeReflection(): ReflectionService {
     image: {
       format: 'FileDescriptorSet',
       type: {},
-      fileDescriptorProtos: [...filesOf(image), errorDetailsFile()],
+      fileDescriptorProtos: filesOf(image),
     },
   }
   return new ReflectionService(definition as unknown as ConstructorParameters<typeof ReflectionService>[0], {
     services,
   })
-}
-
-/**
- * Describes the error detail types that net/grpc/rich-status.ts writes, so that tools such as grpcurl can decode them. They
- * are not in proto/, where a copy would conflict with the googleapis package in users' generated code.
- */
-function errorDetailsFile(): Buffer {
-  const require = createRequire(import.meta.url)
-  const { create, toBinary } = require('@bufbuild/protobuf') as typeof import('@bufbuild/protobuf')
-  const wkt = require('@bufbuild/protobuf/wkt') as typeof import('@bufbuild/protobuf/wkt')
-  const {
-    FileDescriptorProtoSchema: schema,
-    FieldDescriptorProto_Label: Label,
-    FieldDescriptorProto_Type: Type,
-  } = wkt
-  const strings = (...names: string[]) =>
-    names.map((name, i) => ({
-      name,
-      jsonName: name,
-      number: i + 1,
-      label: Label.OPTIONAL,
-      type: Type.STRING,
-    }))
-  const metadata = {
-    name: 'metadata',
-    jsonName: 'metadata',
-    number: 3,
-    label: Label.REPEATED,
-    type: Type.MESSAGE,
-    typeName: '.google.rpc.ErrorInfo.MetadataEntry',
-  }
-  const file = create(schema, {
-    name: 'google/rpc/error_details.proto',
-    package: 'google.rpc',
-    syntax: 'proto3',
-    messageType: [
-      {
-        name: 'ErrorInfo',
-        field: [...strings('reason', 'domain'), metadata],
-        nestedType: [{ name: 'MetadataEntry', field: strings('key', 'value'), options: { mapEntry: true } }],
-      },
-      { name: 'LocalizedMessage', field: strings('locale', 'message') },
-    ],
-  })
-  return Buffer.from(toBinary(schema, file))
 }
 
 /** Splits a FileDescriptorSet into the bytes of its files (field 1). */
