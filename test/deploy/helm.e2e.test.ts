@@ -1,7 +1,13 @@
 import assert from 'node:assert/strict'
-import { execFileSync, spawnSync } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { execFile, execFileSync, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { describe, it } from 'node:test'
+import { promisify } from 'node:util'
 import { parse, stringify } from 'yaml'
 import { readSettings } from '../../src/config.ts'
 
@@ -143,6 +149,78 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
       [isAsked('rbac: { create: false }', '1.34'), isAsked('settings: { ZONE: a }', '1.34')],
       [false, false],
     )
+  })
+
+  it('accepts the full DNS name of its service', () => {
+    const hostsOf = (values: string) => readSettings({}, environmentOf(render(values), 0)).httpAllowedHost
+    assert.ok(hostsOf('').includes('store-roundhouse.default.svc.cluster.local'))
+    assert.ok(hostsOf('clusterDomain: k8s.example').includes('store-roundhouse.default.svc.k8s.example'))
+  })
+
+  it('scrapes with a password, unless a certificate authenticates it', () => {
+    const secretOf = (values: string, own = '') => {
+      const objects = render(`monitoring: { enabled: true, secretName: "${own}" }\n${values}`)
+      return parse(objects.get('ServiceMonitor store-roundhouse')!).spec.endpoints[0].basicAuth?.password.name
+    }
+    const [access, tls] = ['access: { secretName: users }\n', 'tls: { secretName: certs }\n']
+    assert.deepEqual(
+      [secretOf(''), secretOf(access), secretOf(access + tls), secretOf(access + tls, 'scraper')],
+      [undefined, 'users', undefined, 'scraper'],
+    )
+  })
+
+  it('mounts a backup volume and schedules backups into it', () => {
+    const objects = render('backup: { volume: { persistentVolumeClaim: { claimName: vault } } }')
+    const { volumes, containers } = parse(objects.get('StatefulSet store-roundhouse')!).spec.template.spec
+    const isBackups = ({ name }: { name: string }) => name === 'backups'
+    assert.equal(volumes.find(isBackups).persistentVolumeClaim.claimName, 'vault')
+    const { backupDir } = readSettings({}, environmentOf(objects, 0))
+    assert.equal(containers[0].volumeMounts.find(isBackups).mountPath, backupDir)
+  })
+
+  it('renders without the values that --reuse-values leaves out', () => {
+    const objects = render('rollout: null\nbackup: null\nclusterDomain: null')
+    assert.deepEqual(objects, render())
+  })
+
+  it('keeps a terminating pod running until its peers are back', async t => {
+    const { containers } = parse(render().get('StatefulSet store-roundhouse')!).spec.template.spec
+    const [, ...args] = containers[0].lifecycle.preStop.exec.command as string[]
+    const paths: unknown[] = []
+    const node = createServer((request, response) => {
+      paths.push(request.url)
+      response.end(paths.length < 2 ? '[-] peers failed: …\nnot ready\n' : 'ok\n')
+    }).listen(0, '127.0.0.1')
+    t.after(() => node.close())
+    await once(node, 'listening')
+    const env = { PORT: String((node.address() as AddressInfo).port) }
+    await promisify(execFile)(
+      process.execPath,
+      args.map(arg => arg.replace('sleep(5000)', 'sleep(0)')),
+      { env },
+    )
+    assert.deepEqual(paths, ['/readyz?peers', '/readyz?peers'])
+  })
+
+  it('finds an unready pod that a rolling update would not replace first', t => {
+    const copy = mkdtempSync(join(tmpdir(), 'roundhouse-chart-'))
+    t.after(() => rmSync(copy, { recursive: true }))
+    for (const file of ['Chart.yaml', 'templates/_names.tpl']) cpSync(join(chart, file), join(copy, file))
+    const template =
+      '{{ range .Values.cases }}\n{{ .id }}: "{{ include "roundhouse.unreadyBelowReady" . }}"{{ end }}'
+    writeFileSync(join(copy, 'templates/cases.yaml'), template)
+    // R is ready, u is unready, and _ is missing.
+    const wanted = { RRR: '', uRR: 'n-0', R_R: 'n-1', RRu: '', Ruu: '', uuu: '' }
+    const cases = Object.keys(wanted).map(id => {
+      const pods = [...id].flatMap((state, i) => {
+        const conditions = [{ type: 'Ready', status: state === 'R' ? 'True' : 'False' }]
+        return state === '_' ? [] : [{ metadata: { name: `n-${i}` }, status: { conditions } }]
+      })
+      return { id, name: 'n', replicas: 3, pods }
+    })
+    const options = { input: JSON.stringify({ cases }), encoding: 'utf8' } as const
+    const text = execFileSync('helm', ['template', copy, '--kube-version', '1.34', '--values', '-'], options)
+    assert.deepEqual(parse(text), wanted)
   })
 
   it('refuses values that mean nothing', () => {

@@ -1,36 +1,49 @@
-# Number of nodes. Shards move to new ones by themselves. `helm upgrade` with fewer lets the last ones hand over first.
+# The number of nodes. Shards move to new nodes automatically. When `helm upgrade` lowers it, the last nodes are drained first.
 replicas: 3
 
 image:
-  # Built from the Dockerfile of the repository and pushed to a registry of yours.
+  # Build the image from the repository's Dockerfile and push it to your registry.
   repository: roundhouse
-  # Empty: the chart's appVersion.
+  # Defaults to the chart's appVersion.
   tag: ''
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Shards of the cluster. Fixed when the cluster is made.
+# The number of shards. It cannot change after the cluster is created.
 shardCount: 64
 
-# More settings by their variables (docs/reference/configuration.md), such as JOURNAL_BUDGET: 1GiB. They win over the chart's own.
+# More settings as environment variables (docs/reference/configuration.md), such as JOURNAL_BUDGET: 1GiB. They override the
+# chart's own.
 settings: {}
 
 persistence:
   size: 20Gi
-  # Empty: the cluster's default class.
+  # Defaults to the Kubernetes cluster's default class.
   storageClass: ''
+
+# Scheduled backups (docs/operations/backup.md).
+backup:
+  # A volume source that all pods can write to, such as { persistentVolumeClaim: { claimName: backups } } with ReadWriteMany.
+  # It is mounted at /backups, which becomes BACKUP_DIR.
+  volume: {}
+
+rollout:
+  # How long a terminating pod keeps running while another replica of one of its shards is down.
+  waitSeconds: 3600
+  # Lets `helm upgrade` proceed even though it would restart a ready pod while another pod is not ready.
+  force: false
 
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 4Gi }
 
-# Mutual TLS. The secret has ca.crt, for each pod POD.crt and POD.key, and admin.crt and admin.key for what needs an admin:
-# docs/operations/kubernetes.md makes one. Without it, whoever reaches a pod may read and write everything.
+# Mutual TLS. The secret contains ca.crt, POD.crt and POD.key for each pod, and admin.crt and admin.key for administration.
+# docs/operations/kubernetes.md shows how to create it. Without TLS or users, anyone who reaches a pod has full access.
 tls:
   secretName: ''
 
-# Users and rules (docs/operations/security.md). The secret has the files users, policy.csv and peer-secret. Without TLS it also has
-# the keys user and password of an admin, with which nodes are told to leave.
+# Users and rules (docs/operations/security.md). The secret contains the files users, policy.csv and peer-secret. Without TLS,
+# it also needs an admin's credentials in the keys user and password, to drain nodes and scrape metrics.
 access:
   secretName: ''
 
@@ -38,7 +51,10 @@ service:
   type: ClusterIP
   port: 8080
 
-# A service account and a ClusterRole with which nodes learn the zone of their machine. Kubernetes 1.35 needs neither.
+# The DNS domain of the Kubernetes cluster. Nodes accept HTTP requests for the service's full name in this domain.
+clusterDomain: cluster.local
+
+# Creates a service account and a ClusterRole with which nodes read their machine's zone. Not needed from Kubernetes 1.35.
 rbac:
   create: true
 
@@ -46,12 +62,14 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 
-# For the Prometheus operator.
+# Objects for the Prometheus operator.
 monitoring:
-  # A ServiceMonitor.
+  # Creates a ServiceMonitor.
   enabled: false
   interval: 15s
-  # Of the ServiceMonitor and the PrometheusRule, where Prometheus chooses them by labels.
+  # A secret with the keys user and password of a user who may read `cluster`. Defaults to the admin's credentials.
+  secretName: ''
+  # Labels by which Prometheus selects the ServiceMonitor and the PrometheusRule.
   labels: {}
-  # A PrometheusRule of the alerts in this text: --set-file monitoring.alerts=deploy/prometheus/alerts.yml
+  # Creates a PrometheusRule from this text: --set-file monitoring.alerts=deploy/prometheus/alerts.yml
   alerts: ''

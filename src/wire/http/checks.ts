@@ -30,11 +30,15 @@ export function checkRoutes(service: NodeView): readonly Route[] {
       method: 'GET',
       path: '/readyz',
       summary: 'Whether the node can serve',
-      query: { verbose: 'Each check a line' },
+      query: {
+        verbose: 'Print one line per check',
+        peers:
+          'Also fail while another voter of one of the node’s shards is down, so that stopping the node is unsafe',
+      },
       gives: ['text/plain'],
       need: 'anyone',
       serve({ query }) {
-        const found = checks()
+        const found = query.has('peers') ? [...checks(), peersCheck(service)] : checks()
         const isReady = found.every(({ why }) => why === null)
         const lines = found.map(({ name, why }) =>
           why === null ? `[+] ${name} ok\n` : `[-] ${name} failed: ${why}\n`,
@@ -47,4 +51,18 @@ export function checkRoutes(service: NodeView): readonly Route[] {
       },
     },
   ]
+}
+
+/** A shard that has already lost its quorum does not count: keeping this node running would not help it. */
+function peersCheck(service: NodeView): { readonly name: string; readonly why: string | null } {
+  const { nodes, shards, meta } = service.status()
+  const isDown = (voter: string) => {
+    const node = nodes.find(({ nodeId }) => nodeId === voter)
+    return node?.state === 'dead' || node?.state === 'suspect' || node?.isUnreachable === true
+  }
+  const isNeeded = [meta, ...shards].some(({ voters }) => {
+    const down = voters.filter(isDown).length
+    return voters.includes(service.nodeId) && down > 0 && down < voters.length / 2
+  })
+  return { name: 'peers', why: isNeeded ? 'another voter of one of its shards is down' : null }
 }

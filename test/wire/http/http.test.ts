@@ -203,6 +203,28 @@ describe('HTTP on the node’s port', () => {
     assert.match(text, /^\[\+\] joined ok\n\[-\] serving failed: /)
   })
 
+  it('reports on request whether its shards need it because another voter is down', async t => {
+    const real = h.service.status()
+    let status = real
+    t.mock.method(h.service, 'status', () => status)
+    const statusWith = async (voters: string[], dead: string[], path = '/readyz?peers') => {
+      const nodes = ['n1', 'n2', 'n3', 'n4'].map(nodeId => ({
+        ...real.nodes[0]!,
+        nodeId,
+        state: dead.includes(nodeId) ? ('dead' as const) : ('alive' as const),
+      }))
+      status = { ...real, nodes, meta: { ...real.meta, voters }, shards: [{ ...real.shards[0]!, voters }] }
+      return (await h.call('GET', path)).status
+    }
+    const voters = ['n1', 'n2', 'n3']
+    assert.equal(await statusWith(voters, []), 200)
+    assert.equal(await statusWith(voters, ['n2']), 503)
+    assert.equal(await statusWith(voters, ['n2'], '/readyz'), 200)
+    assert.equal(await statusWith(voters, ['n4']), 200)
+    assert.equal(await statusWith(voters, ['n2', 'n3']), 200)
+    assert.equal(await statusWith(['n2', 'n3', 'n4'], ['n2']), 200)
+  })
+
   it('serves one request after the other on a connection, and pipelined ones in order', async () => {
     const socket = connect(h.port, '127.0.0.1')
     let seen = ''

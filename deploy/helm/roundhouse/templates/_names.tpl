@@ -48,7 +48,27 @@ capabilities: { drop: [ALL] }
 {{- end }}
 {{- end }}
 
-{{- /* Whether nodes must ask Kubernetes for the zone of their machine: from 1.35 on, their pods have it as a label. */}}
+{{- /* Whether nodes must query Kubernetes for their machine's zone. From 1.35, pods have it as a label. */}}
 {{- define "roundhouse.asksForZone" -}}
 {{- if and (.Values.rbac).create (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) (not (hasKey .Values.settings "ZONE")) }}true{{ end }}
+{{- end }}
+
+{{- /*
+Takes { name, replicas, pods }. Prints the lowest pod that is missing or not ready while a higher one is ready. A rolling update
+starts at the highest pod, so it would then take down a second one.
+*/}}
+{{- define "roundhouse.unreadyBelowReady" -}}
+{{- $ready := dict }}
+{{- range $pod := .pods }}
+{{- range ($pod.status).conditions }}
+{{- if and (eq .type "Ready") (eq .status "True") }}{{ $_ := set $ready $pod.metadata.name true }}{{ end }}
+{{- end }}
+{{- end }}
+{{- $unready := "" }}
+{{- $found := "" }}
+{{- range until (int .replicas) }}
+{{- $pod := printf "%s-%d" $.name . }}
+{{- if hasKey $ready $pod }}{{ $found = $unready }}{{ else if not $unready }}{{ $unready = $pod }}{{ end }}
+{{- end }}
+{{- $found }}
 {{- end }}

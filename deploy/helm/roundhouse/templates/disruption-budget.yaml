@@ -1,4 +1,4 @@
-# One node at a time: with two gone, a shard of three replicas has no majority.
+# Only one node may be evicted at a time: with two down, a shard with three replicas loses its quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

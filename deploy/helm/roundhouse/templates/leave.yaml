@@ -1,4 +1,4 @@
-{{- /* Before an upgrade to fewer replicas, the nodes that go hand over what they hold. */}}
+{{- /* Drains the nodes that an upgrade to fewer replicas will remove. */}}
 {{- $name := include "roundhouse.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if $set }}
@@ -24,7 +24,7 @@ spec:
       {{- end }}
       containers:
         - name: leave
-          # The one that runs: an upgrade may bring another.
+          # Uses the running image, because the upgrade may also change the image.
           image: {{ (first $set.spec.template.spec.containers).image }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           command:

@@ -7,7 +7,7 @@ metadata:
     {{- include "roundhouse.labels" . | nindent 4 }}
     {{- with .Values.monitoring.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  # The alerts take the job to be called so.
+  # The alert rules expect this job name.
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
@@ -17,6 +17,12 @@ spec:
     - port: roundhouse
       path: /metrics
       interval: {{ .Values.monitoring.interval }}
+      {{- /* With TLS, the admin certificate authenticates the scrape. */}}
+      {{- with .Values.monitoring.secretName | default (and (not .Values.tls.secretName) .Values.access.secretName) }}
+      basicAuth:
+        username: { name: {{ quote . }}, key: user }
+        password: { name: {{ quote . }}, key: password }
+      {{- end }}
       {{- with .Values.tls.secretName }}
       scheme: https
       tlsConfig:

@@ -4,6 +4,20 @@
 {{- range until (min 3 (int .Values.replicas) | int) }}
 {{- $seeds = append $seeds (printf "%s-%d.%s:8080" $name . $peers) }}
 {{- end }}
+{{- $service := printf "%s.%s" $name .Release.Namespace }}
+{{- $domain := .Values.clusterDomain | default "cluster.local" }}
+{{- $hosts := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service $domain) (printf ".%s.%s" $peers $domain) }}
+{{- /* With --reuse-values, values that are newer than the release are absent. */}}
+{{- $waitSeconds := dig "waitSeconds" 3600 (.Values.rollout | default dict) | int }}
+{{- $backups := (.Values.backup).volume }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $running (not (.Values.rollout).force) }}
+{{- $pods := (lookup "v1" "Pod" .Release.Namespace "").items }}
+{{- $kept := min (int $running.spec.replicas) (int .Values.replicas) }}
+{{- with include "roundhouse.unreadyBelowReady" (dict "name" $name "replicas" $kept "pods" $pods) }}
+{{- fail (printf "pod %s is not ready, so a rolling update would take down a second pod; wait for it, or set rollout.force=true" .) }}
+{{- end }}
+{{- end }}
 {{- $settings := dict
   "HOST" "0.0.0.0"
   "PORT" "8080"
@@ -14,8 +28,11 @@
   "CLUSTER_DNS" (printf "%s:8080" $peers)
   "AFTER_LEAVE" "stay"
   "SHARD_COUNT" .Values.shardCount
-  "HTTP_ALLOWED_HOST" (printf "%s,%s.%s,%s.%s.svc" $name $name .Release.Namespace $name .Release.Namespace)
+  "HTTP_ALLOWED_HOST" (join "," $hosts)
 }}
+{{- if $backups }}
+{{- $_ := set $settings "BACKUP_DIR" "/backups" }}
+{{- end }}
 {{- if .Values.tls.secretName }}
 {{- $_ := merge $settings (dict "TLS_CERT_PATH" "/tls/$(NODE_ID).crt" "TLS_KEY_PATH" "/tls/$(NODE_ID).key" "TLS_CA_PATH" "/tls/ca.crt") }}
 {{- end }}
@@ -34,9 +51,10 @@ metadata:
 spec:
   serviceName: {{ $name }}-peers
   replicas: {{ .Values.replicas }}
-  # All at once: the first node makes the cluster only after the others have said that they know none.
+  # Pods must start together, because none is ready until the others respond. With this policy, a rolling update does not wait
+  # for lower pods that are down (kubernetes/kubernetes#96218) and may ignore minReadySeconds (kubernetes/kubernetes#119234).
+  # The preStop hook and the readiness probe make up for both.
   podManagementPolicy: Parallel
-  # A node that is back catches up before the next one is stopped.
   minReadySeconds: 10
   selector:
     matchLabels: {{- include "roundhouse.labels" . | nindent 6 }}
@@ -47,14 +65,14 @@ spec:
         kubectl.kubernetes.io/default-container: roundhouse
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      # Variables of services, such as HTTP_PORT of one that is called `http`, would be taken for settings.
+      # Service variables, such as HTTP_PORT for a service named `http`, would be read as settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
       {{- if $asksForZone }}
       serviceAccountName: {{ $name }}
       {{- end }}
-      # A node hands over the shards that it leads before it stops.
-      terminationGracePeriodSeconds: 30
+      # The preStop hook's limit, plus time to transfer leadership.
+      terminationGracePeriodSeconds: {{ add $waitSeconds 30 }}
       securityContext: {{- include "roundhouse.user" . | nindent 8 }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets: {{- toYaml . | nindent 8 }}
@@ -84,13 +102,13 @@ spec:
             - --eval
             - |
               import { readFileSync, writeFileSync } from 'node:fs'
-              const answer = await fetch(`https://kubernetes.default.svc/api/v1/nodes/${process.env.MACHINE}`, {
+              const response = await fetch(`https://kubernetes.default.svc/api/v1/nodes/${process.env.MACHINE}`, {
                 headers: { authorization: `Bearer ${readFileSync('/account/token', 'utf8')}` },
                 signal: AbortSignal.timeout(10_000),
               })
-              if (!answer.ok) throw new Error(await answer.text())
-              const zone = (await answer.json()).metadata.labels['topology.kubernetes.io/zone'] ?? ''
-              // With the name of the node, for a file without any setting would be warned of.
+              if (!response.ok) throw new Error(await response.text())
+              const zone = (await response.json()).metadata.labels['topology.kubernetes.io/zone'] ?? ''
+              // The node ID is included because a file without any setting causes a warning.
               writeFileSync('/tmp/machine.json', JSON.stringify({ node_id: process.env.NODE_ID, zone }))
           env:
             - name: NODE_ID
@@ -114,16 +132,16 @@ spec:
             - name: NODE_ID
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             {{- if not (hasKey .Values.settings "ZONE") }}
-            # Kubernetes 1.35 gives pods this label of their machine. Before, it is empty, and the file of settings has the zone.
+            # From Kubernetes 1.35, pods inherit this label from their machine. Before that, the zone is in CONFIG_FILE.
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
-            # For `roundhouse` in this container.
+            # The default address for the CLI in this container.
             - { name: ROUNDHOUSE_NODE, value: '127.0.0.1:8080' }
             {{- range $key, $value := mergeOverwrite $settings .Values.settings }}
             - { name: {{ $key }}, value: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }} }
             {{- end }}
-          # A long recovery is no reason for a restart.
+          # A long recovery must not cause a restart.
           startupProbe:
             httpGet: { path: /livez, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 2
@@ -137,16 +155,43 @@ spec:
             httpGet: { path: /readyz, port: roundhouse{{ if .Values.tls.secretName }}, scheme: HTTPS{{ end }} }
             periodSeconds: 5
             timeoutSeconds: 5
+            # Gives a restarted node 10 s to catch up before the next one stops.
+            successThreshold: 3
           lifecycle:
-            # Until the services have heard that it goes.
-            preStop: { exec: { command: ['sleep', '5'] } }
+            preStop:
+              exec:
+                command:
+                  - node
+                  - --input-type=module
+                  - --eval
+                  - |
+                    import { get } from 'node:{{ if .Values.tls.secretName }}https{{ else }}http{{ end }}'
+                    import { text } from 'node:stream/consumers'
+                    import { setTimeout as sleep } from 'node:timers/promises'
+                    // Keeps the node running while its shards need it for a quorum. A node that does not respond is not needed.
+                    const isNeeded = () => new Promise((resolve, reject) => {
+                      // The certificate does not name the loopback address, and nothing secret is sent.
+                      const options = { host: '127.0.0.1', port: process.env.PORT, path: '/readyz?peers', rejectUnauthorized: false }
+                      get({ ...options, signal: AbortSignal.timeout(10_000) }, resolve).on('error', reject)
+                    }).then(text).then(body => body.includes('[-] peers'), () => false)
+                    const deadlineMs = Date.now() + {{ $waitSeconds }} * 1000
+                    while (Date.now() < deadlineMs && (await isNeeded())) await sleep(1000)
+                    // Lets the services remove this pod's endpoint first.
+                    await sleep(5000)
           resources: {{- toYaml .Values.resources | nindent 12 }}
           securityContext: {{- include "roundhouse.rights" . | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /data }
+            {{- if $backups }}
+            - { name: backups, mountPath: /backups }
+            {{- end }}
             {{- include "roundhouse.mounts" . | nindent 12 }}
       volumes:
         {{- include "roundhouse.volumes" . | nindent 8 }}
+        {{- with $backups }}
+        - name: backups
+          {{- toYaml . | nindent 10 }}
+        {{- end }}
         {{- if $asksForZone }}
         - name: account
           projected:

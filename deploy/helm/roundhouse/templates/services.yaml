@@ -1,4 +1,4 @@
-# Names for the nodes themselves. A node that is not ready yet must be found too: the others wait for it to found the cluster.
+# DNS names for the nodes. They must resolve before the nodes are ready, because bootstrapping needs them.
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,7 +11,7 @@ spec:
   ports:
     - { name: roundhouse, port: 8080, targetPort: roundhouse }
 ---
-# For clients: nodes that are ready, each of which answers for all keys.
+# The service for clients. Every ready node serves all keys.
 apiVersion: v1
 kind: Service
 metadata:

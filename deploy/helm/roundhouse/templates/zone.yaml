@@ -1,4 +1,4 @@
-{{- /* The right to read machines, for the zone of the one that a pod is on. Only its init container has the token. */}}
+{{- /* Lets a pod read its machine's zone from the Node object. Only the init container mounts the token. */}}
 {{- if include "roundhouse.asksForZone" . }}
 {{- $name := include "roundhouse.name" . }}
 apiVersion: v1
