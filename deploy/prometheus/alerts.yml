@@ -1,4 +1,4 @@
-# Alerts for a Roundhouse cluster. They take the job to be called `roundhouse`, as docs/operations/monitoring.md has it.
+# Alerts for a Roundhouse cluster. They expect the job name `roundhouse`, as in docs/operations/monitoring.md.
 groups:
   - name: roundhouse
     rules:
@@ -7,38 +7,38 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} does not answer'
+          summary: '{{ $labels.instance }} is not responding'
           action: >-
-            Look at the process and its log, and start it again; its data is kept. If the machine is lost:
-            roundhouse replace DEAD NEW. The other nodes serve as long as each shard has a majority of its replicas.
+            Check the process and its log, and restart it; its data is kept. If the machine is lost, run
+            roundhouse replace DEAD NEW. The other nodes keep serving as long as each shard has a majority of its replicas.
 
       - alert: RoundhouseNodeNotReady
         expr: roundhouse_ready == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} runs and does not serve'
-          action: 'curl http://{{ $labels.instance }}/readyz?verbose says why.'
+          summary: '{{ $labels.instance }} is running but not ready'
+          action: 'curl http://{{ $labels.instance }}/readyz?verbose shows the reason.'
 
       - alert: RoundhouseNoLeader
         expr: max by (job) (roundhouse_replicas_without_leader) > 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: '{{ $value }} shards have no leader: their keys can not be read or written'
+          summary: '{{ $value }} shards have no leader, so their keys cannot be read or written'
           action: >-
-            Bring nodes back that are down or cut off: a shard needs a majority of its replicas. roundhouse status
-            names the shards and their nodes. If a majority is lost for good: docs/operations/troubleshooting.md.
+            Bring back the nodes that are down or partitioned; a shard needs a majority of its replicas. roundhouse status
+            lists the shards and their nodes. If a majority is lost permanently, see docs/operations/troubleshooting.md.
 
       - alert: RoundhouseLeadersChangeOften
         expr: sum by (job) (increase(roundhouse_leader_changes_total[15m])) > 5 * sum by (job) (roundhouse_leaders)
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Leaders change again and again'
+          summary: 'Leaders are changing frequently'
           action: >-
-            Nodes that are short of processor time, a slow disk or a lossy network make elections. Compare
-            roundhouse_journal_sync_duration_seconds and nodejs_eventloop_lag_p99_seconds of the nodes.
+            CPU starvation, a slow disk or a lossy network causes elections. Compare
+            roundhouse_journal_sync_duration_seconds and nodejs_eventloop_lag_p99_seconds across the nodes.
 
       - alert: RoundhouseDegraded
         expr: roundhouse_cluster_shards_degraded > 0
@@ -47,8 +47,8 @@ groups:
         annotations:
           summary: '{{ $value }} shards have a replica on a node that is down'
           action: >-
-            Start the node again, or add one: replicas are rebuilt after node_down_after where there are enough nodes.
-            roundhouse rebalance says what it waits for.
+            Restart the node, or add one. Replicas are rebuilt after node_down_after if there are enough nodes.
+            roundhouse rebalance shows what it is waiting for.
 
       - alert: RoundhouseDiskNearlyFull
         expr: roundhouse_disk_nearly_full == 1
@@ -56,7 +56,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} is nearly full'
           action: >-
-            Free space or enlarge the disk. Once a majority of a shard's nodes is this full, the shard refuses writes;
+            Free space or enlarge the disk. Once a majority of a shard's nodes is this full, the shard rejects writes;
             deleting keys and shortening the retention of streams still works.
 
       - alert: RoundhouseDiskFullInADay
@@ -64,7 +64,7 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: 'At this rate the disk of {{ $labels.instance }} is full within a day'
+          summary: 'At this rate the disk of {{ $labels.instance }} will be full within a day'
           action: 'Enlarge the disk, add a node, or shorten the retention of streams.'
 
       - alert: RoundhouseSlowSync
@@ -76,16 +76,16 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} takes {{ $value | humanizeDuration }} for a sync'
           action: >-
-            Every write waits for it. Look for other programs on that disk, a volume that used up its burst credit, or a
-            disk that fails.
+            Every write waits for a sync. Check for other programs on that disk, exhausted burst credits, or a
+            failing disk.
 
       - alert: RoundhouseWritesUnknown
         expr: sum by (job) (rate(roundhouse_command_failures_total{kind=~"outcome_unknown|unavailable"}[5m])) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $value | humanize }} commands a second fail for want of an answer'
-          action: 'Look for shards without leader, slow disks and nodes that are cut off: roundhouse status.'
+          summary: '{{ $value | humanize }} commands per second are failing without a response'
+          action: 'Run roundhouse status, and check for shards without a leader, slow disks and partitioned nodes.'
 
       - alert: RoundhouseSessionTableNearlyFull
         expr: roundhouse_session_table_usage_ratio > 0.8
@@ -103,7 +103,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}'
-          action: 'Mend time synchronization (NTP) on that machine. Expiry goes by the time of the cluster, so no data is at risk.'
+          action: 'Fix time synchronization (NTP) on that machine. Expiry uses cluster time, so no data is at risk.'
 
       - alert: RoundhouseCertificateExpiresSoon
         expr: roundhouse_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -119,9 +119,9 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: 'Group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.stream }}, and falls back'
+          summary: 'Group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.stream }}, and the lag is growing'
           action: >-
-            Look whether its consumers run, and add some, up to one a partition: roundhouse stream groups
+            Check that its consumers are running, and add more, up to one per partition: roundhouse stream groups
             {{ $labels.stream }}.
 
       - alert: RoundhouseBackupFailed
@@ -130,19 +130,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'The latest backup of the cluster failed'
-          action: 'roundhouse status says why and on which node. It is tried again every ten minutes.'
+          action: 'roundhouse status shows the reason and the node. The backup is retried every ten minutes.'
 
-      # Twice the interval by default; change both together.
+      # The threshold is twice the default backup interval; change both together.
       - alert: RoundhouseBackupOld
         expr: time() - roundhouse_cluster_backup_last_success_timestamp_seconds > 2 * 86400
         labels: { severity: critical }
         annotations:
           summary: 'The latest complete backup is {{ $value | humanizeDuration }} old'
-          action: 'Look at roundhouse status, and whether the nodes can write to their --backup-dir.'
+          action: 'Run roundhouse status, and check that the nodes can write to their --backup-dir.'
 
       - alert: RoundhouseDamagedData
         expr: increase(roundhouse_scrub_damage_total[1d]) > 0
         labels: { severity: critical }
         annotations:
-          summary: 'The disk of {{ $labels.instance }} gave back damaged data'
-          action: 'The node rebuilds what it lost from the others. Replace the disk: the next damage may come to more nodes.'
+          summary: 'The disk of {{ $labels.instance }} returned corrupt data'
+          action: 'The node rebuilds the lost data from other replicas. Replace the disk before more data is corrupted.'

@@ -1,36 +1,36 @@
 /**
- * Text as editors, shells and spreadsheets save it: UTF-8 or UTF-16, with or without a byte-order mark; lines that end in
- * LF, CRLF or CR; a last line with or without its end.
+ * Reads text as editors, shells and spreadsheets save it: UTF-8 or UTF-16, with or without a byte order mark, with
+ * LF, CRLF or CR line endings, and with or without a final line ending.
  *
- *     for await (const lines of linesOf(source, { lineBytesMax })) …   // a stream: Buffers in UTF-8, without their ends
- *     const text = textOf(readFileSync(path))                          // a whole file: LF ends its lines
- *     isUtf16(bytes)                                                   // for bytes that are kept as they are
+ *     for await (const lines of linesOf(source, { lineBytesMax })) …   // a stream: UTF-8 Buffers without line endings
+ *     const text = textOf(readFileSync(path))                          // a whole file: with LF line endings
+ *     isUtf16(bytes)                                                   // for bytes that are stored unchanged
  *
- * Both read the same lines, whatever the pieces are that a stream comes in; it holds one piece and one line. What is not
- * UTF-8 in a stream stays as it is, for lines may be any bytes; a file of text is refused.
+ * Both produce the same lines, however a stream is chunked, and a stream buffers only one chunk and one line. Invalid
+ * UTF-8 passes through a stream unchanged, because its lines may be binary, but is an error in a whole file.
  */
 import { isUtf8 } from 'node:buffer'
 
 export type Source = AsyncIterable<Uint8Array | string>
 
 export interface LineOptions {
-  /** Without its end, in UTF-8. */
+  /** The limit in UTF-8 bytes, excluding the line ending. */
   readonly lineBytesMax: number
-  /** True once the source was cut: what it ended with is no whole line then, and is left out. */
+  /** Returns true if the source was interrupted. An unterminated last line is then incomplete and is dropped. */
   readonly isCut?: () => boolean
-  /** Lines are bytes between LFs and nothing is taken from them: no mark, no CR, no encoding. */
+  /** Splits only at LF and changes nothing else: no byte order mark, CR or encoding is interpreted. */
   readonly isRaw?: boolean
 }
 
-/** Bytes that can't be read as text. The message completes "FILE: …". */
+/** The bytes are not valid text. The message completes "FILE: …". */
 export class UnreadableText extends Error {
   override readonly name = 'UnreadableText'
 }
 
-/** All lines before it have been handed out. */
+/** Thrown after all earlier lines have been yielded. */
 export class LineTooLarge extends Error {
   override readonly name = 'LineTooLarge'
-  /** From 1. */
+  /** The line number, from 1. */
   readonly line: number
 
   constructor(line: number, bytes: number, bytesMax: number) {
@@ -41,7 +41,7 @@ export class LineTooLarge extends Error {
   }
 }
 
-/** A line that is too large is read on to tell its size, but not for ever. */
+/** An oversized line is read up to this size, so that the error can report its length. */
 const countedBytesMax = 64 * 2 ** 20
 
 function viewOf(piece: Uint8Array | string): Buffer {
@@ -57,7 +57,7 @@ export function isBlank(line: Uint8Array): boolean {
 
 // --- Whole files ----------------------------------------------------------------------------------------------------
 
-/** Without a mark, each line ended by LF, but for the last if it has no end. Throws UnreadableText. */
+/** Decodes a file, removes the byte order mark and converts line endings to LF. Throws UnreadableText. */
 export function textOf(bytes: Uint8Array): string {
   const encoding = encodingOf(viewOf(bytes), true)!
   let text: string
@@ -69,7 +69,7 @@ export function textOf(bytes: Uint8Array): string {
   return text.includes('\n') ? text.replace(/\r(\n|$)/g, '\n') : text.replaceAll('\r', '\n')
 }
 
-/** Whether bytes that are kept as they are look like text that other programs won't take for such. */
+/** Whether the bytes look like UTF-16 text, which other programs would not expect in a stored value. */
 export function isUtf16(bytes: Uint8Array): boolean {
   const encoding = encodingOf(viewOf(bytes), true)!
   if (encoding === 'utf-8') return false
@@ -95,7 +95,7 @@ function notUtf8(bytes: Uint8Array): UnreadableText {
 }
 
 function notUtf16(): UnreadableText {
-  return new UnreadableText('it begins as UTF-16 and does not go on so: save it as UTF-8')
+  return new UnreadableText('it starts as UTF-16 but is not valid UTF-16: save it as UTF-8')
 }
 
 // --- Encodings ------------------------------------------------------------------------------------------------------
@@ -108,12 +108,13 @@ const marks: readonly (readonly [Encoding, readonly number[]])[] = [
   ['utf-16be', [0xfe, 0xff]],
 ]
 
-/** Where no line ends within so much, the first characters decide alone. */
+/** If no line ends within this many bytes, the first characters alone determine the encoding. */
 const firstLineBytesMax = 64 * 1024
 
 /**
- * By the mark; without one it is UTF-16 where that is plain: the first two characters are Latin (as in RFC 4627 §3) and the
- * first line ends in UTF-16 too, which a record of bytes with zeros in it does not. null: more bytes are needed.
+ * Detects the encoding from the byte order mark. Without one, the text is UTF-16 only if its first two characters are
+ * Latin (as in RFC 4627 §3) and its first line ending is UTF-16 too, which rules out binary records that contain zeros.
+ * Returns null if more bytes are needed.
  */
 function encodingOf(head: Buffer, isWhole: boolean): Encoding | null {
   for (const [encoding, mark] of marks) {
@@ -121,7 +122,7 @@ function encodingOf(head: Buffer, isWhole: boolean): Encoding | null {
     if (isBegun && head.length >= mark.length) return encoding
     if (isBegun && !isWhole) return null
   }
-  // Places of the zeros and of the other half of each character.
+  // `zero` is the position of the zero byte within each character.
   for (const [encoding, zero] of [
     ['utf-16le', 1],
     ['utf-16be', 0],
@@ -143,7 +144,7 @@ function encodingOf(head: Buffer, isWhole: boolean): Encoding | null {
 
 // --- Streams --------------------------------------------------------------------------------------------------------
 
-/** As they come. Throws LineTooLarge, and UnreadableText for what begins as UTF-16 and is none. */
+/** Yields lines as they arrive. Throws LineTooLarge, or UnreadableText for invalid UTF-16. */
 export async function* linesOf(source: Source, options: LineOptions): AsyncGenerator<Buffer[]> {
   const { lineBytesMax, isRaw = false } = options
   if (isRaw) {
@@ -152,7 +153,7 @@ export async function* linesOf(source: Source, options: LineOptions): AsyncGener
   }
   const encoded = await opened(source, encodingOf)
   const text = encoded.found === 'utf-8' ? withoutMark(encoded.all) : decoded(encoded.all, encoded.found)
-  // In text that knows LF, CR alone is a character of a line: programs that show their progress write it.
+  // In text that contains LF, a lone CR is part of a line, as in the output of progress bars.
   const lines = await opened(text, (head, isWhole, seenBytes) => {
     const first = head.subarray(0, lineBytesMax + 2)
     if (first.includes(10, seenBytes)) return 'lf'
@@ -173,7 +174,7 @@ export async function* textLinesOf(source: Source, lineBytesMax: number): AsyncG
     }
 }
 
-/** Reads until `decide` knows, and answers all of it again. `isWhole`: there is no more. */
+/** Reads until `decide` returns a result, and returns it with the complete source. `isWhole` means the source has ended. */
 async function opened<T>(
   source: Source,
   decide: (head: Buffer, isWhole: boolean, seenBytes: number) => T | null,
@@ -231,7 +232,7 @@ async function* decoded(source: AsyncIterable<Buffer>, encoding: Encoding): Asyn
   yield next()
 }
 
-/** CR and CRLF become LF. A CR that ends a piece may be the half of CRLF, and waits. */
+/** Converts CR and CRLF to LF. A CR at the end of a chunk is held back, because LF may follow. */
 async function* withLf(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let waiting = ''
   for await (const piece of source) {
@@ -248,7 +249,7 @@ async function* viewsOf(source: Source): AsyncGenerator<Buffer> {
 
 async function* split(source: AsyncIterable<Buffer>, options: LineOptions): AsyncGenerator<Buffer[]> {
   const { lineBytesMax, isCut = () => false, isRaw = false } = options
-  /** Of the line that has not ended. Once it is too large only its size is kept. */
+  /** The chunks of the current line. Once the line is too large, only its size is tracked. */
   let begun: Buffer[] = []
   let begunBytes = 0
   let count = 0

@@ -148,7 +148,7 @@ describe('a policy file', () => {
     for (const text of [
       'p,staff,key:a,read\r\n,,,\r\ng,bob,staff,\r\n',
       'sep=;\np;staff;key:a;read\ng;bob;staff;',
-      'p\tstaff\tkey:a\tread\ng\tbob\tstaff\t',
+      'P\tstaff\tkey:a\tread\nG\tbob\tstaff\t',
       '\ufeff"# rules, by team","",""\n"p","staff","key:a","read"\n"g","bob","staff",""',
     ])
       assert.deepEqual(readPolicy(text, null), { ok: true, value }, text)

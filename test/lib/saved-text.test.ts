@@ -116,7 +116,7 @@ describe('saved text', () => {
     const latin1 = Buffer.from('a: 1\n# größer\n', 'latin1')
     assert.throws(() => textOf(latin1), new UnreadableText('line 2 is not UTF-8: save it as UTF-8'))
     const half = Buffer.from('\ufeffa\ud800b', 'utf16le')
-    const message = 'it begins as UTF-16 and does not go on so: save it as UTF-8'
+    const message = 'it starts as UTF-16 but is not valid UTF-16: save it as UTF-8'
     assert.throws(() => textOf(half), new UnreadableText(message))
     await assert.rejects(read([half]), new UnreadableText(message))
   })

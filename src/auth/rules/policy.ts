@@ -68,6 +68,8 @@ function cellsOf(line: string): string[] | null {
     const row = line.includes('"') ? parse(line, { delimiter, trim: true })[0]! : line.split(delimiter)
     const cells = row.map(cell => cell.trim())
     while (cells.at(-1) === '') cells.pop()
+    // Spreadsheets capitalize the first letter of a cell.
+    if (cells[0] === 'P' || cells[0] === 'G') cells[0] = cells[0].toLowerCase()
     return cells
   } catch {
     return null

@@ -21,22 +21,22 @@ import { clockOf, densePartitions, dump, everything, revisionOf } from './dump.t
 import type { Pace } from './pace.ts'
 import { type CopyOfShard, Puller, type ReadCopy } from './pull.ts'
 
-/** The cluster, as a backup needs it. */
+/** What a backup needs from the cluster. */
 export interface BackupSource {
   readonly clusterId: string
   readonly shardCount: number
-  /** One moment for all shards. */
+  /** Holds writes briefly to find one consistent point in all shards. */
   cut(): Promise<{ readonly shards: readonly ShardCut[]; readonly heldMs: number }>
-  /** All that was acknowledged before the call is in the copy; with `cut` the shard is as it was then. */
+  /** The copy contains every write acknowledged before the call. With `cut`, it is the shard as of that barrier. */
   copy(shard: number, cut: ShardCut | null): Promise<CopyOfShard>
   readonly read: ReadCopy
-  /** That of the last entry of a shard, whatever it was; all that was acknowledged before the call counts. */
+  /** The revision of the shard's last entry of any kind. It covers every write acknowledged before the call. */
   revisionOf(shard: number): Promise<number>
   drop(copy: CopyOfShard): Promise<void>
   streams(): Promise<readonly StreamEntry[]>
 }
 
-/** As the cluster names it. */
+/** A shard's position at a barrier. */
 interface ShardCut {
   readonly node: string
   readonly index: number
@@ -46,15 +46,15 @@ export interface BackupRun {
   readonly directory: string
   readonly openState: (directory: string) => Promise<StateStore>
   readonly signal: AbortSignal
-  /** All shards as of one moment: writes are held for it, and an interrupted backup starts over. */
+  /** Copies all shards as of one moment. Writes are held briefly, and an interrupted backup starts over. */
   readonly isCut: boolean
-  /** A complete backup: files of shards that have not changed since, and of records, are taken from there. null: there is none. */
+  /** An earlier complete backup, from which unchanged shards and record files are reused. */
   readonly since: string | null
-  /** For copies of shards that are being read, on a disk of this machine; absent: in `directory`. */
+  /** A local directory for the shard copies being read. Defaults to a subdirectory of `directory`. */
   readonly work?: string
   readonly pace: Pace
   readonly onProgress: (shards: readonly ShardEntry[]) => void
-  /** Gets the name of each file that is finished, the manifest's last, one after another. */
+  /** Called with the name of each finished file, one at a time. The manifest comes last. */
   readonly onFile?: (name: string) => Promise<void>
 }
 
@@ -63,15 +63,15 @@ interface Earlier {
   readonly shards: ReadonlyMap<number, ShardEntry>
 }
 
-/** Shards done by a run that was interrupted are kept for so long: what is in a backup should be of one time, about. */
+/** An interrupted backup can be resumed for this long, so that the shards of a backup are roughly the same age. */
 const resumeMsMax = 3_600_000
-/** While one is fetched, others make their checkpoints. */
+/** While one shard is fetched, the others write their checkpoints. */
 const shardsAtOnce = 4
 const workName = 'work'
 
 /**
- * Writes a backup into a directory, shard by shard, each as of one committed entry. The catalogue of streams is taken last, so
- * that no partition is without its stream; and the manifest is written last, so that a directory with one is whole.
+ * Writes a backup into a directory, shard by shard, each as of one committed entry. The stream catalog is read last, so
+ * every partition has its stream. The manifest is written last, so a directory that has one is complete.
  */
 export async function backUp(source: BackupSource, run: BackupRun): Promise<Manifest> {
   const { directory, signal } = run
@@ -96,7 +96,7 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
   try {
     run.onProgress(inOrder())
     const waiting = Array.from({ length: shard_count }, (_, shard) => shard).filter(each => !done.has(each))
-    // One after the other: a later list has all that an earlier one had.
+    // Progress is written sequentially, so a later list always includes an earlier one.
     let noting = Promise.resolve()
     const failed = new AbortController()
     const either = AbortSignal.any([signal, failed.signal])
@@ -129,7 +129,7 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
   }
   const finished = new Date().toISOString()
   const manifest = { ...facts, finished, streams: await source.streams(), shards: inOrder() }
-  // An interrupted run may have cut the records of a shard at other offsets.
+  // An interrupted run may have split a shard's records at different offsets.
   const kept = new Set([unfinishedName, ...manifest.shards.flatMap(filesOf).map(({ file }) => file)])
   for (const name of await readdir(directory))
     if (isOurs(name) && !kept.has(name)) await rm(join(directory, name))
@@ -139,15 +139,15 @@ export async function backUp(source: BackupSource, run: BackupRun): Promise<Mani
   return manifest
 }
 
-/** Throws BACKUP, CORRUPT. */
+/** Throws BACKUP or CORRUPT. */
 async function earlierOf({ clusterId, shardCount }: BackupSource, directory: string): Promise<Earlier> {
   const { cluster_id, shard_count, shards } = await finishedManifest(directory)
   if (cluster_id !== clusterId || shard_count !== shardCount)
-    throw new RoundhouseError('BACKUP', { directory, why: 'it has a backup of another cluster' })
+    throw new RoundhouseError('BACKUP', { directory, why: 'it contains a backup of another cluster' })
   return { directory, shards: new Map(shards.map(each => [each.shard, each])) }
 }
 
-/** The shard as the earlier backup has it, with its files taken over; null: it has changed, or one of them is damaged. */
+/** Reuses the shard's files from the earlier backup. Returns null if the shard has changed or a file is damaged. */
 async function unchanged(
   source: BackupSource,
   earlier: Earlier | null,
@@ -161,7 +161,7 @@ async function unchanged(
   return old
 }
 
-/** A new directory, or one that an interrupted backup of this cluster left less than an hour ago. */
+/** Accepts a new directory, or one with an interrupted backup of this cluster, which is resumed if it is recent. */
 async function begin(
   { clusterId, shardCount }: BackupSource,
   directory: string,
@@ -172,7 +172,8 @@ async function begin(
     throw refuse(error.message)
   })
   const names = await readdir(directory)
-  if (names.includes(manifestName)) throw refuse('it has a whole backup already: name a new directory')
+  if (names.includes(manifestName))
+    throw refuse('it already contains a complete backup; choose a new directory')
   const unfinished = await readManifest(directory, unfinishedName).catch((error: unknown) => {
     if (isError(error, 'CORRUPT')) return null
     throw error
@@ -180,11 +181,11 @@ async function begin(
   const fresh = { started: new Date().toISOString(), shards: [] }
   if (unfinished === null) {
     if (names.some(name => name !== workName && !isOurs(name)))
-      throw refuse('it has other files: name a new directory')
+      throw refuse('it contains other files; choose a new directory')
     return fresh
   }
   if (unfinished.cluster_id !== clusterId || unfinished.shard_count !== shardCount)
-    throw refuse('it has an unfinished backup of another cluster: name a new directory')
+    throw refuse('it contains an unfinished backup of another cluster; choose a new directory')
   const isOld = Date.now() - Date.parse(unfinished.started) > resumeMsMax
   if (isOld || isCut || unfinished.held_ms !== null) return fresh
   const signal = new AbortController().signal
@@ -192,13 +193,13 @@ async function begin(
   for (const shard of unfinished.shards)
     await checkFiles(directory, shard, signal).then(
       () => kept.push(shard),
-      // It is written again.
+      // A damaged shard is written again.
       () => undefined,
     )
   return { started: unfinished.started, shards: kept }
 }
 
-/** Whether a backup may have a file of that name. */
+/** Whether a file with this name can be part of a backup. */
 export const isOurs = (name: string) =>
   /^((shard-\d{4}|records(-\d+){3})\.jsonl\.gz|unfinished\.json|manifest\.json)(\.new)?$/.test(name)
 
@@ -213,14 +214,14 @@ async function backUpShard(
   await pace(0)
   const copy = await source.copy(shard, cut)
   await pace(0)
-  // After the copy: whatever stream has a partition in it was in the catalogue before.
+  // The catalog is read after the copy, so it includes the stream of every partition in the copy.
   const streams = new Map((await source.streams()).map(({ id, name }) => [id, name]))
   const file = `shard-${String(shard).padStart(4, '0')}.jsonl.gz`
   let isDropped = false
   const drop = async () => {
     if (isDropped) return
     isDropped = true
-    // A node drops unread copies by itself.
+    // A failure is harmless, because a node discards unread copies on its own.
     await source.drop(copy).catch(() => undefined)
   }
   try {
@@ -256,7 +257,7 @@ async function backUpShard(
   }
 }
 
-/** What is wrong with the files that are damaged, by shard. */
+/** Returns the error of each shard that has a damaged file. */
 export async function verifyBackup(
   directory: string,
   manifest: Manifest,

@@ -23,8 +23,8 @@ import type { Element, FenceLine, GroupLine, KeyLine, PartitionLine, PlaceLine }
 import type { RangeEntry } from '../format/manifest.ts'
 
 /**
- * A shard's rows as lines of a backup (lines.ts): what users stored, and nothing of how it is stored. Rows can't be restored
- * elsewhere: elements belong to a generation, a Raft index of their shard, which means something else in another shard.
+ * Converts a shard's rows to backup lines (format/lines.ts), which hold the users' data and nothing about its storage. Raw
+ * rows cannot be restored elsewhere: elements belong to a generation, a Raft index that has no meaning in another shard.
  */
 export interface DumpCounts {
   keys: number
@@ -33,24 +33,24 @@ export interface DumpCounts {
   groups: number
 }
 
-/** A line holds about so much of a collection, so that each can be written back by one command. */
+/** The approximate share of a collection per line, small enough for one command to restore it. */
 const lineBytesMax = 512 * 1024
 const lineElementsMax = 1_000
 const recordReadBytes = 1024 * 1024
 const recordReadCount = 10_000
 
-/** The time of the last entry in these rows, ms since 1970. */
+/** The time of the last entry applied to these rows, in ms since 1970. */
 export function clockOf(rows: RowStore): number {
   return readCount(rows, systemRows.clock)
 }
 
-/** The highest revision that any of these keys may have. */
+/** An upper bound for the revisions of these keys. */
 export function revisionOf(rows: RowStore): number {
   const clock = rows.get(systemRows.clock)
   return clock === undefined ? 0 : readNumber(clock, 8) + readCount(rows, systemRows.raised)
 }
 
-/** Which keys, and whether places and groups: an export may be of a part. */
+/** Selects the data of a partial export. */
 export interface DumpChoice {
   readonly hasKey: (name: Bytes) => boolean
   readonly hasOthers: boolean
@@ -59,8 +59,8 @@ export interface DumpChoice {
 export const everything: DumpChoice = { hasKey: () => true, hasOthers: true }
 
 /**
- * `streams`: names by id. A partition of a stream that is not among them was deleted meanwhile. `ranges`: records that are in files
- * of their own, for each of which one line stands.
+ * `streams` maps IDs to names; a partition of any other stream has been deleted. `ranges` are records stored in separate
+ * files, each of which is represented by one line.
  */
 export function* dump(
   rows: RowStore,
@@ -116,7 +116,7 @@ export function* dump(
 function* keyLines(rows: RowStore, key: Bytes, header: Header, nowMs: number): Generator<string> {
   const { type, expiresAtMs } = header
   const line = (value: KeyLine['value'], hasMore: boolean) =>
-    // What is undefined is left out.
+    // JSON.stringify omits undefined fields.
     JSON.stringify({
       key: jsonOf(key),
       type,
@@ -142,7 +142,7 @@ function* keyLines(rows: RowStore, key: Bytes, header: Header, nowMs: number): G
   if (some.length > 0) yield line(some, false)
 }
 
-/** Each with about what it takes. */
+/** Yields each element with its approximate size. */
 function* elementsOf(
   rows: RowStore,
   header: Exclude<Header, { type: 'string' }>,
@@ -150,7 +150,7 @@ function* elementsOf(
 ): Generator<readonly [Element, number]> {
   if (header.type === 'list') {
     const prefix = prefixes.element + header.generation
-    // Outside of head and tail lies what a trim left to the sweeper.
+    // Rows outside the head and tail were trimmed and are waiting for the sweeper.
     for (const [, value] of rows.range(prefix + numberKey(header.head), prefix + numberKey(header.tail)))
       yield [jsonOf(value), value.length]
     return
@@ -174,12 +174,12 @@ function* elementsOf(
   }
 }
 
-/** As ZADD takes it, with all digits; JSON knows no infinities. */
+/** A score is text that ZADD accepts, with full precision, because JSON cannot represent infinity. */
 function scoreText(score: number): string {
   return Number.isFinite(score) ? String(score) : score > 0 ? 'inf' : '-inf'
 }
 
-/** Answers how many records there are. */
+/** Returns the number of records. */
 function* partitionLines(
   keyspace: Keyspace,
   stream: string,
@@ -207,11 +207,11 @@ export interface DumpedPartition {
   readonly partition: number
   readonly start: number
   readonly end: number
-  /** One for each offset. */
+  /** Yields one line per offset. */
   readonly lines: (from: number, to: number) => Iterable<string>
 }
 
-/** Those that were never compacted: the others change in their middle. */
+/** The partitions that were never compacted. In the others, existing ranges can change. */
 export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, string>): DumpedPartition[] {
   const keyspace = new Keyspace(rows)
   keyspace.beginRead(0, clockOf(rows), null)
@@ -231,7 +231,7 @@ export function densePartitions(rows: RowStore, streams: ReadonlyMap<number, str
   })
 }
 
-/** Answers how many there are. */
+/** Returns the number of records. */
 function* recordLines(
   { partitions }: Keyspace,
   stream: string,
@@ -263,7 +263,7 @@ function recordLine(stream: string, partition: number, offset: number, record: K
   const headers = record.headers.map(({ name, value }) => [name, value] as const)
   const line: Record<string, unknown> = { stream, ...recordJson({ ...record, partition, offset, headers }) }
   if (headers.length < 2) return JSON.stringify(line)
-  // An object keeps headers of one name together, and numbers first: where that is another order, they are a list.
+  // A JSON object groups headers by name and puts numeric names first. If that would change their order, a list is used.
   const names = Object.entries(line.headers as object).flatMap(([name, values]) =>
     (Array.isArray(values) ? values : [values]).map(() => name),
   )

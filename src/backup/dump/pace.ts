@@ -1,19 +1,19 @@
 /**
- * A backup gives way to clients, as moves of replicas do: it works in short steps, and rests between them. A low priority alone
- * does not do, for Linux weighs it only among the processes of one session or container.
+ * A backup yields to clients, as replica moves do: it works in short steps and pauses between them. A low priority is not
+ * enough, because Linux applies it only among the processes of one session or container.
  */
 import { cpus } from 'node:os'
 import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
 
-/** Called between two steps with what the last one took of this thread, ms. Resolves when the next may begin. */
+/** Called between steps with the last step's time on this thread, in ms. Resolves when the next step may start. */
 export type Pace = (workedMs: number) => Promise<void>
 
 export const fullSpeed: Pace = () => nextTurn()
 
-/** Of one processor, where it has to give way. */
+/** The share of one CPU that a backup uses while it must yield. */
 export const processorShare = 0.2
 
-/** For a thread that serves clients as well. The steps of all shards stand in one line. */
+/** The pace for a thread that also serves clients. The steps of all shards share one queue. */
 export function sharingThread(machine: Pick<Machine, 'now' | 'pause'> = thisMachine): Pace {
   let untilMs = 0
   return workedMs => {
@@ -23,13 +23,13 @@ export function sharingThread(machine: Pick<Machine, 'now' | 'pause'> = thisMach
   }
 }
 
-/** All in ms, since any time. */
+/** Cumulative times in ms, from an arbitrary origin. */
 export interface Machine {
   readonly processors: number
   now(): number
-  /** Processor time of this process, with all its threads. */
+  /** The CPU time of this process, including all its threads. */
   ownMs(): number
-  /** Of all processors together. */
+  /** Summed over all CPUs. */
   idleMs(): number
   pause(ms: number): Promise<void>
 }
@@ -47,14 +47,14 @@ const thisMachine: Machine = {
   pause,
 }
 
-/** Between two looks at the machine, which counts in steps of 10 ms. */
+/** The interval between load samples. The kernel counts in steps of 10 ms. */
 const lookMs = 500
-/** So that a signal is heeded soon, whatever a step took. */
+/** Limits each pause, so that an abort signal takes effect soon even after a long step. */
 const restMsMax = 500
 
-/** For a process of its own: it rests only while others keep the machine busy, which may be nodes. */
+/** The pace for a separate process. It pauses only while other processes, such as nodes, keep the machine busy. */
 export function sharingMachine(machine = thisMachine): Pace {
-  /** What it would take at full speed, in processors. */
+  /** The number of CPUs that the backup would use at full speed. */
   const wanted = Math.min(1.5, 0.75 * machine.processors)
   const look = () => ({ atMs: machine.now(), freeMs: machine.idleMs() + machine.ownMs() })
   let seen = look()
@@ -72,7 +72,7 @@ export function sharingMachine(machine = thisMachine): Pace {
     last = { atMs: machine.now(), ownMs }
   }
   let line = Promise.resolve()
-  // One at a time, and a turn of the event loop apart: each pays for what the one before it has done.
+  // Steps resume one per event loop turn, so that each accounts for the work of the previous one.
   return () => {
     line = line.then(() => nextTurn()).then(rest)
     return line

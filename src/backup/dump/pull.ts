@@ -5,7 +5,7 @@ import { systemClock } from '../../lib/clock.ts'
 import type { ReplicaState, SnapshotPart, StateStore } from '../../shard/ports.ts'
 import { PullPace } from '../../shard/pull-pace.ts'
 
-/** A copy of a shard that a node holds for us. */
+/** A copy of a shard that a node holds for this backup. */
 export interface CopyOfShard {
   readonly node: string
   readonly id: string
@@ -19,23 +19,24 @@ export type ReadCopy = (copy: CopyOfShard, part: string, position: number, lengt
 const bytesPerSecondMax = 1024 ** 3
 
 /**
- * Takes copies of shards as a new replica does: fetched in chunks, each part checked, and installed into a state of our own, which
- * has the rows in order and in no more memory than a node would need. Reads slow down as the cluster gets busy.
+ * Fetches shard copies the way a new replica does: in chunks, with each part verified and installed into a local state
+ * store. The store provides the rows in order and needs no more memory than a node. Reads slow down when the cluster is
+ * busy.
  */
 export class Puller {
   private readonly state: StateStore
   private readonly directory: string
   private readonly pace = new PullPace(systemClock, bytesPerSecondMax)
-  /** Neither the clock's timers nor the state's workers keep a process alive: it would end while it waits for them. */
+  /** Keeps the process alive. The clock's timers and the store's workers do not, so it would exit while waiting for them. */
   private readonly alive = setInterval(() => {}, 60_000)
 
-  /** Both are this one's alone, until `close`. */
+  /** The puller owns the store and the directory until `close`. */
   constructor(state: StateStore, directory: string) {
     this.state = state
     this.directory = directory
   }
 
-  /** The shard's rows, for as long as `use` runs. */
+  /** Provides the shard's rows for the duration of `use`. */
   async with<Result>(
     shard: number,
     copy: CopyOfShard,

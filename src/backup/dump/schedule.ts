@@ -10,34 +10,34 @@ import { type BackupSource, backUp } from './backup.ts'
 import { sharingThread } from './pace.ts'
 
 /**
- * Backups that a cluster makes by itself (`--backup-dir`). The leader of the meta shard makes them, so there is one at a time;
- * it may be another node tomorrow, so the directory should be one that all nodes see. Each goes into a directory of its own,
- * named after its time, and takes what has not changed from the one before. Old ones go only after a new one is complete.
+ * Scheduled backups (`--backup-dir`). The leader of the meta shard takes them, so only one runs at a time. Leadership
+ * moves, so all nodes should share the directory. Each backup goes into a subdirectory named after its start time and
+ * reuses unchanged files of the previous one. Old backups are deleted only after a new one is complete.
  */
 export interface ScheduleOptions {
   readonly directory: string
-  /** For copies of shards, on a disk of this machine. */
+  /** A local directory for shard copies. */
   readonly work: string
   readonly intervalMs: number
-  /** So many complete ones stay. */
+  /** The number of complete backups to keep. */
   readonly keep: number
   /** Free space that a backup must leave. */
   readonly reserveBytes: number
   readonly clock: Clock
   readonly log: Logger
   readonly openState: (directory: string) => Promise<StateStore>
-  /** Whether it is this node's task now. */
+  /** Whether this node should take backups now. */
   readonly isResponsible: () => boolean
-  /** When the latest began, on any node; null: there was none. */
+  /** The latest backup started by any node, or null. */
   readonly latest: () => { readonly startedMs: number; readonly error: string } | null
   readonly source: () => BackupSource
-  /** Tells the cluster. */
+  /** Records a backup in the cluster metadata. */
   readonly note: (made: Omit<BackupRecord, 'nodeId'>) => Promise<void>
 }
 
 const lookMs = 10_000
 const closeMsMax = 500
-/** After one that failed, at most. */
+/** The longest wait before a failed backup is retried. */
 const retryMsMax = 600_000
 const ownName = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ$/
 
@@ -59,7 +59,7 @@ export class BackupSchedule {
     })
   }
 
-  /** What is under way breaks off; a node that stops does not wait for others to notice. */
+  /** Aborts a running backup. A stopping node does not wait for other nodes to notice. */
   async close(): Promise<void> {
     this.cancel()
     this.stop.abort(new Error('the node is stopping'))
@@ -107,21 +107,21 @@ export class BackupSchedule {
     const sum = (field: 'keys' | 'records') =>
       (manifest?.shards ?? []).reduce((all, each) => all + each[field], 0)
     const sums = { keys: sum('keys'), records: sum('records'), bytes: bytesOf(manifest?.shards ?? []) }
-    if (error === '') log.info('a backup is complete', { path, ...sums })
-    else log.error('a backup failed', { path, why: error })
+    if (error === '') log.info('backup completed', { path, ...sums })
+    else log.error('backup failed', { path, why: error })
     const made = { directory: path, startedMs, finishedMs: Math.floor(clock.wall()), ...sums, error }
     await note(made).catch((cause: Error) =>
-      log.warn('a backup could not be recorded in the cluster', { why: cause.message }),
+      log.warn('cannot record the backup in the cluster metadata', { why: cause.message }),
     )
   }
 
-  /** Those of this cluster that are whole, the oldest first. */
+  /** The complete backups of this cluster, oldest first. */
   private async complete(clusterId: string): Promise<{ name: string; manifest: Manifest }[]> {
     const names = (await readdir(this.options.directory)).filter(name => ownName.test(name)).sort()
     const found = await Promise.all(
       names.map(async name => {
         const path = join(this.options.directory, name)
-        // One whose manifest is damaged is for people to look at.
+        // A backup with a damaged manifest is left for the operator to inspect.
         return { name, manifest: await readManifest(path, manifestName).catch(() => null) }
       }),
     )
@@ -130,14 +130,14 @@ export class BackupSchedule {
     )
   }
 
-  /** None begins that would leave less than the reserve, if it grew by a quarter. */
+  /** Throws unless the reserve would remain free after a backup 25% larger than the previous one. */
   private requireRoom(before: Manifest | null): void {
     const { directory, reserveBytes } = this.options
     const free = freeBytes(directory)
     const expected = 1.25 * bytesOf(before?.shards ?? [])
     if (free < expected + reserveBytes)
       throw new Error(
-        `${directory} has room for ${free} bytes, ${Math.ceil(expected + reserveBytes)} are needed`,
+        `${directory} has ${free} bytes free, but ${Math.ceil(expected + reserveBytes)} are needed`,
       )
   }
 
@@ -147,7 +147,7 @@ export class BackupSchedule {
     const kept = new Set(complete.slice(-keep))
     for (const name of await readdir(directory)) {
       if (!ownName.test(name) || name >= latest) continue
-      // Left by a node that stopped. Another cluster may have the same directory.
+      // A stopped node can leave an unfinished backup. Another cluster may share the directory, so its backups are kept.
       const unfinished = await readManifest(join(directory, name), unfinishedName).catch(() => null)
       const isOld = complete.includes(name) && !kept.has(name)
       if (isOld || unfinished?.cluster_id === clusterId)

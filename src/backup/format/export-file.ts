@@ -1,20 +1,20 @@
 /**
- * An export into a file, which can be interrupted. Until it is whole the lines are in FILE.part, and FILE.part.json says how far
- * they are those of whole shards: the same command cuts off what is behind that, and goes on with the next shard.
+ * A resumable export to a file. Until the export is complete, its lines are in FILE.part, and FILE.part.json records where
+ * the last complete shard ends. Running the same command again truncates the file there and continues with the next shard.
  */
 import { existsSync } from 'node:fs'
 import { type FileHandle, open, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { RoundhouseError } from '../../errors.ts'
 
 export interface ExportProgress {
-  /** The next one. */
+  /** The next shard to export. */
   readonly shard: number
-  /** Whose line was written. */
+  /** The streams whose definition line has been written. */
   readonly streams: readonly string[]
 }
 
 interface Note extends ExportProgress {
-  /** Which cluster, and what of it. */
+  /** Identifies the cluster and the selected data. */
   readonly subject: string
   readonly bytes: number
 }
@@ -30,10 +30,16 @@ export class ExportFile {
     this.begun = begun
   }
 
-  /** What an export of another subject has left is dropped. Throws INVALID_ARGUMENT where the file exists, or can't be made. */
+  /**
+   * Discards the remains of an export with another subject. Throws INVALID_ARGUMENT if the file exists or cannot be
+   * created.
+   */
   static async open(path: string, subject: string): Promise<ExportFile> {
     const refuse = (why: string) =>
-      new RoundhouseError('INVALID_ARGUMENT', { what: `file ${path} (${why})`, accepted: 'a new one' })
+      new RoundhouseError('INVALID_ARGUMENT', {
+        what: `file ${path} (${why})`,
+        accepted: 'the path of a new file',
+      })
     if (existsSync(path)) throw refuse('it exists')
     const file = await open(`${path}.part`, 'a', 0o600).catch((error: Error) => {
       throw refuse(error.message)
@@ -52,7 +58,7 @@ export class ExportFile {
     return this.file.appendFile(text)
   }
 
-  /** The lines are durable before the note that counts on them. One that is torn can't be read, and all begins anew. */
+  /** The lines are synced before the note that refers to them. A torn note is unreadable, and the export then starts over. */
   async reached(progress: ExportProgress): Promise<void> {
     await this.file.datasync()
     const note: Note = { ...this.begun, ...progress, bytes: (await this.file.stat()).size }

@@ -4,8 +4,8 @@ import { recordFields } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
 
 /**
- * What a backup consists of, a JSON object a line; the same lines are what `export` prints and `import` reads. Bytes are a text
- * or `{"base64": "…"}`. A record's line is that of `consume -o json`, with the stream's name.
+ * The lines of a backup, one JSON object each. `export` prints the same lines, and `import` reads them. Bytes are a string
+ * or `{"base64": "…"}`. A record's line is the output of `consume -o json` plus the stream name.
  */
 export type Line = KeyLine | PlaceLine | StreamLine | PartitionLine | RecordLine | GroupLine | FenceLine
 
@@ -15,11 +15,11 @@ export interface KeyLine {
   readonly key: JsonBytes
   readonly type: 'string' | 'hash' | 'list' | 'set' | 'zset'
   /**
-   * Of a string its bytes, of a list or set the elements, of a sorted set [member, score], of a hash [field, value], or with the
-   * field's own expiry [field, value, ms since 1970].
+   * A string's bytes, the elements of a list or set, the [member, score] pairs of a sorted set, or the [field, value]
+   * pairs of a hash. A hash field that expires is [field, value, ms since 1970].
    */
   readonly value: JsonBytes | readonly Element[]
-  /** Ms since 1970; absent: never. */
+  /** In ms since 1970. Absent if the key does not expire. */
   readonly expires_at_ms?: number
   /** The next line has more elements of this key. */
   readonly more?: true
@@ -33,28 +33,28 @@ export interface PlaceLine {
   readonly expires_at_ms?: number
 }
 
-/** In an export, before anything of the stream; a backup has these facts in its manifest. */
+/** Precedes a stream's other lines in an export. A backup stores this information in its manifest. */
 export interface StreamLine {
   readonly stream: string
   readonly partitions: number
-  /** Of the records of a key the last stays, and others go when they are so old; absent: all stay. */
+  /** The age at which a record is deleted if its key has a later one. Absent if the stream is not compacted. */
   readonly compact_after_ms?: number
 }
 
-/** Before the records of a partition. */
+/** Precedes the records of a partition. */
 export interface PartitionLine {
   readonly stream: string
   readonly stream_id: number
   readonly partition: number
   readonly start: number
   readonly end: number
-  /** Of its last record, there or not any more. */
+  /** The timestamp of the last record, even if it has been deleted. */
   readonly last_ms: number
-  /** There are gaps between its records. */
+  /** The offsets have gaps. */
   readonly compacted?: true
 }
 
-/** Without an offset: it is appended wherever the stream ends. */
+/** A record without an offset is appended to the stream. */
 export interface RecordLine {
   readonly stream: string
   readonly partition?: number
@@ -62,12 +62,12 @@ export interface RecordLine {
   readonly timestamp?: string
   readonly value: JsonBytes
   readonly key?: JsonBytes
-  /** By name, or a list of [name, value] where an object would change their order. */
+  /** An object by name, or a list of [name, value] if an object would change the order. */
   readonly headers?: object
   readonly type?: number
 }
 
-/** Offsets are those of the records to be read next. */
+/** Each offset is that of the next record to read. */
 export interface GroupLine {
   readonly group: JsonBytes
   readonly offsets: readonly {
@@ -77,12 +77,12 @@ export interface GroupLine {
   }[]
 }
 
-/** Each shard has all of them. Written back when all else is: what is restored did not happen there. */
+/** Every shard has every fence. Fences are restored last, so that restored objects do not trigger events. */
 export interface FenceLine {
   readonly fence: string
   readonly namespace: JsonBytes
   readonly events: string
-  /** The words of GEO.WITHIN. */
+  /** The area, as the arguments of GEO.WITHIN. */
   readonly area: readonly string[]
   readonly detect: readonly string[]
 }

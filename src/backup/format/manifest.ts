@@ -4,26 +4,26 @@ import { join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
 
 /**
- * What a backup's directory has, and how each file is checked:
+ * The manifest lists the files of a backup directory and their checksums.
  *
  * ```
- *  manifest.json     written last: a directory without one is no backup yet
- *  unfinished.json   the same form, of the shards that are done; a backup that was interrupted goes on from it
+ *  manifest.json     written last; a backup without it is incomplete
+ *  unfinished.json   the same format, for the finished shards; an interrupted backup resumes from it
  *  shard-0017.jsonl.gz   lines (lines.ts)
- *  records-3-0-500.jsonl.gz   of stream 3, partition 0, from offset 500 on (record-ranges.ts); since format 2
+ *  records-3-0-500.jsonl.gz   records of stream 3, partition 0, from offset 500 (record-ranges.ts); since format 2
  * ```
- * Manifests begin with the checksum of what follows in them.
+ * A manifest starts with the checksum of its own content.
  */
 export interface Manifest {
   readonly format: 1 | 2
-  /** Of the program that wrote it; since format 2. */
+  /** The version of the program that wrote the backup. Present since format 2. */
   readonly version?: string
   readonly cluster_id: string
   readonly shard_count: number
-  /** ISO 8601, by the clock of who made it. */
+  /** An ISO 8601 time, by the clock of the machine that took the backup. */
   readonly started: string
   readonly finished: string | null
-  /** All shards are as of one moment, for which writes were held so long; null: each is as of its own. */
+  /** How long writes were held for a barrier. Null if each shard was copied at its own moment. */
   readonly held_ms: number | null
   readonly streams: readonly StreamEntry[]
   readonly shards: readonly ShardEntry[]
@@ -55,9 +55,9 @@ export interface RangeEntry extends FileEntry {
 
 export interface ShardEntry extends FileEntry {
   readonly shard: number
-  /** The files that lines of its own one refer to. */
+  /** The record files that the shard's file refers to. */
   readonly ranges?: readonly RangeEntry[]
-  /** The committed entry as of which it is, its revision, and its time. */
+  /** The index, revision and time of the last committed entry in the copy. */
   readonly index: number
   readonly revision: number
   readonly time: string
@@ -75,7 +75,7 @@ export const bytesOf = (shards: readonly ShardEntry[]) =>
 export const manifestName = 'manifest.json'
 export const unfinishedName = 'unfinished.json'
 
-/** The last one is there after a crash: all of it. An unfinished one may be lost, and then its backup begins anew. */
+/** The final manifest is durable and atomic. An unfinished one may be lost in a crash, and the backup then starts over. */
 export async function writeManifest(directory: string, name: string, manifest: Manifest): Promise<void> {
   const path = join(directory, name)
   const file = await open(`${path}.new`, 'w', 0o600)
@@ -99,7 +99,7 @@ async function syncDirectory(path: string): Promise<void> {
   }
 }
 
-/** null: there is none. Throws CORRUPT. */
+/** Returns null if the file does not exist. Throws CORRUPT. */
 export async function readManifest(directory: string, name: string): Promise<Manifest | null> {
   const path = join(directory, name)
   const text = await readFile(path, 'utf8').catch((error: NodeJS.ErrnoException) => {
@@ -112,20 +112,20 @@ export async function readManifest(directory: string, name: string): Promise<Man
   try {
     given = JSON.parse(text) as typeof given
   } catch {
-    throw corrupt('it is no whole JSON')
+    throw corrupt('it is not valid JSON')
   }
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
-    throw corrupt('its checksum')
+    throw corrupt('checksum mismatch')
   if (backup.format !== 1 && backup.format !== 2)
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, and this release reads 1 and 2: take a newer one`,
+      why: `it has format ${String(backup.format)}, but this release reads only formats 1 and 2; use a newer release`,
     })
   return backup
 }
 
-/** Of a whole backup. Throws BACKUP where it was never finished, or is none. */
+/** The manifest of a complete backup. Throws BACKUP if the directory has no backup or an unfinished one. */
 export async function finishedManifest(directory: string): Promise<Manifest> {
   const manifest = await readManifest(directory, manifestName)
   if (manifest !== null) return manifest
@@ -135,7 +135,7 @@ export async function finishedManifest(directory: string): Promise<Manifest> {
     why:
       unfinished === null
         ? `it has no ${manifestName}`
-        : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; "roundhouse backup" into the same directory goes on`,
+        : `it was interrupted with ${unfinished.shards.length} of ${unfinished.shard_count} shards done; run "roundhouse backup" with the same directory to resume`,
   })
 }
 

@@ -1,6 +1,6 @@
 /**
- * Records of a partition in files of their own, by ranges of offsets. A record never changes, so the next backup takes these files
- * as they are, and writes only what was appended since. A short rest stays in its shard's file until it has grown.
+ * Stores a partition's records in separate files, by offset range. Records never change, so the next backup reuses these
+ * files and writes only the records appended since. A short remainder stays in the shard's file until it has grown.
  */
 import { createHash } from 'node:crypto'
 import type { DumpedPartition } from '../dump/dump.ts'
@@ -8,18 +8,18 @@ import type { Pace } from '../dump/pace.ts'
 import type { RangeEntry } from './manifest.ts'
 import { takeOver, writeLines } from './shard-file.ts'
 
-/** Of the lines of one file. Where retention has cut into a range, what is left of it is written anew. */
+/** The size of the lines in one file. If retention has deleted part of a range, the rest is written again. */
 export const rangeChars = { min: 256 * 1024, max: 16 * 1024 * 1024 }
 
 export interface RangeRun {
   readonly directory: string
   readonly signal: AbortSignal
   readonly pace: Pace
-  /** Those of the same shard in an earlier backup. */
+  /** The ranges of the same shard in an earlier backup. */
   readonly earlier: { readonly directory: string; readonly ranges: readonly RangeEntry[] } | null
 }
 
-/** In the order of their offsets; there may be records between them. */
+/** Returns the ranges in offset order. Records between them belong in the shard's file. */
 export async function writeRanges(partition: DumpedPartition, run: RangeRun): Promise<RangeEntry[]> {
   const ranges: RangeEntry[] = []
   let next = partition.start
@@ -44,7 +44,7 @@ export async function writeRanges(partition: DumpedPartition, run: RangeRun): Pr
 function isOf(range: RangeEntry, { streamId, partition, start, end, lines }: DumpedPartition): boolean {
   if (range.stream_id !== streamId || range.partition !== partition) return false
   if (range.from < start || range.to > end) return false
-  // `recover --unsafe` may lose records, and their offsets are then given out again, with later times.
+  // `recover --unsafe` can lose records. Their offsets are then reused, with later timestamps.
   const [last] = lines(range.to - 1, range.to)
   return digestOf(last!) === range.last
 }

@@ -9,11 +9,11 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Pace } from '../dump/pace.ts'
 import { type FileEntry, filesOf, type ShardEntry } from './manifest.ts'
 
-/** A shard's lines in a file: compressed, with a checksum over what lies on the disk. */
+/** A shard's lines in a compressed file. The checksum covers the bytes on disk. */
 
 const blockChars = 64 * 1024
 
-/** Durable when it resolves, with its length and checksum. */
+/** Resolves with the file's size and checksum once it is durable. */
 export async function writeLines(
   directory: string,
   file: string,
@@ -53,7 +53,7 @@ async function syncFile(path: string): Promise<void> {
   }
 }
 
-/** Lines by the hundred: one a chunk would cost more than what is in it. */
+/** Groups lines into blocks, because a stream chunk per line would cost more than the line itself. */
 async function* blocks(lines: Iterable<string>, pace: Pace): AsyncGenerator<string> {
   let block = ''
   let beganMs = performance.now()
@@ -69,7 +69,7 @@ async function* blocks(lines: Iterable<string>, pace: Pace): AsyncGenerator<stri
   if (block !== '') yield block
 }
 
-/** The same file under a second name: either backup may be deleted. False: it is damaged, and has to be written anew. */
+/** Hard-links a file of an earlier backup, so that either backup can be deleted. Returns false if the file is damaged. */
 export async function takeOver(
   from: string,
   entry: FileEntry,
@@ -80,7 +80,7 @@ export async function takeOver(
   try {
     await checkFile(from, entry, signal)
     await rm(path, { force: true })
-    // Another file system takes no links.
+    // Hard links cannot cross file systems.
     await link(old, path).catch(() => copyFile(old, path).then(() => syncFile(path)))
     return true
   } catch {
@@ -89,7 +89,7 @@ export async function takeOver(
   }
 }
 
-/** Throws CORRUPT, with the file's name, where one of a shard's is not what was written. */
+/** Throws CORRUPT, with the file name, if one of the shard's files differs from what was written. */
 export async function checkFiles(directory: string, shard: ShardEntry, signal: AbortSignal): Promise<void> {
   for (const file of filesOf(shard)) await checkFile(directory, file, signal)
 }
@@ -108,14 +108,14 @@ async function checkFile(directory: string, entry: FileEntry, signal: AbortSigna
     if (signal.aborted) throw error
     throw corrupt((error as NodeJS.ErrnoException).code === 'ENOENT' ? 'it is missing' : String(error))
   }
-  if (bytes !== entry.bytes) throw corrupt(`it has ${bytes} bytes, ${entry.bytes} were written`)
-  if (sum.digest('hex') !== entry.sha256) throw corrupt('its checksum')
+  if (bytes !== entry.bytes) throw corrupt(`it has ${bytes} bytes, but ${entry.bytes} were written`)
+  if (sum.digest('hex') !== entry.sha256) throw corrupt('checksum mismatch')
 }
 
-/** Stands for the lines of a file of records. */
+/** A line that stands for the contents of a record file. */
 const referenceLine = /^\{"records_in":"(records(?:-\d+){3}\.jsonl\.gz)"\}$/
 
-/** The lines of a shard whose files were checked, with all its records. */
+/** Yields a shard's lines, including those in its record files. The caller has verified the files. */
 export async function* readLines(directory: string, file: string): AsyncGenerator<string> {
   for await (const line of linesOfFile(directory, file)) {
     const records = referenceLine.exec(line)?.[1]
@@ -136,7 +136,7 @@ async function* linesOfFile(directory: string, file: string): AsyncGenerator<str
   }
 }
 
-/** Not readline's: it ends lines at U+2028 too, which JSON has as it is. */
+/** Node.js's readline is unsuitable, because it also splits at U+2028, which JSON does not escape. */
 async function* linesIn(chunks: AsyncIterable<Uint8Array | string>): AsyncGenerator<string> {
   const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
   let pieces: string[] = []

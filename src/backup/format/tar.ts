@@ -76,7 +76,7 @@ export async function unpack(
     }
   } catch (error) {
     // A system error, such as a full disk, is not the archive's fault.
-    throw 'errno' in (error as Error) ? error : corrupt((error as Error).message)
+    throw 'errno' in (error as Error) ? error : corrupt('the archive is truncated or damaged')
   }
   // tar-stream does not require the end marker of two empty blocks.
   if (readBytes < entriesBytes + 2 * blockBytes) throw corrupt('the archive is truncated')

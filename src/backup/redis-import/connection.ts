@@ -12,17 +12,17 @@ export interface RedisPlace {
   readonly database: number
   readonly user: string | null
   readonly password: string | null
-  /** null: a plain connection. */
+  /** Null for a plaintext connection. */
   readonly tls: Pick<Certificates, 'chainPem' | 'keyPem' | 'caPem'> | null
 }
 
-/** A name, and arguments: bytes, or texts of ASCII. */
+/** A command name and its arguments, as bytes or ASCII strings. */
 export type RedisCommand = readonly (Buffer | string)[]
 
-/** Connecting included. */
+/** The timeout for the first reply, including the time to connect. */
 const firstAnswerMsMax = 10_000
 const answerMsMax = 60_000
-/** A server with TLS answers plain text with an alert. */
+/** A TLS server responds to plaintext with an alert. */
 const tlsAlert = '"\\u0015\\u0003'
 
 interface Pipeline {
@@ -32,7 +32,7 @@ interface Pipeline {
   reject(error: unknown): void
 }
 
-/** To the Redis that keys are copied from. One pipeline is under way at a time, so that it serves others in between. */
+/** A connection to the source Redis. Only one pipeline is in flight at a time, so the server can serve others in between. */
 export class RedisConnection {
   readonly place: RedisPlace
   private readonly socket: Socket
@@ -40,7 +40,7 @@ export class RedisConnection {
   private readonly signal: AbortSignal
   private readonly onAbort = () => this.fail(this.signal.reason)
   private pipeline: Pipeline | null = null
-  /** Until the next answer. */
+  /** The timeout for the next reply. */
   private timer: NodeJS.Timeout | undefined
   private hasAnswered = false
   private failure: unknown = null
@@ -55,7 +55,7 @@ export class RedisConnection {
     signal.addEventListener('abort', this.onAbort, { once: true })
   }
 
-  /** Logged in, with the database chosen. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY and IMPORT. */
+  /** Logs in and selects the database. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY or IMPORT. */
   static async open(place: RedisPlace, signal: AbortSignal): Promise<RedisConnection> {
     signal.throwIfAborted()
     const connection = new RedisConnection(place, signal)
@@ -74,7 +74,7 @@ export class RedisConnection {
     return `${host.includes(':') ? `[${host}]` : host}:${port}`
   }
 
-  /** Sends them at once; refusals are replies too. Throws UNREACHABLE and IMPORT where no more answers come. */
+  /** Sends the commands as one pipeline. Error replies are returned. Throws UNREACHABLE or IMPORT if the connection fails. */
   ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     if (commands.length === 0) return Promise.resolve([])
     return new Promise((resolve, reject) => {
@@ -82,40 +82,40 @@ export class RedisConnection {
       this.pipeline = { replies: [], length: commands.length, resolve, reject }
       const ms = this.hasAnswered ? answerMsMax : firstAnswerMsMax
       this.timer = setTimeout(
-        () => this.fail(this.unreachable(`no answer in ${ms / 1_000} s${this.hint}`)),
+        () => this.fail(this.unreachable(`no reply within ${ms / 1_000} s${this.hint}`)),
         ms,
       )
       this.socket.write(commands.map(encode).join(''), 'latin1')
     })
   }
 
-  /** Throws what the command is refused with. */
+  /** Throws if the reply is an error. */
   async askOne(...command: RedisCommand): Promise<Exclude<RedisReply, RefusedReply>> {
     const [reply] = await this.ask([command])
     if (reply instanceof RefusedReply) throw this.refusal(reply)
     return reply as Exclude<RedisReply, RefusedReply>
   }
 
-  /** What the refusal means for an import. */
+  /** Converts an error reply to the error that the import reports. */
   refusal({ code, text }: RefusedReply): Error {
     const at = this.address
     switch (code) {
       case 'NOAUTH':
         return new RemoteError(
           'UNAUTHENTICATED',
-          `${at} wants a password: in ROUNDHOUSE_FROM_PASSWORD, or redis://USER:PASSWORD@HOST`,
+          `${at} requires a password; set ROUNDHOUSE_FROM_PASSWORD, or use redis://USER:PASSWORD@HOST`,
         )
       case 'WRONGPASS':
-        return new RemoteError('UNAUTHENTICATED', `${at} refuses the user or the password: ${text}`)
+        return new RemoteError('UNAUTHENTICATED', `${at} rejected the user or password: ${text}`)
       case 'NOPERM':
       case 'DENIED':
-        return new RemoteError('DENIED', `${at} refuses: ${text.split('. ', 1)[0]}`)
+        return new RemoteError('DENIED', `${at} denied a command: ${text.split('. ', 1)[0]}`)
       case 'MOVED':
       case 'ASK':
       case 'TRYAGAIN':
         return new RemoteError(
           'NOT_READY',
-          `${at}: keys move to other nodes of its cluster; try again when that is over (${text})`,
+          `${at}: its cluster is migrating slots; try again afterward (${text})`,
         )
       case 'LOADING':
       case 'BUSY':
@@ -136,7 +136,7 @@ export class RedisConnection {
     if (password !== null) {
       const words = user === null || user === 'default' ? [password] : [user, password]
       const [reply] = await this.ask([['AUTH', ...words.map(word => Buffer.from(word))]])
-      // One that was not needed does no harm.
+      // A password that the server does not require is harmless.
       const isNeedless =
         reply instanceof RefusedReply && /no password is set|without any password configured/.test(reply.text)
       if (reply instanceof RefusedReply && !isNeedless)
@@ -154,7 +154,7 @@ export class RedisConnection {
     } catch (error) {
       if (!(error instanceof NotRedis)) throw error
       const why = error.message.includes(tlsAlert)
-        ? 'it wants TLS: rediss:// instead of redis://'
+        ? 'it requires TLS; use rediss:// instead of redis://'
         : error.message
       this.fail(new RoundhouseError('IMPORT', { source: this.address, why }))
     }
@@ -163,7 +163,7 @@ export class RedisConnection {
   private take(reply: RedisReply): void {
     this.hasAnswered = true
     const { pipeline } = this
-    // Nobody has asked: it says why it will close the connection.
+    // An unsolicited error explains why the server is about to close the connection.
     if (pipeline === null) {
       if (reply instanceof RefusedReply) this.fail(this.refusal(reply))
       return
@@ -172,18 +172,18 @@ export class RedisConnection {
     if (pipeline.replies.length === pipeline.length) this.end()!.resolve(pipeline.replies)
   }
 
-  /** What may be wrong with somebody who never answered. */
+  /** Suggests causes if the server has never replied. */
   private get hint(): string {
     if (this.hasAnswered) return ''
     return this.place.tls === null
-      ? '; perhaps it is no Redis, or wants TLS (rediss://)'
-      : '; perhaps it speaks no TLS (redis://)'
+      ? '; it may not be Redis, or may require TLS (rediss://)'
+      : '; it may not support TLS (redis://)'
   }
 
   private troubleOf(error: NodeJS.ErrnoException & { readonly errors?: readonly Error[] }): RoundhouseError {
     const why = this.place.tls === null ? null : tlsTrouble(error)
     if (why !== null) return new RoundhouseError('TLS', { address: this.address, why })
-    // A name with several addresses has an error for each.
+    // A host name with several addresses produces one error per address.
     const reason = systemReason(error.errors?.[0] ?? error)
     return this.unreachable(error.code === 'ECONNRESET' ? reason + this.hint : reason)
   }
@@ -199,7 +199,7 @@ export class RedisConnection {
     this.end()?.reject(this.failure)
   }
 
-  /** Nothing is under way any more; answers what was. */
+  /** Clears the pending pipeline and returns it. */
   private end(): Pipeline | null {
     const { pipeline } = this
     clearTimeout(this.timer)
@@ -220,11 +220,12 @@ function dial({ host, port, tls }: RedisPlace): Socket {
   return connectTls({ ...options, port })
 }
 
-/** null: it is not about TLS. */
+/** Returns null if the error is not related to TLS. */
 function tlsTrouble({ code = '', message }: NodeJS.ErrnoException): string | null {
-  if (/wrong version number/i.test(message)) return 'it speaks none: redis:// instead of rediss://'
+  if (/wrong version number/i.test(message))
+    return 'the server does not use TLS; use redis:// instead of rediss://'
   if (/SELF_SIGNED|UNABLE_TO_(GET|VERIFY)/.test(code))
-    return `no authority that is known here has signed its certificate; --from-tls-ca-path names its CA (${code})`
+    return `its certificate is signed by an unknown CA; pass that CA with --from-tls-ca-path (${code})`
   if (/^(ERR_(SSL|TLS)|CERT)_|^EPROTO$/.test(code)) return `${message} (${code})`
   return null
 }

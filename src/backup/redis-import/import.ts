@@ -8,13 +8,13 @@ import { RedisReader } from './reader.ts'
 import { type RedisReply, RefusedReply } from './replies.ts'
 
 export interface ImportTarget extends KeyTarget {
-  /** How many of them there are. */
+  /** Returns how many of the keys exist. */
   countOf(names: readonly Buffer[]): Promise<number>
 }
 
 export interface ImportOptions {
   readonly existing: Existing
-  /** What `next` was when an earlier attempt broke off; null: from the beginning. */
+  /** The value of `next` when an earlier attempt was interrupted, or null to start from the beginning. */
   readonly from: string | null
   readonly signal: AbortSignal
   readonly onProgress: (done: number, total: number) => void
@@ -25,42 +25,42 @@ export interface LeftOut {
   readonly example: Buffer
 }
 
-/** Keys of one SCAN, which is a wish: a few more or less come. */
+/** The COUNT of each SCAN, which Redis treats as a hint. */
 const pageKeys = 1_000
 const unaskedPages = 9
 
-/** What a server tells of itself; a user who may only read keys is told less. */
+/** What a server reports about itself. A user with only read access learns less. */
 interface Server {
   readonly place: RedisPlace
   /**
-   * Its cursors are good as long as the process lives, and no slots have moved between the nodes of its cluster: then the same
-   * server has another name. Null: not known.
+   * Identifies the server for as long as its cursors are valid: it changes when the process restarts or slots move within
+   * its cluster. Null if unknown.
    */
   readonly id: string | null
   readonly keys: number
-  /** Keys in the other databases, by number. */
+  /** Key counts of the other databases, by database number. */
   readonly others: ReadonlyMap<number, number>
   readonly hasExpiryTimes: boolean
   readonly hasFieldExpiries: boolean
 }
 
-/** Copies the keys of a Redis, or of all masters of a Redis Cluster, one server after another. */
+/** Copies the keys of a Redis server, or of all masters of a Redis Cluster, one server at a time. */
 export class RedisImport {
   readonly counts: Record<KeyOutcome, number> = { keys: 0, kept: 0, expired: 0 }
-  /** By what they have in common: "of type stream". */
+  /** The keys that were not imported, by reason, such as "of type stream". */
   readonly leftOut = new Map<string, LeftOut>()
-  /** Keys that are in other databases of the source. */
+  /** Key counts of the source's other databases. */
   others: ReadonlyMap<number, number> = new Map()
   private readonly target: ImportTarget
   private readonly options: ImportOptions
   private readonly calls = new CallWindow()
   private readonly writer: KeyWriter
-  /** Numbers what is written. */
+  /** The number of the last key handed to the writer. */
   private number = 0
-  /** Where pages of the source began, each with the number of its first key. */
+  /** The cursor at the start of each page, with the number of the page's first key. */
   private marks: { readonly number: number; readonly from: string }[] = []
   private seen = 0
-  /** Pages to be read without a question whether their keys are there: none of the last ones were. */
+  /** The number of pages to read without checking whether their keys exist, because none did in the last check. */
   private unasked = 0
 
   constructor(target: ImportTarget, options: ImportOptions) {
@@ -69,7 +69,7 @@ export class RedisImport {
     this.writer = new KeyWriter(target, options.existing, this.counts, this.calls)
   }
 
-  /** All that the source gave before this is written; null: that is nothing, or the source has no name for it. */
+  /** The cursor before which everything is written. Null if nothing is, or if the source cannot be identified. */
   get next(): string | null {
     const number = this.calls.firstUnwritten(this.number + 1)
     return this.marks.findLast(mark => mark.number <= number)?.from ?? null
@@ -88,7 +88,7 @@ export class RedisImport {
     if (first < 0)
       throw new RoundhouseError('IMPORT', {
         source: `${seed.host}:${seed.port}`,
-        why: `${from} is no cursor of it, or it was started again since; without --from-cursor the import begins anew`,
+        why: `${from} is not a cursor of this server, or the server has restarted; omit --from-cursor to start over`,
       })
     const total = servers.reduce((sum, { keys }) => sum + keys, 0)
     try {
@@ -97,7 +97,7 @@ export class RedisImport {
         else await this.copy(server, i === first ? cursor : '0', total)
       await this.writer.send()
     } catch (error) {
-      // What was read is written, unless the cluster is what failed.
+      // Keys that were already read are still written, unless the cluster itself failed.
       if (this.calls.failure === null)
         await this.writer.abandon().then(
           () => this.writer.send(),
@@ -112,7 +112,7 @@ export class RedisImport {
     this.marks = []
     throw new RemoteError(
       'NOT_READY',
-      `${seed.host}:${seed.port}: slots have moved between its nodes meanwhile; run it again for keys that were missed`,
+      `${seed.host}:${seed.port}: slots have moved between its nodes during the import; run it again to copy any missed keys`,
     )
   }
 
@@ -164,7 +164,7 @@ export class RedisImport {
     }
   }
 
-  /** Marks before the last one that is written are of no use any more. */
+  /** Records a page's cursor, and discards the marks before the last fully written one. */
   private mark(from: string): void {
     const { next } = this
     const last = this.marks.findLastIndex(each => each.from === next)
@@ -173,7 +173,7 @@ export class RedisImport {
   }
 }
 
-/** Who has which slots of a Redis Cluster, as a text too; a single server has them all. */
+/** The owner of a slot range in a Redis Cluster, with a text form for comparison. A standalone server owns all slots. */
 interface Owner {
   readonly place: RedisPlace
   readonly text: string
@@ -190,16 +190,16 @@ async function ownersOf(seed: RedisPlace, signal: AbortSignal): Promise<readonly
   try {
     const [slots] = await connection.ask([['CLUSTER', 'SLOTS']])
     if (slots instanceof RefusedReply && slots.code === 'NOPERM') {
-      // A user who may only read keys: those of other nodes must not be missed.
+      // The user cannot list the nodes. If this is a cluster, fail instead of missing the other nodes' keys.
       const names = Array.from({ length: 64 }, (_, i) => `{${tagOfSlot((i * slotCount) / 64)}}`)
       const replies = await connection.ask(names.map(name => ['TYPE', name]))
       if (replies.some(reply => reply instanceof RefusedReply && reply.code === 'MOVED'))
         throw connection.refusal(slots)
     } else if (slots instanceof RefusedReply && slots.code !== 'ERR') throw connection.refusal(slots)
-    // Whoever is no cluster says so in words of its own.
+    // Standalone servers reject the command with varying messages.
     if (!Array.isArray(slots) || slots.length === 0) return [{ place: seed, text: 'all' }]
     return (slots as [number, number, [Buffer | null, number]][]).map(([from, to, [host, port]]) => {
-      // A node that does not know its own name is the one that was asked.
+      // A node that does not know its own host name is the one that was queried.
       const name = host === null || host.length === 0 ? seed.host : String(host)
       return { place: { ...seed, host: name, port }, text: `${from}-${to} ${name} ${port}` }
     })
@@ -221,7 +221,7 @@ async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): 
     if (/^redis_mode:sentinel/m.test(text))
       throw new RoundhouseError('IMPORT', {
         source: connection.address,
-        why: 'it is a Sentinel, which has no keys: name the Redis that it watches',
+        why: 'it is a Sentinel, which has no keys; use the address of the server that it monitors',
       })
     const databases = new Map(
       Array.from(text.matchAll(/^db(\d+):keys=(\d+)/gm), ([, number, keys]) => [

@@ -5,34 +5,34 @@ import type { KeyPart } from '../restore/key-writer.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
 import { type RedisReply, RefusedReply } from './replies.ts'
 
-/** Where keys go that were read. */
+/** Receives the keys that were read. */
 export interface KeySink {
-  /** They need not be read. */
+  /** Returns true if all these keys can be skipped. */
   hasAll(names: readonly Buffer[]): Promise<boolean>
   add(part: KeyPart): Promise<void>
-  /** The key whose parts have come so far has no more of them. */
+  /** Discards the parts of the current key. */
   abandon(): Promise<void>
-  /** It can't be stored. `why` follows "keys": "of type stream". */
+  /** Reports a key that cannot be imported. `why` completes "keys …", as in "of type stream". */
   leaveOut(key: Buffer, why: string): void
 }
 
-/** What the server knows beside the commands that all know. */
+/** Optional commands that the server supports. */
 export interface RedisFeatures {
-  /** PEXPIRETIME, from 7.0 on; else times to live are taken from now on. */
+  /** PEXPIRETIME, since Redis 7.0. Without it, expiry times are computed from PTTL and the local clock. */
   readonly hasExpiryTimes: boolean
-  /** There are hashes whose fields have expiries of their own. */
+  /** Hash fields may have their own expiry times. */
   readonly hasFieldExpiries: boolean
 }
 
-/** Read by one command, and so as of one moment. */
+/** A key up to this size is read with one command, and therefore atomically. */
 const wholeElementsMax = 1_000
-/** Of one pipeline, as far as it can be known: an element is taken for a kibibyte. */
+/** The estimated reply size of one pipeline, assuming 1 KiB per element. */
 const pipelineBytesMax = 4 * 1024 * 1024
 const elementBytes = 1024
-/** Of one part of a long key. */
+/** The size of one part of a large key. */
 const partBytesMax = 512 * 1024
 const pageCounts = { first: 100, min: 10, max: 1_000 }
-/** A key that is deleted and created as another type again and again is given up. */
+/** A key that keeps being recreated with another type is skipped after this many attempts. */
 const triesMax = 5
 /** Each page of a list repeats this many elements of the previous page, to detect that the list has shifted. */
 const overlapElements = 8
@@ -44,9 +44,9 @@ const tooLong = `with more than ${valueBytesMax / 1024 / 1024} MiB in one value`
 interface TypeFacts {
   readonly size: string
   readonly whole: (name: Buffer) => RedisCommand
-  /** Null: it is read by ranges. */
+  /** Null if the type has no scan command. */
   readonly scan: string | null
-  /** Of a reply, to one element. */
+  /** The number of reply items per element. */
   readonly step: 1 | 2
 }
 
@@ -67,8 +67,8 @@ interface Found {
 }
 
 /**
- * Reads keys of a Redis by plain commands, in pipelines: small ones whole, long ones in pages. Each is as it was when it was read,
- * and what changes meanwhile may be read before or after that.
+ * Reads keys with ordinary commands in pipelines: small keys whole, large keys in pages. There is no snapshot, so a
+ * concurrent change may or may not be included.
  */
 export class RedisReader {
   private readonly connection: Source
@@ -89,10 +89,10 @@ export class RedisReader {
       return false
     })
     for (let tries = 0; left.length > 0 && tries < triesMax; tries++) left = await this.readOnce(left)
-    for (const name of left) this.sink.leaveOut(name, 'that changed their type all the while')
+    for (const name of left) this.sink.leaveOut(name, 'whose type kept changing')
   }
 
-  /** Answers those that became another type meanwhile. */
+  /** Returns the keys whose type changed while they were read. */
   private async readOnce(names: readonly Buffer[]): Promise<Buffer[]> {
     const found: Found[] = []
     for (const [i, reply] of (await this.ask(names.map(name => ['TYPE', name]))).entries()) {
@@ -131,7 +131,7 @@ export class RedisReader {
 
   private async readShort(found: readonly Found[]): Promise<Buffer[]> {
     const changed: Buffer[] = []
-    // The expiry comes last: a key that went between the two has none of either.
+    // The expiry is read last, so a key that is deleted between the two commands is skipped.
     const replies = await this.ask(
       found.flatMap(({ name, type }) => [types[type].whole(name), this.expiryCommand(name)]),
     )
@@ -160,10 +160,10 @@ export class RedisReader {
     return changed
   }
 
-  /** False: it has become another type. */
+  /** Returns false if the key's type changed. */
   private async readLong(found: Found): Promise<boolean> {
     const { name, type } = found
-    // The last part waits until the key's end is known, and its expiry.
+    // The latest part is held back until it is known whether it is the last, which carries the expiry.
     let held: Part | null = null
     let isFirst = true
     const put = async ({ elements, bytes }: Part, expiresAtMs: number | null, isLast: boolean) => {
@@ -274,14 +274,14 @@ export class RedisReader {
     return [this.features.hasExpiryTimes ? 'PEXPIRETIME' : 'PTTL', name]
   }
 
-  /** Ms since 1970; null: it never expires; undefined: the key has gone. */
+  /** Returns ms since 1970, null if the key never expires, or undefined if it no longer exists. */
   private expiryOf(reply: RedisReply): number | null | undefined {
     const ms = reply as number
     if (ms < 0) return ms === -1 ? null : undefined
     return this.features.hasExpiryTimes ? ms : Date.now() + ms
   }
 
-  /** Of refusals only WRONGTYPE is answered. */
+  /** Throws on every error reply except WRONGTYPE. */
   private async ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     const replies = await this.connection.ask(commands)
     for (const reply of replies)
@@ -303,7 +303,7 @@ interface Part {
   readonly bytes: number
 }
 
-/** As KEY.LOAD takes them (keyspace/whole-value.ts); null: one is too long. */
+/** The elements in the form of KEY.LOAD (keyspace/types/whole-value.ts), or null if one is too large. */
 function elementsOf(
   type: LoadedType,
   reply: readonly Buffer[],

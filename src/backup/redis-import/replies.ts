@@ -1,9 +1,9 @@
 import { PieceReader } from '../../lib/piece-reader.ts'
 
-/** What a Redis answers in RESP2; a status is a text, a bulk string its bytes. */
+/** A RESP2 reply. A status is a string, and a bulk string is a Buffer. */
 export type RedisReply = string | number | Buffer | null | RefusedReply | readonly RedisReply[]
 
-/** `-WRONGTYPE …`: an answer as any other, since those that follow it are not concerned. */
+/** An error reply, such as `-WRONGTYPE …`. It is an ordinary value, because it does not affect later replies. */
 export class RefusedReply {
   readonly text: string
 
@@ -11,13 +11,13 @@ export class RefusedReply {
     this.text = text
   }
 
-  /** The first word, by which Redis tells them apart. */
+  /** The first word, which Redis uses as the error code. */
   get code(): string {
     return this.text.split(' ', 1)[0]!
   }
 }
 
-/** What came is no RESP2: whoever answers is no Redis. */
+/** The server's response is not RESP2. */
 export class NotRedis extends Error {
   override readonly name = 'NotRedis'
 }
@@ -25,14 +25,14 @@ export class NotRedis extends Error {
 const lineBytesMax = 64 * 1024
 /** Redis's own limit. */
 const bulkBytesMax = 512 * 1024 * 1024
-/** Lists within lists; CLUSTER SLOTS has four. */
+/** The limit for nested arrays. CLUSTER SLOTS has four levels. */
 const depthMax = 16
 const integer = /^-?\d{1,19}$/
 
-/** Bulk strings are views of what was pushed. `push` throws NotRedis. */
+/** Bulk strings are views of the pushed buffers. `push` throws NotRedis. */
 export class ReplyParser extends PieceReader {
   private readonly onReply: (reply: RedisReply) => void
-  /** Lists that are not complete, each within the one before it. */
+  /** The incomplete arrays, outermost first. */
   private readonly open: { readonly items: RedisReply[]; readonly length: number }[] = []
 
   constructor(onReply: (reply: RedisReply) => void) {
@@ -76,7 +76,7 @@ export class ReplyParser extends PieceReader {
     return next
   }
 
-  /** The last item of a list completes it, and so on outwards. */
+  /** The last item completes its array, which may in turn complete the enclosing one. */
   private put(reply: RedisReply): void {
     for (let list = this.open.at(-1); list !== undefined; list = this.open.at(-1)) {
       list.items.push(reply)
@@ -90,5 +90,5 @@ export class ReplyParser extends PieceReader {
 
 function notRedis(bytes: Buffer, at: number): NotRedis {
   const seen = bytes.toString('latin1', at, at + 40).split(/[\r\n]/, 1)[0]!
-  return new NotRedis(`it is no Redis: its answer begins with ${JSON.stringify(seen)}`)
+  return new NotRedis(`it is not Redis; its response starts with ${JSON.stringify(seen)}`)
 }

@@ -2,17 +2,17 @@ const callsMax = 256
 const callBytesMax = 4 * 1024 * 1024
 
 /**
- * Calls to a cluster, many at a time. Whoever makes them numbers what is to be written (lines, say), and learns up to where all of
- * it is: an attempt that breaks off can be continued from there.
+ * Runs a bounded number of concurrent calls to a cluster. The caller numbers its items, such as lines, and can query the
+ * number below which all are written, so that an interrupted attempt can resume there.
  */
 export class CallWindow {
-  /** Of the first call that failed. */
+  /** The error of the first call that failed. */
   failure: unknown = null
   private readonly calls = new Set<Promise<void>>()
   private bytes = 0
   private readonly unwritten = new Set<number>()
 
-  /** It is not written yet. */
+  /** Marks an item as not yet written. */
   hold(number: number): void {
     this.unwritten.add(number)
   }
@@ -21,12 +21,12 @@ export class CallWindow {
     this.unwritten.delete(number)
   }
 
-  /** The lowest that is not written, or `next` where all is. */
+  /** The lowest number that is not yet written, or `next` if all are. */
   firstUnwritten(next: number): number {
     return Math.min(next, ...this.unwritten)
   }
 
-  /** Resolves when the call has begun, which waits while there are too many. */
+  /** Resolves once the call has started. It waits while the window is full. */
   async begin(work: () => Promise<void>, bytes: number, number: number): Promise<void> {
     while (this.calls.size >= callsMax || (this.calls.size > 0 && this.bytes + bytes > callBytesMax))
       await Promise.race(this.calls)
@@ -44,7 +44,7 @@ export class CallWindow {
     this.calls.add(call)
   }
 
-  /** Resolves when all that were begun have ended, well or not. */
+  /** Resolves when every started call has succeeded or failed. */
   async settled(): Promise<void> {
     await Promise.all(this.calls)
   }

@@ -6,59 +6,59 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { CallWindow } from './call-window.ts'
 
 export interface KeyTarget {
-  /** Each with all that it holds (keyspace/whole-value.ts); answers which count each belongs to. */
+  /** Loads keys with their whole contents (keyspace/types/whole-value.ts), and returns the outcome of each. */
   load(keys: readonly (readonly [key: Buffer, value: Bytes])[]): Promise<readonly KeyOutcome[]>
-  /** Absent: long keys are loaded where they belong, part by part, because nobody reads them yet. */
+  /** If absent, large keys are loaded in place, part by part. That is safe only while no client can read them. */
   readonly staging?: Staging
 }
 
-/** Long keys are loaded under another name of their slot, and renamed when they are whole. */
+/** Large keys are loaded under a temporary name in the same slot, and renamed once they are complete. */
 export interface Staging {
   has(key: Buffer): Promise<boolean>
-  /** Gives it its own name and expiry, at once. */
+  /** Atomically gives a staged key its real name and expiry. */
   publish(staged: Buffer, key: Buffer, expiresAtMs: number | null, existing: Existing): Promise<KeyOutcome>
   remove(staged: Buffer): Promise<void>
 }
 
-/** new: what is there stays. */
+/** With `new`, existing keys are kept. */
 export type Existing = 'new' | 'replace'
 
 export type KeyOutcome = 'keys' | 'kept' | 'expired'
 
 /**
- * A key, or a part of one that is too long for one call; the parts of a key come one after another. Its expiry is that of the last
- * part, where long keys are staged.
+ * A key, or a part of a key that is too large for one call. The parts of a key are consecutive. A staged key gets the
+ * expiry of its last part.
  */
 export interface KeyPart extends Pick<WholeValue, 'type' | 'expiresAtMs' | 'elements'> {
   readonly key: Buffer
-  /** About what it takes. */
+  /** The approximate size. */
   readonly bytes: number
   readonly isFirst: boolean
   readonly isLast: boolean
 }
 
-/** Of one call. */
+/** Limits for one call. */
 const keysMax = 1_000
 const callBytesMax = 512 * 1024
-/** Of all that wait. */
+/** The total size of all unsent batches. */
 const heldBytesMax = 8 * 1024 * 1024
-/** What a key costs beside its bytes. */
+/** The overhead counted for each key. */
 const keyBytes = 512
-/** Keys of so many slots are sent together: an entry with many keys costs the shards little more than one with a few. */
+/** Keys from this many slots share a batch, because an entry with many keys costs a shard little more than one with few. */
 const slotsTogether = 256
-/** What an interrupted attempt has left of a long key goes by itself. */
+/** The lifetime of a staged key, after which the remains of an interrupted attempt expire. */
 const stagedMs = 24 * 3_600_000
 
-/** Writes keys by the thousand, and long ones part by part; each is there as a whole or not at all. */
+/** Writes small keys in batches and large keys in parts. With staging, each key appears completely or not at all. */
 export class KeyWriter {
   private readonly target: KeyTarget
   private readonly existing: Existing
   private readonly counts: Record<KeyOutcome, number>
   private readonly calls: CallWindow
-  /** Not yet sent, by ranges of slots. */
+  /** Unsent batches, by slot range. */
   private readonly batches = new Map<number, Batch>()
   private heldBytes = 0
-  /** Of keys that are not yet written. */
+  /** The names of the keys that are not yet written. */
   private readonly names = new Set<string>()
   private long: LongKey | null = null
   private readonly suffix = `.importing-${randomBytes(6).toString('hex')}`
@@ -70,7 +70,7 @@ export class KeyWriter {
     this.calls = calls
   }
 
-  /** `number`: see CallWindow. Throws what a part of a long key failed with. */
+  /** `number` is the item's number in the CallWindow. Throws if a part of a large key fails. */
   async add(part: KeyPart, number: number): Promise<void> {
     const { key, isFirst, isLast, bytes } = part
     if (!isFirst || !isLast) return await this.addLong(part, number)
@@ -88,7 +88,7 @@ export class KeyWriter {
       await this.sendBatch([...this.batches.values()].reduce((a, b) => (a.bytes < b.bytes ? b : a)))
   }
 
-  /** Sends what waits; `calls` knows when it is written. */
+  /** Sends all pending batches. `calls` tracks when they are written. */
   async send(): Promise<void> {
     for (const batch of this.batches.values()) await this.sendBatch(batch)
   }
@@ -103,14 +103,14 @@ export class KeyWriter {
     await this.calls.begin(load, bytes, number)
   }
 
-  /** The rest of the long key does not come; its number stays held. */
+  /** Discards the incomplete large key. Its number stays marked as unwritten. */
   async abandon(): Promise<void> {
     const { long } = this
     this.long = null
     if (long?.outcome === 'keys') await this.target.staging?.remove(long.name)
   }
 
-  /** What is written later under a name counts. */
+  /** Waits for a pending write to the same key, so that writes apply in order. */
   private async settleName(key: Buffer): Promise<void> {
     if (!this.names.has(key.toString('latin1'))) return
     await this.send()
@@ -133,9 +133,9 @@ export class KeyWriter {
       const how = !isFirst ? 'more' : staging === undefined ? existing : 'replace'
       const untilMs = staging === undefined ? expiresAtMs : Date.now() + stagedMs
       const value = encodeWhole({ ...part, how, expiresAtMs: untilMs })
-      // If the cluster fails, there is nobody to remove it.
+      // If the call fails, the cluster is probably unavailable, so `abandon` must not try to remove the key.
       this.long = null
-      // One after another: elements have an order, and those that follow need their key.
+      // Parts are sent sequentially, because elements are ordered and later parts need the key to exist.
       const [outcome] = await this.target.load([[long.name, value]])
       long.outcome = outcome!
       this.long = long
@@ -151,20 +151,20 @@ export class KeyWriter {
 
 interface Batch {
   readonly range: number
-  /** Of its first key. */
+  /** The number of its first key. */
   readonly number: number
   readonly keys: [key: Buffer, value: Bytes][]
   bytes: number
 }
 
 interface LongKey {
-  /** Under which it is loaded. */
+  /** The name under which the key is being loaded. */
   readonly name: Buffer
   readonly number: number
   outcome: KeyOutcome
 }
 
-/** In the slot of the key, and if possible with the same beginning: what a user may write goes by that. */
+/** A name in the key's slot. It starts with the key if possible, because access rules usually match prefixes. */
 function stagedName(key: Buffer, suffix: string): Buffer {
   const slot = slotOf(key)
   const tag = `{${tagOfSlot(slot)}}`

@@ -7,20 +7,20 @@ import { readLines } from '../format/shard-file.ts'
 import { type Selection, WriteBack, type WriteTarget, type WrittenCounts } from './write-back.ts'
 
 export interface RestoreTarget extends WriteTarget {
-  /** Names and new ids of all streams. */
+  /** The names and current IDs of all streams. */
   streams(): Promise<ReadonlyMap<string, number>>
-  /** Without retention: what is old in a backup must not go before anybody has seen it. Answers its id. */
+  /** Creates a stream without retention, so that old records are not deleted before they can be read. Returns its ID. */
   createStream(stream: StreamToRestore): Promise<number>
   deleteStream(name: string): Promise<void>
-  /** Of all shards. */
+  /** The number of keys in all shards. */
   keyCount(): Promise<number>
   hasPlaces(): Promise<boolean>
   hasKeysWith(prefix: string): Promise<boolean>
-  /** The last text of `writeNote`; '': no restore is under way. */
+  /** The text last passed to `writeNote`. Empty if no restore is in progress. */
   readNote(): Promise<string>
   /**
-   * '': it is over. `holdsClients`: until then they are refused. Throws STREAM_IN_USE where a fence writes to one of the streams
-   * that are to be replaced.
+   * Records the progress of a restore; an empty text ends it. With `holdsClients`, client requests are rejected until
+   * then. Throws STREAM_IN_USE if a fence writes to one of the streams to be replaced.
    */
   writeNote(text: string, holdsClients: boolean, replacedStreams?: readonly string[]): Promise<void>
 }
@@ -29,15 +29,15 @@ export interface StreamToRestore {
   readonly name: string
   readonly partitions: number
   readonly compactAfterMs: number | null
-  /** Its id is this or a later one: readers of the old stream with positions of their own must not take it for that. */
+  /** The lowest acceptable ID, so that readers with positions in the old stream cannot mistake the new one for it. */
   readonly leastId: number
 }
 
-/** What is chosen of a backup; both lists empty: all of it. */
+/** Selects what to restore. If both lists are empty, everything is restored. */
 export interface RestoreOptions {
   readonly prefixes: readonly string[]
   readonly streams: readonly string[]
-  /** Stands in the place of the one prefix or stream that is chosen; null: names stay. */
+  /** A new name for the single selected prefix or stream, or null to keep the names. */
   readonly as: string | null
   readonly overwrite: boolean
   readonly signal: AbortSignal
@@ -45,22 +45,22 @@ export interface RestoreOptions {
 }
 
 /**
- * Kept by the cluster while a restore is under way: which backup, what of it, and which files are done. So an interrupted one
- * can be continued from any machine, and what it wrote is not mistaken for data of users.
+ * The progress that the cluster stores during a restore: the backup, the selection and the finished files. With it, an
+ * interrupted restore can resume from any machine, and the data it wrote is not mistaken for users' data.
  */
 interface Note {
   readonly backup: string
   readonly choice: string
-  /** A hexadecimal digit for each four shards of the backup. */
+  /** A bitmap of the finished shards, as one hexadecimal digit per four shards. */
   readonly shards: string
-  /** The streams are made: those that are there are no others of the same names. */
+  /** The streams have been created, so existing streams with these names belong to this restore. */
   readonly hasStreams: boolean
 }
 
 const filesAtOnce = 8
-/** More than a shard keeps up. Of streams, one a second is assumed. */
+/** Higher than any shard can sustain. Streams are assumed to be created at no more than one per second. */
 const entriesASecondMax = 100_000
-/** By how much this machine's clock may be behind that of the one that made the backup. */
+/** How far this machine's clock may be behind the clock that timed the backup. */
 const clocksApartS = 86_400
 
 export async function restore(
@@ -82,7 +82,7 @@ export async function restore(
   if (earlier !== null && !isResumed && !overwrite)
     throw refusal(
       directory,
-      `a restore of another backup (${earlier.backup}) was not finished here; --overwrite begins this one`,
+      `a restore of another backup (${earlier.backup}) is unfinished on this cluster; --overwrite starts this one instead`,
     )
   if (!isResumed && !overwrite) await requireNoConflicts(directory, streams, target, wanted, options)
   const done = shardsIn(isResumed ? earlier.shards : '')
@@ -91,11 +91,11 @@ export async function restore(
     const text: Note = { backup, choice, shards: shardsText(done), hasStreams }
     return target.writeNote(JSON.stringify(text), wanted.isAll, replaced)
   }
-  // Names that the cluster does not have are no trouble.
+  // The cluster ignores the names of streams that it does not have.
   await note(hasStreams ? [] : streams.map(({ name }) => wanted.streamName(name)!))
-  // Before the first key is written: ETags and cursors that clients still hold must match none of them.
+  // Revisions are raised before the first write, so that no ETag or cursor that a client still holds can match.
   const revision = Math.max(0, ...manifest.shards.map(each => each.revision))
-  // The lost cluster went on after its backup, and gave out more.
+  // The lost cluster kept running after the backup and issued more revisions.
   const seconds = clocksApartS + Math.max(0, Math.ceil((Date.now() - Date.parse(manifest.started)) / 1_000))
   await target.run('KEY.RAISE', [String(revision + seconds * entriesASecondMax)])
   const leastId = seconds + Math.max(0, ...manifest.streams.map(({ id }) => id))
@@ -108,7 +108,7 @@ export async function restore(
   const groups: GroupLine[] = []
   const fences: FenceLine[] = []
   const ends = new Map<string, number>()
-  // Files that are done are read again for their groups and ends alone.
+  // Finished files are read again, but only for their groups and partition ends.
   const files = [...manifest.shards]
   let noting = Promise.resolve()
   let failure: unknown = null
@@ -120,7 +120,7 @@ export async function restore(
       const writer = new WriteBack(
         target,
         isDone ? { ...selection, key: () => null, hasPlaces: false } : selection,
-        // Beside chosen keys clients go on writing, and what they write is newer.
+        // During a partial restore clients keep writing, and their values are newer.
         overwrite || wanted.isAll ? 'replace' : 'new',
         counts,
       )
@@ -156,7 +156,7 @@ async function* interruptible(lines: AsyncIterable<string>, signal: AbortSignal)
   }
 }
 
-/** Which keys and streams are wanted, and their names here. */
+/** The selected keys and streams, and their names in the target cluster. */
 class Wanted {
   readonly isAll: boolean
   private readonly prefixes: readonly Buffer[]
@@ -182,7 +182,7 @@ class Wanted {
     return this.streams.includes(name) ? (this.as ?? name) : null
   }
 
-  /** What keys will begin with. */
+  /** The prefixes of the restored keys. */
   get newPrefixes(): readonly string[] {
     return this.as === null ? this.prefixes.map(String) : [this.as]
   }
@@ -207,33 +207,33 @@ async function requireNoConflicts(
   { prefixes }: RestoreOptions,
 ): Promise<void> {
   const there = await target.streams()
-  const advice = '--overwrite replaces what the backup has as well'
+  const advice = '--overwrite replaces data that is also in the backup'
   if (wanted.isAll) {
     const keys = await target.keyCount()
     if (keys > 0 || there.size > 0)
       throw refusal(
         directory,
-        `not restored, for the cluster has ${keys} keys and ${there.size} streams: ${advice}, --prefix and --stream choose`,
+        `not restored because the cluster has ${keys} keys and ${there.size} streams; ${advice}, and --prefix or --stream restores a part`,
       )
     if (await target.hasPlaces())
-      throw refusal(directory, `not restored, for the cluster has things with a position: ${advice}`)
+      throw refusal(directory, `not restored because the cluster has geo objects; ${advice}`)
   }
   for (const { name } of streams)
     if (there.has(wanted.streamName(name)!))
       throw refusal(
         directory,
-        `not restored, for there is a stream ${wanted.streamName(name)}: ${advice}, --as gives another name`,
+        `not restored because the stream ${wanted.streamName(name)} exists; ${advice}, and --as restores under another name`,
       )
   if (prefixes.length === 0) return
   for (const prefix of wanted.newPrefixes)
     if (await target.hasKeysWith(prefix))
       throw refusal(
         directory,
-        `not restored, for there are keys with ${JSON.stringify(prefix)}: ${advice}, --as gives another prefix`,
+        `not restored because keys with the prefix ${JSON.stringify(prefix)} exist; ${advice}, and --as restores under another prefix`,
       )
 }
 
-/** By their new names. `isNew`: what is there under their names goes first. */
+/** Returns the streams' IDs by their new names. With `isNew`, existing streams with those names are deleted first. */
 async function makeStreams(
   streams: readonly StreamEntry[],
   target: RestoreTarget,
@@ -254,8 +254,8 @@ async function makeStreams(
 }
 
 /**
- * A group and a partition were copied at different moments: an offset beyond the partition's end becomes the end, else the
- * records that come next would be skipped in silence.
+ * A group and its partitions were copied at different moments. An offset beyond a partition's end is lowered to the end,
+ * because the next records would otherwise be skipped silently.
  */
 export async function restoreGroup(
   { group, offsets }: GroupLine,
@@ -275,8 +275,8 @@ export async function restoreGroup(
 }
 
 /**
- * After the things that were there: a fence reports only what happens from then on. Each file has all of them. `isReplacing`: one of
- * the same name with another area, stream or events goes; else it is refused.
+ * Runs after the geo objects are restored, so that a fence reports only later events. Every file lists every fence. An
+ * existing fence with the same name and another definition is replaced if `isReplacing`, and is an error otherwise.
  */
 export async function restoreFences(
   fences: readonly FenceLine[],

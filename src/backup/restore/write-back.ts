@@ -18,12 +18,12 @@ import {
 import { CallWindow } from './call-window.ts'
 import { type Existing, type KeyTarget, KeyWriter } from './key-writer.ts'
 
-/** The cluster that lines are written into. Calls are repeated by it, and applied once. */
+/** The cluster that lines are written to. It retries calls and applies each one once. */
 export interface WriteTarget extends KeyTarget {
   run(command: string, args: readonly (Bytes | string)[]): Promise<unknown>
-  /** Where the partition begins and ends. */
+  /** The partition's first offset and its end. */
   rangeOf(stream: string, partition: number): Promise<{ readonly start: number; readonly end: number }>
-  /** Appends at this offset. `offsets`: of a compacted partition, where there are gaps; null: there is none. */
+  /** Appends at the given offset. `offsets` lists the records' offsets if they have gaps, and is null otherwise. */
   copy(
     stream: string,
     partition: number,
@@ -33,7 +33,7 @@ export interface WriteTarget extends KeyTarget {
   ): Promise<void>
   /** Removes the records before the offset. */
   truncate(stream: string, partition: number, before: number): Promise<void>
-  /** Appends at the end, in the order of the calls; `partition` null: by the record's key. */
+  /** Appends in the order of the calls. If `partition` is null, the record's key selects it. */
   produce(stream: string, partition: number | null, record: GivenRecord): Promise<unknown>
 }
 
@@ -41,15 +41,15 @@ export interface TimedRecord extends GivenRecord {
   readonly timestampMs: number
 }
 
-/** What is to be written, and under which name; null: it is left out. */
+/** Selects what to write, and under which name. A null name skips the item. */
 export interface Selection {
   key(name: Buffer): Buffer | null
-  /** `id`: of the stream in the backup; one that was deleted and recreated has another. */
+  /** `id` is the stream's ID in the backup. A stream that was deleted and recreated has a different one. */
   stream(name: string, id: number): string | null
-  /** Before anything of a stream in an export. */
+  /** Called before the other lines of a stream in an export. */
   readonly makeStream?: (line: StreamLine) => Promise<void>
   readonly hasPlaces: boolean
-  /** Places that are there stay as they are. */
+  /** Existing geo objects are kept. */
   readonly keepsPlaces?: boolean
   readonly hasGroups: boolean
 }
@@ -58,44 +58,44 @@ export interface WrittenCounts {
   keys: number
   places: number
   records: number
-  /** Keys and places whose time was over before they were written. */
+  /** Keys and geo objects that had already expired. */
   expired: number
-  /** Keys and places that were there and stayed as they were. */
+  /** Keys and geo objects that already existed and were kept. */
   kept: number
 }
 
-/** Of one append. */
+/** Limits for one append. */
 const recordsMax = 5_000
 const appendBytesMax = 4 * 1024 * 1024
 const recordBytes = 64
 
 /**
- * Writes the lines of one shard's file by commands, so that they fit into any number of shards, and whatever was an
- * identity before (generations, stream ids, revisions) is given out anew by the cluster that has them now.
+ * Writes the lines of one shard's file as commands, so they fit a cluster with any number of shards. The target cluster
+ * assigns new generations, stream IDs and revisions.
  *
- * Written twice it comes to the same: a key is replaced as a whole, and records go to their offsets or are there already.
+ * Writing a backup twice has the same result: a key is replaced as a whole, and a record is skipped if its offset exists.
  */
 export class WriteBack {
   private readonly target: WriteTarget
   private readonly selection: Selection
   private readonly counts: WrittenCounts
-  /** Those before it were written by an earlier attempt. */
+  /** Lines before this one were written by an earlier attempt. */
   private readonly fromLine: number
   private line = 0
-  /** By the numbers of the lines where things begin. */
+  /** Items are numbered by their first line. */
   private readonly calls = new CallWindow()
   private readonly keys: KeyWriter
   /** The next line has more elements of this key. */
   private openKey: Buffer | null = null
   private appending: Promise<void> = Promise.resolve()
   private partition: OpenPartition | null = null
-  /** The records that follow are of a partition that nobody asked for. */
+  /** The following records belong to a partition that is not selected. */
   private isPassedOver = false
-  /** Written when all records are there. */
+  /** The caller restores these after all records. */
   readonly groups: GroupLine[] = []
-  /** Written when all else is. */
+  /** The caller restores these last. */
   readonly fences: FenceLine[] = []
-  /** Ends by stream (its new name) and partition. */
+  /** The end offsets, by new stream name and partition. */
   readonly ends = new Map<string, number>()
 
   constructor(
@@ -112,7 +112,7 @@ export class WriteBack {
     this.keys = new KeyWriter(target, existing, counts, this.calls)
   }
 
-  /** All before this line is written: another attempt may begin there. */
+  /** Every line before this one is written, so another attempt can resume here. */
   get nextLine(): number {
     return this.calls.firstUnwritten(this.line + 1)
   }
@@ -212,7 +212,7 @@ export class WriteBack {
     const next = Math.max(start, there.end)
     this.partition = { name, partition, next, hasGaps, line: 0, waiting: [], offsets: [], bytes: 0 }
     if (start < end || there.end >= end) return
-    // All its records are gone, and the next one is to have the offset that it would have had.
+    // The partition is empty, but its next record must get the offset that it would have had.
     const last = { value: Buffer.alloc(0), key: undefined, headers: [], type: 0, timestampMs: last_ms }
     await this.target.copy(name, partition, end - 1, [last], null)
     await this.target.truncate(name, partition, end)
@@ -225,7 +225,7 @@ export class WriteBack {
       if (partition === null && !this.isPassedOver)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `line ${number}`,
-          accepted: 'a record with an offset after the line of its partition; one without is appended',
+          accepted: 'a partition line before a record with an offset; remove the offset to append the record',
         })
       if (partition === null || offset < partition.next) return
     }
@@ -241,7 +241,7 @@ export class WriteBack {
     if (offset < due || (offset > due && !partition.hasGaps))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `line ${number}`,
-        accepted: `record ${due} of ${partition.name}/${partition.partition}, which is due`,
+        accepted: `the record at offset ${due} of ${partition.name}/${partition.partition}`,
       })
     const record = { ...given, timestampMs: Date.parse(timestamp!) }
     const bytes = record.value.length + (record.key?.length ?? 0) + recordBytes
@@ -273,7 +273,7 @@ export class WriteBack {
     const { name, waiting, offsets, next, line } = partition
     const end = offsets.at(-1)! + 1
     const hasGaps = end - next > waiting.length
-    // The next lines are read meanwhile.
+    // The next lines are read while this append is in flight.
     await this.appending
     if (this.calls.failure !== null) return
     this.appending = this.target
@@ -301,13 +301,13 @@ export class WriteBack {
 interface OpenPartition {
   readonly name: string
   readonly partition: number
-  /** Offset of the first that is waiting. */
+  /** The offset of the first waiting record. */
   next: number
   readonly hasGaps: boolean
-  /** Of the first that is waiting. */
+  /** The line of the first waiting record. */
   line: number
   waiting: TimedRecord[]
-  /** Theirs. */
+  /** The offsets of the waiting records. */
   offsets: number[]
   bytes: number
 }
@@ -331,6 +331,6 @@ function bytesOf(given: JsonBytes): Buffer {
   if (bytes !== null) return bytes
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: `value ${JSON.stringify(given)?.slice(0, 100)}`,
-    accepted: 'a text or {"base64": "…"}',
+    accepted: 'a string or {"base64": "…"}',
   })
 }

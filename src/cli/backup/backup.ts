@@ -1,4 +1,4 @@
-/** `backup`: all keys, streams and groups of a cluster into a directory, while it serves; and `backup verify`. */
+/** `backup` copies a running cluster's data into a directory, and `backup verify` checks such a copy. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -27,7 +27,7 @@ import {
   type Verb,
 } from '../core/shell.ts'
 
-/** Rows on disk in a directory of its own. */
+/** Opens a temporary state store in the given directory. */
 export type OpenCopies = (directory: string) => Promise<StateStore>
 
 const stepMs = 300_000
@@ -35,57 +35,61 @@ const retryMs = 200
 
 export const backupVerb = (openState: OpenCopies): Verb => ({
   path: ['backup'],
-  summary: 'Back up all keys, streams and consumer groups into a directory, while the cluster serves',
+  summary: 'Back up the keys, streams and consumer groups of a running cluster',
   positionals: [
     {
       name: 'directory',
       kind: 'required',
       describe:
-        'A new one, or one that an interrupted backup left; - for standard output; verify and a directory (or -): check that one',
+        'A new directory, the directory of an interrupted backup, - for standard output, or the word verify',
     },
-    { name: 'verified', kind: 'optional', describe: 'After verify: the directory to check' },
+    {
+      name: 'verified',
+      kind: 'optional',
+      describe: 'After verify: the directory to check, or - for standard input',
+    },
   ],
   options: {
     since: {
       kind: 'text',
       isFile: true,
-      describe: 'An earlier backup: what has not changed since is taken from there and needs no room',
+      describe: 'An earlier backup whose unchanged files are reused and take no extra space',
       elsewhere: ['incremental', 'base', 'parent'],
     },
     barrier: {
       kind: 'boolean',
-      describe: 'All shards as of one moment, for which writes are held, at most two seconds',
+      describe: 'Copy all shards as of one moment; holds writes for up to two seconds',
       elsewhere: ['consistent', 'snapshot'],
     },
     'full-speed': {
       kind: 'boolean',
       describe:
-        'Do not rest while this machine is busy: it ends sooner, and nodes beside it answer more slowly',
+        'Do not pause while this machine is busy; finishes sooner but slows down nodes on the same machine',
     },
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('step', stepMs),
   },
   examples: [
-    ['backup /mnt/backups/monday', 'the same line goes on where it was interrupted'],
-    ['backup /mnt/backups/tuesday --since /mnt/backups/monday', 'each is complete by itself'],
-    ['backup - | ssh vault "cat > monday.tar"', 'to wherever a pipe goes'],
+    ['backup /mnt/backups/monday', 'run it again to resume after an interruption'],
+    ['backup /mnt/backups/tuesday --since /mnt/backups/monday', 'each backup is still self-contained'],
+    ['backup - | ssh vault "cat > monday.tar"', 'writes a tar archive to the pipe'],
     ['backup verify /mnt/backups/monday', 'checks every byte; needs no cluster'],
   ],
   notes:
-    'Each shard is as of one committed entry, with all that was acknowledged before the backup began. Shards are not of the\n' +
-    'same moment. With TLS the certificate must be an admin’s. See docs/operations/backup.md.',
+    'A backup contains every write acknowledged before it started. Without --barrier, shards are copied at different\n' +
+    'moments. With TLS, it requires an admin certificate. See docs/operations/backup.md.',
   async run(input, shell) {
     const [directory, verified] = input.positionals as [string, string?]
     if (verified !== undefined && directory !== 'verify')
-      throw new UsageError([`one directory is accepted, not ${JSON.stringify(verified)} beside it`])
+      throw new UsageError([`expected one directory, but also got ${JSON.stringify(verified)}`])
     if (verified !== undefined) return await withBackup(verified, shell, found => verify(found, input, shell))
     const nodes = Nodes.from(input, shell, stepMs)
     const isJson = input.options.output === 'json'
     const progress = new Progress(shell.stderr, 'backup', 'shards')
     const isPiped = directory === '-'
     if (isPiped && shell.stdout.isTerminal)
-      throw new UsageError(['-: standard output is a terminal: send it into a file or another program'])
+      throw new UsageError(['-: standard output is a terminal; redirect it to a file or a pipe'])
     const place = isPiped ? await mkdtemp(join(tmpdir(), 'roundhouse-backup-')) : directory
     try {
       const source = await sourceOf(nodes)
@@ -94,7 +98,7 @@ export const backupVerb = (openState: OpenCopies): Verb => ({
       const manifest = await backUp(source, {
         ...{ directory: place, openState, signal: shell.signal },
         isCut,
-        // Until a cut is copied, nodes keep in memory what is written.
+        // Nodes buffer new writes in memory until a barrier's shards are copied, so such a backup must not pause.
         pace: isCut || input.options['full-speed'] === true ? fullSpeed : sharingMachine(),
         since: input.options.since === undefined ? null : String(input.options.since),
         ...(archive === null ? {} : { onFile: name => moveInto(archive, place, name) }),
@@ -130,7 +134,7 @@ async function moveInto(archive: ArchiveWriter, directory: string, name: string)
   await rm(join(directory, name))
 }
 
-/** `-`: what comes on standard input is put into a directory of its own for as long as `use` runs. */
+/** For `-`, unpacks standard input into a temporary directory for the duration of `use`. */
 export async function withBackup<Result>(
   directory: string,
   { stdin }: Shell,
@@ -150,7 +154,7 @@ export async function withBackup<Result>(
   }
 }
 
-/** What is wrong in a place that nobody chose is told of what the user calls it. */
+/** Replaces the temporary directory in an error with the name that the user gave. */
 function named(error: unknown, place: string, name: string): unknown {
   if (!isError(error)) return error
   const facts = Object.entries(error.facts).map(([key, fact]) => [
@@ -160,7 +164,7 @@ function named(error: unknown, place: string, name: string): unknown {
   return new RoundhouseError(error.code, Object.fromEntries(facts))
 }
 
-/** Ends with 1, and names the files, where some are damaged. */
+/** Lists damaged files and exits with status 1 if there are any. */
 async function verify(directory: string, input: Input, shell: Shell): Promise<number> {
   const manifest = await finishedManifest(directory)
   const progress = new Progress(shell.stderr, 'verify', 'files')
@@ -171,7 +175,7 @@ async function verify(directory: string, input: Input, shell: Shell): Promise<nu
     })
     progress.stop()
     if (damaged.size === 0) {
-      report(shell.stdout, input.options.output === 'json', manifest, 'whole')
+      report(shell.stdout, input.options.output === 'json', manifest, 'verified')
       return exitCodes.done
     }
     const what = [...damaged.values()].map(text => text.replaceAll(directory, input.positionals[1]!))
@@ -195,13 +199,13 @@ function report(output: Output, isJson: boolean, manifest: Manifest, what: strin
   }
   const contents = [
     countText(counts.keys, 'key'),
-    ...(counts.places === 0 ? [] : [countText(counts.places, 'place')]),
+    ...(counts.places === 0 ? [] : [countText(counts.places, 'geo object')]),
     `${countText(counts.records, 'record')} of ${countText(streams.length, 'stream')}`,
     countText(counts.groups, 'group'),
   ]
   const size = `${countText(shards.length, 'shard')}, ${bytesText(bytesOf(shards))}`
   const held = held_ms === null ? '' : `; writes were held for ${held_ms} ms`
-  output.write(`${what}: ${contents.join(', ')}; ${size}, begun ${started}${held}\n`)
+  output.write(`${what}: ${contents.join(', ')}; ${size}, started ${started}${held}\n`)
 }
 
 export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
@@ -228,7 +232,7 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
           AdminClient,
           admin => admin.copyShard,
           { shardId: shard, ...at },
-          // A second attempt beside the first would only make the node slower.
+          // A concurrent second attempt would only slow the node down.
           nodes.timeoutMs,
         )
         return {
@@ -242,7 +246,7 @@ export async function sourceOf(nodes: Nodes): Promise<BackupSource> {
         return (await nodes.ask('read', AdminClient, admin => admin.readCopy, request)).bytes
       }),
     revisionOf: async shard => {
-      // Any key of the shard will do: the answer says what its shard has applied.
+      // Any key of the shard works, because the response carries the shard's revision.
       const key = `{${tagOfSlot(slotsOfShard(shard, shards.length).from)}}`
       return Number((await nodes.run('GET', [key])).revision)
     },
@@ -262,7 +266,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
   }))
 }
 
-/** An election, or a leader that moves, is waited out. */
+/** Retries during elections and leadership transfers. */
 async function withRetries<Answer>(nodes: Nodes, work: () => Promise<Answer>): Promise<Answer> {
   const untilMs = Date.now() + nodes.timeoutMs
   for (;;) {

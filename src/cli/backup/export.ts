@@ -1,4 +1,4 @@
-/** `export`: keys and records as JSON lines, for other tools and for `import`. */
+/** `export`: writes keys and records as JSON lines, for other tools and for `import`. */
 import { mkdtemp } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,25 +15,25 @@ const blockChars = 256 * 1024
 
 export const exportVerb = (openState: OpenCopies): Verb => ({
   path: ['export'],
-  summary: 'Print keys and records as JSON lines, all or chosen ones',
+  summary: 'Print all or selected keys and records as JSON lines',
   group: 'data',
   options: {
-    prefix: { kind: 'list', describe: 'Only keys that begin so' },
+    prefix: { kind: 'list', describe: 'Only keys with this prefix' },
     stream: { kind: 'list', describe: 'Only this stream', elsewhere: ['streams', 'topic'] },
     file: {
       kind: 'text',
       isFile: true,
-      describe: 'Write into this new file; the same line goes on where it was interrupted',
+      describe: 'Write to this new file; run the command again to resume after an interruption',
     },
     ...connectionOptions,
   },
   examples: [
-    ['export --prefix user: > users.jsonl', '`import` reads it'],
-    ['export --stream orders | jq -r .value', 'what is in a stream'],
+    ['export --prefix user: > users.jsonl', 'writes a file that `import` can read'],
+    ['export --stream orders | jq -r .value', 'prints the values in a stream'],
   ],
   notes:
-    'Each shard is as of one committed entry, as in a backup; with TLS the certificate must be an admin’s. docs/reference/backup-format.md has the\n' +
-    'forms of the lines. While it runs it needs room for a shard in the directory for temporary files (TMPDIR).',
+    'Each shard is copied as of one committed entry, and needs temporary space in TMPDIR. With TLS, the export requires an\n' +
+    'admin certificate. docs/reference/backup-format.md describes the lines.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const list = (name: string) => [input.options[name] ?? []].flat().map(String)

@@ -1,4 +1,4 @@
-/** `import redis://HOST`: the keys of a running Redis, with types and expiry times. */
+/** `import redis://HOST`: copies the keys of a running Redis, with their types and expiry times. */
 
 import { jsonOf } from '../../api/json/bytes.ts'
 import type { RedisPlace } from '../../backup/redis-import/connection.ts'
@@ -16,7 +16,7 @@ const portDefault = 6379
 export const isRedisUrl = (source: string | undefined): source is string =>
   source !== undefined && scheme.test(source)
 
-/** Answers the exit code: all keys are there, or some can't be. */
+/** Returns the exit status, which is 1 if some keys could not be imported. */
 export async function importRedis(url: string, nodes: Nodes, input: Input, shell: Shell): Promise<number> {
   const { overwrite, 'from-cursor': from } = input.options
   const place = placeOf(url, input, shell)
@@ -47,7 +47,7 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
     progress.stop()
     if (source.next !== null)
       shell.stderr.write(
-        `All before cursor ${source.next} is written: --from-cursor ${source.next} goes on there.\n`,
+        `Everything before cursor ${source.next} is written. Resume with --from-cursor ${source.next}\n`,
       )
     throw shell.signal.aborted ? interrupted(shell.signal) : error
   }
@@ -68,7 +68,7 @@ function report(
     left_out: Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) })),
     other_databases: Array.from(others, ([database, keys]) => ({ database, keys })),
   }
-  const verbs = kept === 1 ? 'was there and stays' : 'were there and stay'
+  const verbs = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
   const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${verbs}` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
   printAnswer(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
@@ -82,7 +82,7 @@ function report(
     )
 }
 
-/** Throws UsageError, without the URL: there may be a password in it. */
+/** Throws UsageError. The message omits the URL, which may contain a password. */
 export function placeOf(text: string, input: Input, { env }: Pick<Shell, 'env'>): RedisPlace {
   const tls = sourceTlsOf(input)
   const isSecure = scheme.exec(text)![2] !== ''
@@ -90,7 +90,7 @@ export function placeOf(text: string, input: Input, { env }: Pick<Shell, 'env'>)
     const url = new URL(text)
     const [user, password] = [url.username, url.password].map(decodeURIComponent) as [string, string]
     const given = password || env.ROUNDHOUSE_FROM_PASSWORD || env.REDISCLI_AUTH || ''
-    // As redis-cli reads it, redis://SECRET@HOST has a password alone.
+    // As in redis-cli, redis://SECRET@HOST gives only a password.
     const isPassword = given === '' && user !== ''
     const database = /^\/?(\d{0,5})$/.exec(url.pathname)
     if (database === null || url.search !== '' || url.hash !== '' || url.hostname === '')
@@ -105,8 +105,8 @@ export function placeOf(text: string, input: Input, { env }: Pick<Shell, 'env'>)
     }
   } catch {
     throw new UsageError([
-      'the URL of a Redis is redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS; special characters of a ' +
-        'password are written as %40, or ROUNDHOUSE_FROM_PASSWORD has it',
+      'invalid Redis URL: expected redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE], or rediss:// for TLS; percent-encode ' +
+        'special characters in the password (%40 for @), or set ROUNDHOUSE_FROM_PASSWORD',
     ])
   }
 }

@@ -1,4 +1,4 @@
-/** `import`: JSON lines of `export`, of a backup, or of other tools, or the keys of a Redis, into a cluster. */
+/** `import`: writes JSON lines (from `export`, a backup or another tool) or the keys of a Redis into a cluster. */
 import { createReadStream } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
 import { restoreFences, restoreGroup } from '../../backup/restore/restore.ts'
@@ -20,7 +20,7 @@ const lineBytesMax = 64 * 2 ** 20
 
 export const importVerb: Verb = {
   path: ['import'],
-  summary: 'Write keys and records from JSON lines, or the keys of a Redis',
+  summary: 'Import keys and records from JSON lines, or keys from Redis',
   group: 'data',
   isWrite: true,
   positionals: [
@@ -28,39 +28,45 @@ export const importVerb: Verb = {
       name: 'source',
       kind: 'optional',
       describe:
-        'A file of lines (without: standard input), or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
+        'A JSON lines file (default: standard input), or redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]',
       offers: 'files',
     },
   ],
   options: {
     overwrite: {
       kind: 'boolean',
-      describe: 'Replace keys, places and streams that are there',
+      describe: 'Replace existing keys, geo objects and streams',
       elsewhere: ['force', 'replace'],
     },
     'from-line': {
       kind: 'text',
-      describe: 'Go on where an attempt ended that said so: what is before this line is there',
+      describe: 'Resume at this line number, as printed by an interrupted import',
       elsewhere: ['skip-lines', 'resume', 'offset'],
     },
-    'from-cursor': { kind: 'text', describe: 'Of a Redis: go on where an attempt ended that said so' },
+    'from-cursor': {
+      kind: 'text',
+      describe: 'Resume at this cursor, as printed by an interrupted Redis import',
+    },
     ...sourceTlsOptionSpecs,
     ...outputOption,
     ...connectionOptions,
     ...timeoutOption('step', stepMs),
   },
   examples: [
-    ['import users.jsonl', 'keys that are there stay as they are'],
-    ['import redis://10.0.0.5:6379', 'all its keys with types and expiry times; rediss:// speaks TLS'],
-    ['import < new.jsonl', '{"key": "a", "value": "1"} or {"stream": "orders", "value": "…"}, a line each'],
+    ['import users.jsonl', 'keeps existing keys'],
+    ['import redis://10.0.0.5:6379', 'copies all keys with types and expiry times; rediss:// uses TLS'],
+    [
+      'import < new.jsonl',
+      '{"key": "a", "value": "1", "ttl": 60} or {"stream": "orders", "value": "…"} per line',
+    ],
   ],
   notes:
-    'Records with an offset get that offset, in streams that are made for them; those without are appended. The forms of the\n' +
-    'lines are in docs/reference/backup-format.md. The password of a Redis may be in ROUNDHOUSE_FROM_PASSWORD. docs/guides/redis.md shows how to move.',
+    'Records with an offset keep it, in a newly created stream; others are appended. docs/reference/backup-format.md describes\n' +
+    'the lines. For Redis, set the password in ROUNDHOUSE_FROM_PASSWORD, and see docs/guides/redis.md.',
   run: async (input, shell) => {
     const [source] = input.positionals
-    const [here, other] = isRedisUrl(source) ? ['Redis', 'from-line'] : ['file of lines', 'from-cursor']
-    if (input.options[other!] !== undefined) throw new UsageError([`--${other}: it is not for a ${here}`])
+    const [here, other] = isRedisUrl(source) ? ['Redis source', 'from-line'] : ['file', 'from-cursor']
+    if (input.options[other!] !== undefined) throw new UsageError([`--${other} does not apply to a ${here}`])
     const work = (nodes: Nodes) =>
       isRedisUrl(source) ? importRedis(source, nodes, input, shell) : importLines(nodes, input, shell)
     return await withNodes(input, shell, work, stepMs)
@@ -80,7 +86,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
       if (made.has(name)) return name
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `partition of ${name}`,
-        accepted: 'one after its stream’s line, {"stream": …, "partitions": …}',
+        accepted: 'an earlier line that defines the stream, {"stream": …, "partitions": …}',
       })
     },
     makeStream: async ({ stream: name, partitions, compact_after_ms = null }) => {
@@ -117,22 +123,22 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
   } catch (error) {
     if (writer.nextLine > 1)
       shell.stderr.write(
-        `All before line ${writer.nextLine} is written: --from-line ${writer.nextLine} goes on there.\n`,
+        `Everything before line ${writer.nextLine} is written. Resume with --from-line ${writer.nextLine}\n`,
       )
     throw error
   }
   for (const group of writer.groups) await restoreGroup(group, target, made, writer.ends)
   await restoreFences(writer.fences, target, overwrite)
   const { keys, places, records, expired, kept } = counts
-  const stayed = kept > 0 ? `; ${kept} were there and stay` : ''
+  const stayed = kept > 0 ? `; kept ${kept} that already existed` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
-  const text = `imported: ${countText(keys, 'key')}, ${countText(places, 'place')}, ${countText(records, 'record')}${stayed}${over}`
+  const text = `imported: ${countText(keys, 'key')}, ${countText(places, 'geo object')}, ${countText(records, 'record')}${stayed}${over}`
   printAnswer(input, shell, counts, text)
 }
 
 function sourceOf(file: string | undefined, { stdin, signal }: Shell): AsyncIterable<Uint8Array | string> {
   if (file !== undefined && file !== '-') return createReadStream(file, { signal, highWaterMark: 256 * 1024 })
   if (stdin.isTerminal || stdin.stream === null)
-    throw new UsageError(['source: a file, the URL of a Redis, or lines on standard input'])
+    throw new UsageError(['source: expected a file, a Redis URL, or lines on standard input'])
   return stdin.stream as unknown as AsyncIterable<Uint8Array | string>
 }

@@ -1,4 +1,4 @@
-/** `restore`: what `backup` wrote, into a cluster of any size. */
+/** `restore`: writes a backup into a cluster of any size. */
 import { verifyBackup } from '../../backup/dump/backup.ts'
 import { finishedManifest, type Manifest } from '../../backup/format/manifest.ts'
 import type { Staging } from '../../backup/restore/key-writer.ts'
@@ -23,28 +23,28 @@ const stepMs = 60_000
 
 export const restoreVerb: Verb = {
   path: ['restore'],
-  summary: 'Write a backup into a new cluster, or chosen keys and streams of it into any',
+  summary: 'Restore a backup into a new cluster, or selected keys and streams into any cluster',
   isWrite: true,
   positionals: [
-    { name: 'directory', kind: 'required', describe: 'What `backup` wrote; -: it comes on standard input' },
+    { name: 'directory', kind: 'required', describe: 'The backup directory, or - for standard input' },
   ],
   options: {
-    prefix: { kind: 'list', describe: 'Only keys that begin so' },
+    prefix: { kind: 'list', describe: 'Only keys with this prefix' },
     stream: { kind: 'list', describe: 'Only this stream', elsewhere: ['streams', 'topic'] },
-    as: { kind: 'text', describe: 'What stands here in the place of the prefix, or the stream’s name' },
+    as: { kind: 'text', describe: 'New prefix or stream name for the restored data' },
     overwrite: {
       kind: 'boolean',
-      describe: 'Replace keys and streams that are there; others stay',
+      describe: 'Replace existing keys and streams that are also in the backup',
       elsewhere: ['force', 'replace'],
     },
     'skip-damaged': {
       kind: 'boolean',
-      describe: 'Leave out files that are damaged, and restore the others',
+      describe: 'Skip damaged files and restore the rest',
       elsewhere: ['ignore-errors'],
     },
     'give-up': {
       kind: 'boolean',
-      describe: 'End a restore that will not be finished: clients are served what there is',
+      describe: 'Abandon an unfinished restore, and serve the partial data to clients',
       elsewhere: ['cancel', 'abort'],
     },
     ...outputOption,
@@ -52,22 +52,22 @@ export const restoreVerb: Verb = {
     ...timeoutOption('step', stepMs),
   },
   examples: [
-    ['restore /mnt/backups/monday', 'the same line goes on where it broke off'],
-    ['restore /mnt/backups/monday --prefix user: --as old:user:', 'beside what is there'],
+    ['restore /mnt/backups/monday', 'run it again to resume after an interruption'],
+    ['restore /mnt/backups/monday --prefix user: --as old:user:', 'restores next to the current keys'],
   ],
   notes:
-    'The cluster may have another number of nodes and shards. Until the command has ended with 0 clients should stay away. See\n' +
+    'The cluster can have any number of nodes and shards. Keep clients away until the command exits with status 0. See\n' +
     'docs/operations/backup.md.',
   async run(input, shell) {
     const list = (name: string) => [input.options[name] ?? []].flat().map(String)
     const [prefixes, streams] = [list('prefix'), list('stream')]
     const as = input.options.as === undefined ? null : String(input.options.as)
     if (as !== null && prefixes.length + streams.length !== 1)
-      throw new UsageError(['--as: it stands for one --prefix or one --stream'])
+      throw new UsageError(['--as requires exactly one --prefix or --stream'])
     if (input.options['give-up'] === true)
       return await withNodes(input, shell, async nodes => {
         await nodes.ask('write', AdminClient, admin => admin.restore, { ...question, note: '' })
-        shell.stdout.write('no restore is under way any more\n')
+        shell.stdout.write('no restore is in progress now\n')
       })
     return await withBackup(input.positionals[0]!, shell, directory =>
       restoreFrom(directory, { prefixes, streams, as }, input, shell),
@@ -89,7 +89,7 @@ async function restoreFrom(
   }
   try {
     const client = await nodes.connected()
-    // Before anything is written: a partly restored backup must not pass for a complete one.
+    // Files are verified before anything is written, so that a partial restore cannot pass for a complete one.
     const damaged = await verifyBackup(directory, manifest, shell.signal, done => show(done, 'checked'))
     if (damaged.size > 0) {
       const why = [...damaged.values()].join('; ')
@@ -98,7 +98,7 @@ async function restoreFrom(
           directory,
           why: `${why}; --skip-damaged restores the other ${manifest.shards.length - damaged.size} files`,
         })
-      shell.stderr.write(`left out: ${why}\n`)
+      shell.stderr.write(`skipped: ${why}\n`)
     }
     const whole = { ...manifest, shards: manifest.shards.filter(({ shard }) => !damaged.has(shard)) }
     const isChosen = prefixes.length + streams.length > 0
@@ -119,7 +119,7 @@ async function restoreFrom(
   }
 }
 
-/** `chosen`: the streams that were restored; null: all. */
+/** `chosen` lists the restored streams, or is null if all were restored. */
 function report(
   { stdout }: Shell,
   manifest: Manifest,
@@ -128,16 +128,16 @@ function report(
   as: string | null,
 ): void {
   const over = expired === 0 ? '' : `; ${expired} had expired`
-  const stayed = kept === 0 ? '' : `; ${kept} were there and stay`
+  const stayed = kept === 0 ? '' : `; kept ${kept} that already existed`
   stdout.write(
-    `restored: ${countText(keys, 'key')}, ${places === 0 ? '' : `${countText(places, 'place')}, `}${countText(records, 'record')}${stayed}${over}\n`,
+    `restored: ${countText(keys, 'key')}, ${places === 0 ? '' : `${countText(places, 'geo object')}, `}${countText(records, 'record')}${stayed}${over}\n`,
   )
   const limited = manifest.streams.filter(
     ({ name, retention_ms, retention_bytes }) =>
       (retention_ms !== null || retention_bytes !== null) && (chosen === null || chosen.includes(name)),
   )
   if (limited.length === 0) return
-  stdout.write('These streams keep everything until you give them their retention back:\n')
+  stdout.write('These streams keep all records until you restore their retention settings:\n')
   for (const { name, retention_ms, retention_bytes } of limited) {
     const age = retention_ms === null ? '' : ` --retention ${formatDuration(retention_ms)}`
     const size = retention_bytes === null ? '' : ` --retention-bytes ${retention_bytes}`
@@ -145,10 +145,10 @@ function report(
   }
 }
 
-/** How far a restore is. */
+/** The progress of a restore. */
 const question = { holdsClients: false, replacedStreams: [] }
 
-/** As KEY.LOAD answers them. */
+/** The letters in the reply of KEY.LOAD. */
 const outcomes = { w: 'keys', k: 'kept', e: 'expired' } as const
 
 export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
@@ -166,7 +166,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
     },
     streams: async () => new Map((await streamsOf(nodes)).map(({ name, id }) => [name, id])),
     createStream: async ({ name, partitions, compactAfterMs, leastId }) => {
-      // There is none of that name, unless the answer to a first try was lost.
+      // No stream has this name, unless the response to an earlier attempt was lost.
       const request = CreateStreamRequest.fromPartial({
         ...{ name, partitions, leastId: BigInt(leastId), ifMissing: true },
         ...(compactAfterMs === null ? {} : { compactAfterMs: BigInt(compactAfterMs) }),
@@ -193,7 +193,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
       try {
         await nodes.ask('write', StreamsClient, streams => streams.copy, request)
       } catch (error) {
-        // Perhaps it was applied and its answer was lost: the second try found its records there.
+        // If the first attempt was applied and its response was lost, the retry finds the records already there.
         const isThere = error instanceof RemoteError && error.code === 'OFFSET_OUT_OF_RANGE'
         if (
           !isThere ||
@@ -212,7 +212,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
   }
 }
 
-/** For keys that clients may read while they are written. */
+/** Staging is for keys that clients may read while they are being written. */
 export function stagingOf(client: Client<Buffer>): Staging {
   return {
     has: async key => Number(await client.run('EXISTS', key)) === 1,
@@ -225,7 +225,7 @@ export function stagingOf(client: Client<Buffer>): Staging {
         return existing === 'new' && Number(replies[1]) === 0 ? 'kept' : 'keys'
       } catch (error) {
         if (!(error instanceof CallError) || error.code !== 'NO_SUCH_KEY') throw error
-        // Its time was over before it could be renamed, and nothing was changed.
+        // The key expired before it could be renamed, and nothing was changed.
         await client.run('UNLINK', staged, ...(existing === 'new' ? [] : [key]))
         return 'expired'
       }

@@ -1,4 +1,4 @@
-/** `geo fence`: areas whose events go to a stream. */
+/** `geo fence`: manages areas whose events are written to a stream. */
 import type { GeoArea, GeoFence, GeoFenceEvent } from '../../client/geo/geo.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
 import { isJson, printAnswer, printJson } from '../core/print.ts'
@@ -9,19 +9,19 @@ const events: readonly GeoFenceEvent[] = ['enter', 'exit', 'inside']
 
 export const fence: Verb = {
   path: ['geo', 'fence'],
-  summary: 'Write events to a stream when things enter, leave or move within an area',
+  summary: 'Write events to a stream when objects enter, leave or move within an area',
   group: 'data',
   isWrite: true,
   positionals: [
     { name: 'action', kind: 'required', describe: 'What to do', choices: ['create', 'list', 'delete'] },
-    { name: 'fence', kind: 'optional', describe: 'Its name' },
+    { name: 'fence', kind: 'optional', describe: 'Fence name' },
   ],
   options: {
-    namespace: { kind: 'text', describe: 'Whose things it is for' },
-    events: { kind: 'text', describe: 'The stream; it is made where there is none' },
+    namespace: { kind: 'text', describe: 'Namespace whose objects the fence tracks' },
+    events: { kind: 'text', describe: 'Stream for the events; created if necessary' },
     ...areaOptions,
-    detect: { kind: 'text', describe: `Only these events, of ${events.join(',')}` },
-    initial: { kind: 'boolean', describe: 'Whatever is in the area already enters now' },
+    detect: { kind: 'text', describe: `Report only these events; any of ${events.join(',')}` },
+    initial: { kind: 'boolean', describe: 'Report enter for objects that are already in the area' },
     ...outputOption,
     ...connectionOptions,
   },
@@ -30,7 +30,7 @@ export const fence: Verb = {
       'geo fence create depot --namespace fleet --circle 33.46,-112.26,6km --events depot-events',
       'then: consume depot-events --follow',
     ],
-    ['geo fence list --namespace fleet', ''],
+    ['geo fence list --namespace fleet', 'prints one fence per line'],
   ],
   run: (input, shell) => {
     const [action, name] = input.positionals
@@ -41,7 +41,7 @@ export const fence: Verb = {
         if (isJson(input)) printJson(shell.stdout, fences)
         else for (const each of fences) shell.stdout.write(`${lineOf(each)}\n`)
       })
-    if (name === undefined) throw new UsageError([`geo fence ${action}: it needs the name of the fence`])
+    if (name === undefined) throw new UsageError([`geo fence ${action}: the fence name is missing`])
     if (action === 'delete')
       return withClient(input, shell, async client => {
         const wasThere = await client.geo.deleteFence(space, name)

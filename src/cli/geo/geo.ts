@@ -1,4 +1,4 @@
-/** `geo …`: things with a position, one by one and by the file. */
+/** The `geo` subcommands, for single objects and for files. */
 import { createReadStream } from 'node:fs'
 import { jsonOf } from '../../api/json/bytes.ts'
 import { type GeoFormat, geoFormats } from '../../client/geo/export.ts'
@@ -17,8 +17,8 @@ import { areaOf, areaOptions, idText, metersOf, positionOf } from './text.ts'
 import { watch } from './watch.ts'
 
 const group = 'data'
-const namespace = { name: 'namespace', kind: 'required', describe: 'What the things belong to' } as const
-const id = { name: 'id', kind: 'required', describe: 'Of the thing' } as const
+const namespace = { name: 'namespace', kind: 'required', describe: 'Namespace of the objects' } as const
+const id = { name: 'id', kind: 'required', describe: 'Object ID' } as const
 const position = [
   { name: 'latitude', kind: 'required', describe: 'Degrees, -90 to 90' },
   { name: 'longitude', kind: 'required', describe: 'Degrees, -180 to 180' },
@@ -28,19 +28,22 @@ const errorsShownMax = 20
 
 const save: Verb = {
   path: ['geo', 'save'],
-  summary: 'Save the position of a thing',
+  summary: 'Save the position of an object',
   group,
   isWrite: true,
   positionals: [namespace, id, ...position],
-  options: { ex: { kind: 'text', describe: 'Forget it after this time, such as 30s or 7d' }, ...common },
-  examples: [['geo save fleet truck7 33.5 -112.2', 'new or moved']],
+  options: {
+    ex: { kind: 'text', describe: 'Expire the object after this time, such as 30s or 7d' },
+    ...common,
+  },
+  examples: [['geo save fleet truck7 33.5 -112.2', 'creates or moves the object']],
   run: (input, shell) =>
     withClient(input, shell, async client => {
       const [space, thing, latitude, longitude] = input.positionals as [string, string, string, string]
       const { ex } = input.options
       const ms = ex === undefined ? undefined : parseAge(String(ex))
       if (ex !== undefined && (ms === undefined || ms < 1_000))
-        throw new UsageError([`--ex: ${JSON.stringify(ex)} is not a time from 1s up`])
+        throw new UsageError([`--ex: ${JSON.stringify(ex)} is not a duration of at least 1s`])
       const place = positionOf(latitude, longitude, 'position')
       await client.geo.save(space, thing, place, ms === undefined ? {} : { ex: Math.floor(ms / 1_000) })
       printAnswer(input, shell, { outcome: 'applied' }, 'OK')
@@ -49,7 +52,7 @@ const save: Verb = {
 
 const get: Verb = {
   path: ['geo', 'get'],
-  summary: 'Print the position of a thing',
+  summary: 'Print the position of an object',
   group,
   positionals: [namespace, id],
   options: common,
@@ -62,11 +65,13 @@ const get: Verb = {
 
 const within: Verb = {
   path: ['geo', 'within'],
-  summary: 'List the things in an area',
+  summary: 'List the objects in an area',
   group,
   positionals: [namespace],
   options: { ...areaOptions, ...common },
-  examples: [['geo within fleet --circle 33.46,-112.26,20km', 'id, latitude and longitude, a line a thing']],
+  examples: [
+    ['geo within fleet --circle 33.46,-112.26,20km', 'prints the ID, latitude and longitude of each'],
+  ],
   run: (input, shell) => {
     const area = areaOf(input.options)
     return withClient(input, shell, async client => {
@@ -77,12 +82,12 @@ const within: Verb = {
 
 const nearest: Verb = {
   path: ['geo', 'nearest'],
-  summary: 'List the things nearest to a position, with their distances in metres',
+  summary: 'List the objects nearest to a position, with distances in meters',
   group,
   positionals: [namespace, ...position],
   options: {
-    count: { kind: 'text', describe: 'How many at most', fallback: '10' },
-    within: { kind: 'text', describe: 'No farther than this, such as 5km' },
+    count: { kind: 'text', describe: 'Maximum number of results', fallback: '10' },
+    within: { kind: 'text', describe: 'Maximum distance, such as 5km' },
     ...common,
   },
   run: (input, shell) =>
@@ -99,11 +104,11 @@ const nearest: Verb = {
 
 const exportAll: Verb = {
   path: ['geo', 'export'],
-  summary: 'Write all things of a namespace to standard output',
+  summary: 'Write all objects of a namespace to standard output',
   group,
   positionals: [namespace],
   options: {
-    format: { kind: 'text', describe: 'Of the file', choices: geoFormats, fallback: 'csv' },
+    format: { kind: 'text', describe: 'Output format', choices: geoFormats, fallback: 'csv' },
     ...connectionOptions,
   },
   examples: [['geo export fleet --format geojson > fleet.geojson', 'for maps and GIS programs']],
@@ -128,12 +133,12 @@ const importOptions: Readonly<Record<string, OptionSpec>> = {
 
 const importAll: Verb = {
   path: ['geo', 'import'],
-  summary: 'Save the things of a file: CSV, GeoJSON or JSON lines',
+  summary: 'Save the objects in a CSV, GeoJSON or JSON lines file',
   group,
   isWrite: true,
   positionals: [namespace],
   options: importOptions,
-  examples: [['geo import fleet --file trucks.csv --id plate', 'columns are found by their names']],
+  examples: [['geo import fleet --file trucks.csv --id plate', 'uses the column plate as the ID']],
   notes:
     'Columns are recognized by names such as id, name, stop_id, lat, latitude, stop_lat, lon and lng. If any row is invalid,\n' +
     'it is reported with its line and nothing is saved, unless you pass --skip-bad.',
@@ -187,7 +192,7 @@ async function readFile(text: string, columns: GeoColumns): Promise<GeoFile> {
 
 async function textIn({ options: { file } }: Input, { stdin }: Shell): Promise<string> {
   const stream = file === undefined ? stdin.stream : createReadStream(String(file))
-  if (stream === null) throw new UsageError(['standard input is the prompt here: use --file'])
+  if (stream === null) throw new UsageError(['standard input is not available at the prompt; use --file'])
   const pieces: Buffer[] = []
   try {
     for await (const piece of stream) pieces.push(Buffer.from(piece as Buffer))

@@ -1,4 +1,4 @@
-/** Positions, distances and areas as people write them on a command line. */
+/** Parses positions, distances and areas on the command line. */
 
 import { utf8Of } from '../../api/json/bytes.ts'
 import type { GeoArea, GeoPosition } from '../../client/geo/geo.ts'
@@ -13,17 +13,17 @@ export const areaOptions: Readonly<Record<string, OptionSpec>> = {
 
 const units: Readonly<Record<string, number>> = { '': 1, m: 1, km: 1000, mi: 1609.344, ft: 0.3048 }
 
-/** An id on a line: as it is where that leaves the line readable. */
+/** Formats an ID for a line of output, with quotes only where they are needed. */
 export function idText(id: Buffer): string {
   const text = utf8Of(id)
   return text === undefined || /[\p{Cc}\s]/u.test(text) ? quoted(id) : text
 }
 
-/** Metres of `6km`, `500m`, `3mi`, `200ft` or `500`. Throws UsageError. */
+/** Converts `6km`, `500m`, `3mi`, `200ft` or `500` to meters. Throws UsageError. */
 export function metersOf(text: string, where: string): number {
   const [, number, unit] = /^([0-9]+(?:\.[0-9]+)?)(m|km|mi|ft|)$/.exec(text) ?? []
   if (number === undefined)
-    throw new UsageError([`${where}: ${JSON.stringify(text)} is no distance, such as 500m, 6km or 3mi`])
+    throw new UsageError([`${where}: ${JSON.stringify(text)} is not a distance such as 500m, 6km or 3mi`])
   return Number(number) * units[unit!]!
 }
 
@@ -34,18 +34,18 @@ export function positionOf(latitude: string, longitude: string, where: string): 
 
 function degreesOf(text: string, where: string): number {
   if (/^[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)(e[+-]?[0-9]+)?$/i.test(text)) return Number(text)
-  throw new UsageError([`${where}: ${JSON.stringify(text)} is no number of degrees`])
+  throw new UsageError([`${where}: ${JSON.stringify(text)} is not a number of degrees`])
 }
 
-/** Of `--box`, `--circle` and `--polygon`, of which one is given. Throws UsageError. */
+/** Parses exactly one of `--box`, `--circle` and `--polygon`. Throws UsageError. */
 export function areaOf({ box, circle, polygon }: Readonly<Record<string, unknown>>): GeoArea {
   if ([box, circle, polygon].filter(each => each !== undefined).length !== 1)
-    throw new UsageError(['one of --box, --circle and --polygon is accepted'])
+    throw new UsageError(['expected exactly one of --box, --circle and --polygon'])
   const words = String(box ?? circle ?? polygon)
     .split(/[\s,]+/)
     .filter(word => word !== '')
   if (box !== undefined) {
-    if (words.length !== 4) throw new UsageError(['--box: LAT,WEST,LAT,EAST is accepted'])
+    if (words.length !== 4) throw new UsageError(['--box: expected LAT,WEST,LAT,EAST'])
     const [one, other] = [
       positionOf(words[0]!, words[1]!, '--box'),
       positionOf(words[2]!, words[3]!, '--box'),
@@ -54,13 +54,13 @@ export function areaOf({ box, circle, polygon }: Readonly<Record<string, unknown
     return { box: { south, north, west: one.longitude, east: other.longitude } }
   }
   if (circle !== undefined) {
-    if (words.length !== 3) throw new UsageError(['--circle: LAT,LON,DISTANCE is accepted'])
+    if (words.length !== 3) throw new UsageError(['--circle: expected LAT,LON,DISTANCE'])
     return {
       circle: { ...positionOf(words[0]!, words[1]!, '--circle'), meters: metersOf(words[2]!, '--circle') },
     }
   }
   if (words.length < 6 || words.length % 2 !== 0)
-    throw new UsageError(['--polygon: three corners or more are accepted: LAT,LON,LAT,LON,LAT,LON'])
+    throw new UsageError(['--polygon: expected at least three corners: LAT,LON,LAT,LON,LAT,LON'])
   const corners: GeoPosition[] = []
   for (let at = 0; at < words.length; at += 2)
     corners.push(positionOf(words[at]!, words[at + 1]!, '--polygon'))

@@ -1,4 +1,4 @@
-/** `geo watch`: what things do in an area, as they do it. */
+/** `geo watch`: prints the events in an area as they happen. */
 import { jsonOf } from '../../api/json/bytes.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { colorsFor } from '../core/colors.ts'
@@ -10,29 +10,29 @@ import { areaOf, areaOptions, idText } from './text.ts'
 
 export const watch: Verb = {
   path: ['geo', 'watch'],
-  summary: 'Print what enters, leaves and moves within an area, as it comes',
+  summary: 'Print objects as they enter, leave or move within an area',
   group: 'data',
-  positionals: [{ name: 'namespace', kind: 'required', describe: 'What the things belong to' }],
+  positionals: [{ name: 'namespace', kind: 'required', describe: 'Namespace of the objects' }],
   options: {
     ...areaOptions,
-    from: { kind: 'text', describe: 'Go on after this cursor, as an earlier watch told it' },
-    max: { kind: 'text', describe: 'End after so many events', elsewhere: ['limit', 'count'] },
+    from: { kind: 'text', describe: 'Resume at this cursor, as printed by an earlier watch' },
+    max: { kind: 'text', describe: 'Exit after this many events', elsewhere: ['limit', 'count'] },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['geo watch fleet', 'all of them, until Ctrl-C'],
-    ['geo watch fleet --circle 33.46,-112.26,20km -o json', 'one JSON object a line'],
+    ['geo watch fleet', 'prints all events until Ctrl-C'],
+    ['geo watch fleet --circle 33.46,-112.26,20km -o json', 'one JSON object per line'],
   ],
   notes:
-    'Nodes keep the last events of each shard, in memory: a cursor that is too old ends the watch as COMPACTED. `geo fence` writes\n' +
-    'events to a stream, where all of them stay.',
+    'Nodes keep only recent events in memory, so a cursor that is too old fails with COMPACTED. To keep every event, use\n' +
+    '`geo fence`, which writes them to a stream.',
   run: (input, shell) => {
     const { from, max, box, circle, polygon } = input.options
     const { stdout, stderr, signal, env } = shell
     const cursor = from === undefined ? undefined : parseCursor(String(from))
     if (cursor === null)
-      throw new UsageError([`--from: ${JSON.stringify(from)} is no cursor, such as 0:12,1:9`])
+      throw new UsageError([`--from: ${JSON.stringify(from)} is not a cursor such as 0:12,1:9`])
     const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
     const isWhole = [box, circle, polygon].every(each => each === undefined)
     const area = isWhole ? undefined : areaOf(input.options)
@@ -60,7 +60,7 @@ export const watch: Verb = {
         const places = Object.entries(watcher.cursor)
         const text = cursorText(places.map(([shard, place]) => [Number(shard), place]))
         if (text !== '' && isJson(input)) printJson(stdout, { cursor: text })
-        else if (text !== '') stderr.write(`go on from here: --from ${text}\n`)
+        else if (text !== '') stderr.write(`resume with: --from ${text}\n`)
       }
     })
   },

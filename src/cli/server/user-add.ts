@@ -31,7 +31,7 @@ export const userAddVerb: Verb = {
     if (password === '') throw new UsageError(['the password is empty'])
     if (Buffer.byteLength(password) > passwordBytesMax)
       throw new UsageError([`the password has more than ${passwordBytesMax} bytes`])
-    const lines = before.split(/\r?\n/).filter(line => line !== '' && !line.startsWith(`${name}:`))
+    const lines = before.split(/\r?\n/).filter(line => line !== '' && !line.trim().startsWith(`${name}:`))
     const text = `${[...lines, lineFor(name, password)].join('\n')}\n`
     // Nodes read the file at any time: they see the old one or the new one.
     const mode = existsSync(path) ? statSync(path).mode & 0o777 : 0o600

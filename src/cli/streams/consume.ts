@@ -1,4 +1,4 @@
-/** `consume STREAM`: records as they come, of one partition, of all, or of those that a group gives this reader. */
+/** `consume STREAM`: prints the records of one partition, of all, or of those that a consumer group assigns. */
 
 import { recordJson } from '../../api/json/record.ts'
 import { parseStartPosition } from '../../api/streams/start-position.ts'
@@ -10,66 +10,66 @@ import { integerOf, streamOf } from './streams.ts'
 
 const fromAccepted =
   'earliest, latest, an offset, a time such as 2026-11-20T10:00 or 2026-11-20T10:00:00Z, or an age such as 15m or 2d'
-/** Written without a look at whether the reader keeps up. */
+/** The amount of output between checks for back-pressure. */
 const unseenBytesMax = 64 * 1024
 
 export const consumeVerb: Verb = {
   path: ['consume'],
-  summary: 'Print the records of a stream, and those to come',
+  summary: 'Print the records of a stream, and optionally follow it',
   group: 'streams',
-  positionals: [{ name: 'stream', kind: 'required', describe: 'Its name' }],
+  positionals: [{ name: 'stream', kind: 'required', describe: 'Stream name' }],
   options: {
     from: {
       kind: 'text',
-      describe: `Where to begin: ${fromAccepted}; earliest by default, with --follow latest`,
+      describe: `Where to start: ${fromAccepted} (default: earliest, or latest with --follow)`,
       elsewhere: ['offset', 'since', 'start', 'from-beginning'],
     },
     follow: {
       kind: 'boolean',
       alias: 'f',
-      describe: 'Go on with what is produced, until Ctrl-C',
+      describe: 'Keep printing new records until Ctrl-C',
       elsewhere: ['tail', 'watch'],
     },
-    partition: { kind: 'text', alias: 'p', describe: 'Only this one; else all, merged as they come' },
+    partition: { kind: 'text', alias: 'p', describe: 'Read only this partition (default: all, interleaved)' },
     group: {
       kind: 'text',
       alias: 'g',
-      describe:
-        'Share the partitions with others of this group, go on where it stood, commit what is printed',
+      describe: 'Join this consumer group, resume at its offsets, and commit the printed records',
       elsewhere: ['group-id', 'consumer-group'],
     },
     assign: {
       kind: 'text',
-      describe: 'How a group shares: sticky moves the least, range keeps neighbours together',
+      describe:
+        'How the group assigns partitions: sticky moves the fewest, range keeps adjacent ones together',
       choices: ['sticky', 'range'],
       fallback: 'sticky',
     },
     max: {
       kind: 'text',
-      describe: 'End after so many records',
+      describe: 'Exit after this many records',
       elsewhere: ['limit', 'count', 'max-records'],
     },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['consume orders', 'all there is'],
-    ['consume orders --follow', 'what comes from now on'],
+    ['consume orders', 'prints all current records'],
+    ['consume orders --follow', 'prints new records as they arrive'],
     [
       'consume orders --partition 3 --from 1000 --max 10 -o json',
-      'one JSON object a line, with offset, time, key',
+      'one JSON object per line, with offset, time and key',
     ],
-    ['consume orders --group billing --follow', 'as one of several that share the stream'],
-    ['consume orders --from 2026-11-20T10:00 --follow', 'since then (in local time), and on'],
+    ['consume orders --group billing --follow', 'shares the stream with the other members'],
+    ['consume orders --from 2026-11-20T10:00 --follow', 'starts at that local time'],
   ],
   notes:
-    'In text a record is its value and a line break. Records of different partitions have no order among each other. An offset\n' +
-    'is one of every partition: those that have not come so far are waited for with --follow, else left out, and named.',
+    'Text output is one value per line. Records are ordered only within a partition. An offset applies to every partition;\n' +
+    'partitions that have not reached it are awaited with --follow, and otherwise skipped and listed.',
   run: (input, { stdout, stderr, signal, ...shell }) =>
     withNodes(input, { stdout, stderr, signal, ...shell }, async nodes => {
       const { from, follow = false, partition, group, assign, max, output } = input.options
       if (group !== undefined && partition !== undefined)
-        throw new UsageError(['--partition and --group are given: the group says who reads which partition'])
+        throw new UsageError(['--partition cannot be combined with --group, which assigns the partitions'])
       const isTail = follow === true && group === undefined
       const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
       const gone = new AbortController()
@@ -85,7 +85,7 @@ export const consumeVerb: Verb = {
       const close = () => void consumer.close()
       signal.addEventListener('abort', close, { once: true })
       if (signal.aborted) close()
-      // It is unknown how much a closed reader had received: what was not committed yet comes again.
+      // It is unknown how much a closed pipe received, so uncommitted records are left to be delivered again.
       if (group !== undefined) stdout.onClosed?.(() => gone.abort())
       let printed = 0
       let unseenBytes = 0

@@ -11,24 +11,26 @@ import { errorOf } from '../core/remote-error.ts'
 import type { StreamRanges } from './stream-ranges.ts'
 
 /**
- * One partition of a mirror: reads at the source from where the copy ends, and appends what comes at the same offsets.
+ * Mirrors one partition: reads from the source at the offset where the copy ends, and appends the records at the same
+ * offsets.
  *
- * Exactly once, without a memory of its own: the copy's end is the position, and an append elsewhere than there is refused.
- * So a mirror that was killed, an answer that was lost, and two mirrors at once all have the same result. What is behind the
- * position is trusted after a look at its last record, which must be the source's: else somebody else writes here.
+ * Each record is copied exactly once without any stored state, because the copy's end is the position and an append at any
+ * other offset is rejected. A killed mirror, a lost response and two concurrent mirrors therefore all have the same
+ * result. The existing copy is trusted only if its last record equals the source's; otherwise another producer is writing
+ * to it.
  */
 export interface PartitionOptions {
   readonly stream: string
-  /** At the source; 0: a plain log. */
+  /** The stream's ID at the source, or 0 for a plain log. */
   readonly streamId: bigint
   readonly partition: number
-  /** Ends when the copy has what the source has. */
+  /** Stops when the copy has caught up. */
   readonly once: boolean
-  /** Records that the source does not have any more: let those of the copy go, and begin after the gap. */
+  /** If the source has deleted records that were not copied, discards the copy's records and restarts after the gap. */
   readonly skipGaps: boolean
-  /** The source knows of no streams: a log of the systems that Roundhouse replaces, with its fields alone. */
+  /** The source is a single log without streams, such as Proglog, and knows only that protocol's fields. */
   readonly isPlainLog: boolean
-  /** Its partitions have gaps. */
+  /** The stream's offsets can have gaps. */
   readonly isCompacted: boolean
 }
 
@@ -43,26 +45,26 @@ export interface PartitionProgress {
   skipped: number
 }
 
-/** Of its stream, shared by all its partitions. */
+/** The ranges of one stream in both clusters, shared by all its partitions. */
 export interface RangesOfBoth {
   readonly source: StreamRanges
   readonly target: StreamRanges
 }
 
-/** Of one append; Streams.Copy takes no more than 5,000 and 7 MiB. */
+/** Limits for one append. Streams.Copy accepts at most 5,000 records and 7 MiB. */
 const recordsMax = 5_000
 const appendBytesMax = 4 * 2 ** 20
-/** What may have come while an append is under way; then the source waits. */
+/** How much is buffered while an append is in flight, before the source must wait. */
 const gatheredBytesMax = 2 * 2 ** 20
-/** Of one answer of the source. */
+/** The size limit of one response from the source. */
 const readBytes = 1024 * 1024
-/** After what may pass. */
+/** The delay after a transient error. */
 const retryMs = 500
-/** A plain log does not say where it ends: when nothing came for so long, it has ended. */
+/** A plain log does not report its end, so this much silence counts as the end. */
 const quietMs = 1_000
 
 export const recreatedText =
-  'it was deleted and made anew at the source: delete it here, too, and start the mirror again'
+  'it was deleted and recreated at the source; delete it here too, and restart the mirror'
 
 export class PartitionMirror {
   readonly progress: PartitionProgress = { copied: 0, bytes: 0, next: 0, end: 0, skipped: 0 }
@@ -90,7 +92,7 @@ export class PartitionMirror {
     return `${this.options.stream}/${this.options.partition}`
   }
 
-  /** Resolves when it is to end, and with `once` when all is copied. */
+  /** Resolves when the signal aborts or, with `once`, when everything is copied. */
   async run(): Promise<void> {
     let isTrusted = false
     let lastSuccessMs = Date.now()
@@ -104,7 +106,7 @@ export class PartitionMirror {
         if (await this.follow()) return
       } catch (error) {
         if (this.signal.aborted) return
-        // The copy ends elsewhere than we thought: an answer was lost, or another mirror is at work. Or another producer.
+        // The copy ends at an unexpected offset: a response was lost, or another mirror or producer wrote to it.
         if (isError(error, 'OFFSET_OUT_OF_RANGE') || isRange(error)) isTrusted = false
         else if (error instanceof RemoteError && error.code === 'STREAM_REMADE')
           throw this.refusal(recreatedText)
@@ -123,7 +125,9 @@ export class PartitionMirror {
   }
 
   private notACopy(why: string): RoundhouseError {
-    return this.refusal(`what is here is no copy of the source, for ${why}: only mirrors may write to it`)
+    return this.refusal(
+      `this partition is not a copy of the source, because ${why}; only mirrors may write to it`,
+    )
   }
 
   private async rangeOf(
@@ -136,12 +140,12 @@ export class PartitionMirror {
     return { start: Number(found.startOffset), end: Number(found.endOffset) }
   }
 
-  /** Whether the copy is one, as its last record tells; and where it has a gap before it, leaps that. */
+  /** Verifies the copy by its last record, and skips ahead if the source now starts after the copy's end. */
   private async compare(copy: { readonly start: number; readonly end: number }): Promise<void> {
     const { isPlainLog, isCompacted } = this.options
     const source = isPlainLog ? null : await this.rangeOf('source')
     if (source !== null && source.end < copy.end)
-      throw this.notACopy(`it ends at ${copy.end} here, at ${source.end} at the source`)
+      throw this.notACopy(`it ends at ${copy.end} here but at ${source.end} at the source`)
     if (source !== null && source.start > copy.end) {
       await this.skipTo(copy, source.start)
       return
@@ -149,20 +153,20 @@ export class PartitionMirror {
     const last = copy.end - 1
     if (last < copy.start || (source !== null && last < source.start)) return
     const theirs = await this.one(this.source, last).catch((error: unknown) => {
-      // A plain log does not say what it has: retries would fail silently for ever.
+      // A plain log does not report its range, so retries would fail silently forever.
       if (isPlainLog && isRange(error))
         throw this.refusal(
-          `the source does not have record ${last}, the last here: it let it go, or is another log`,
+          `the source does not have record ${last}, the last one here; it has deleted the record or is a different log`,
         )
       throw error
     })
-    // Superseded there meanwhile: what follows it came instead.
+    // The source has compacted this record away and returned a later one.
     if (isCompacted && Number(theirs.offset) !== last) return
     const ours = await this.one(this.target, last)
     const isSame =
       Buffer.compare(theirs.value, ours.value) === 0 &&
       (isPlainLog || (theirs.crc !== undefined && theirs.crc === ours.crc))
-    if (!isSame) throw this.notACopy(`record ${last} is another one here`)
+    if (!isSame) throw this.notACopy(`record ${last} differs`)
   }
 
   private async one(nodes: Nodes, offset: number): Promise<Record> {
@@ -170,17 +174,18 @@ export class PartitionMirror {
     const request = { stream, partition, offset: BigInt(offset), linearizable: true }
     const asked = ConsumeRequest.fromPartial(request)
     const { record } = await nodes.ask('read', LogClient, log => log.consume, asked)
-    if (record === undefined) throw new RoundhouseError('NOT_READY', { why: 'it answered no record' })
+    if (record === undefined)
+      throw new RoundhouseError('NOT_READY', { why: 'the response contained no record' })
     return record
   }
 
   private async skipTo(copy: { readonly start: number; readonly end: number }, to: number): Promise<void> {
     const { stream, partition, skipGaps } = this.options
     const isEmpty = copy.start === copy.end
-    // A copy that never had anything misses nothing that it could have had.
+    // A copy that has never had a record can start anywhere.
     if (!(isEmpty && copy.end === 0) && !skipGaps)
       throw this.refusal(
-        `the source let records ${copy.end} to ${to - 1} go before they were copied; --skip-gaps lets what is here go, too, and begins after them`,
+        `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
       )
     if (!isEmpty)
       await this.target.ask('write', StreamsClient, streams => streams.truncate, {
@@ -190,7 +195,7 @@ export class PartitionMirror {
     this.progress.next = to
   }
 
-  /** True: the copy has all that there is, and that is enough. */
+  /** Returns true if the mirror is finished. */
   private async follow(): Promise<boolean> {
     const { once, isPlainLog, stream, streamId, partition } = this.options
     const { progress } = this
@@ -218,7 +223,7 @@ export class PartitionMirror {
     let quiet = isEndless ? setTimeout(end, quietMs) : undefined
     try {
       for await (const responses of gathered(call, bytesOfResponse, gatheredBytesMax)) {
-        // It is the source that may fall silent, not the copy.
+        // Time spent appending must not count as silence of the source.
         clearTimeout(quiet)
         const came = responses.flatMap(({ record, records }) => (record === undefined ? records : [record]))
         const told = responses.map(({ endOffset }) => Number(endOffset))
@@ -249,12 +254,12 @@ export class PartitionMirror {
     let hasGaps = false
     for (const { offset } of records) {
       const isDue = isCompacted ? Number(offset) >= due : Number(offset) === due
-      if (!isDue) throw this.refusal(`the source sends record ${offset} where ${due} is due`)
+      if (!isDue) throw this.refusal(`the source sent record ${offset} instead of ${due}`)
       hasGaps ||= Number(offset) > due
       due = Number(offset) + 1
     }
     const nowMs = BigInt(Date.now())
-    // A plain log notes no times: when they were copied is the nearest there is.
+    // A plain log has no timestamps, so the time of copying is used.
     const timed = records.map(each => (each.timestampMs === 0n ? { ...each, timestampMs: nowMs } : each))
     const offsets = hasGaps ? records.map(({ offset }) => offset) : []
     const request = { name: stream, partition, offset: BigInt(progress.next), records: timed, offsets }
@@ -273,7 +278,7 @@ function bytesOfResponse({ record, records }: ConsumeResponse): number {
   return (record === undefined ? records : [record]).reduce((sum, each) => sum + bytesOf(each), 0)
 }
 
-/** In their order, as many together as one append takes. */
+/** Splits records into the largest batches that one append accepts, in order. */
 function* inAppends(records: readonly Record[]): Generator<readonly Record[]> {
   let from = 0
   let bytes = 0

@@ -1,6 +1,6 @@
 /**
- * `mirror`: copies streams of another cluster into this one, at the same offsets and times, and goes on as they grow. What
- * is copied exactly once and why: mirror-partition.ts.
+ * `mirror`: copies streams from another cluster with the same offsets and timestamps, and follows them as they grow.
+ * mirror-partition.ts explains why each record is copied exactly once.
  */
 
 import { authorizationOf } from '../../client/core/tls.ts'
@@ -17,12 +17,9 @@ import { sourceTlsOf, sourceTlsOptionSpecs } from '../core/tls.ts'
 import { PartitionMirror, type RangesOfBoth, recreatedText } from './mirror-partition.ts'
 import { StreamRanges } from './stream-ranges.ts'
 
-/**
- * Copied at the same time; more are refused, with the flag that chooses among them. All are followed over one connection, on
- * which a node takes 1,000 calls at once.
- */
+/** The most partitions that one mirror copies. They share one connection, on which a node accepts 1,000 concurrent calls. */
 const partitionsMax = 500
-/** Streams that are made at the source while the mirror runs are found so soon. */
+/** The interval at which the source is polled for new streams. */
 const lookMs = 5_000
 const progressMs = 500
 const endingMsMax = 3_000
@@ -46,39 +43,37 @@ export const mirrorVerb: Verb = {
     },
     once: {
       kind: 'boolean',
-      describe: 'End when all that is there is copied; else at Ctrl-C',
+      describe: 'Exit after copying the current records, instead of following until Ctrl-C',
       elsewhere: ['no-follow'],
     },
     'skip-gaps': {
       kind: 'boolean',
-      describe: 'Where the source let records go before they were copied: begin anew behind them',
+      describe:
+        'If the source deleted records before they were copied, discard the copy and continue after the gap',
     },
     ...sourceTlsOptionSpecs,
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    [
-      "mirror --from 10.0.0.5:8080 --streams 'orders*'",
-      'goes on until Ctrl-C, and where it was when started again',
-    ],
-    ['mirror --from old-log:8400 --streams default --once', 'a log of the systems that Roundhouse replaces'],
+    ["mirror --from 10.0.0.5:8080 --streams 'orders*'", 'runs until Ctrl-C, and resumes when started again'],
+    ['mirror --from old-log:8400 --streams default --once', 'copies the log of a Proglog server'],
   ],
   notes:
-    'Streams are made here as they are there (partitions, retention). Only mirrors may write to them. Sessions, consumer\n' +
-    'groups and their offsets are not copied. Where the other cluster has users: ROUNDHOUSE_FROM_USER and\n' +
+    'Streams are created with the same partitions and retention, and only mirrors may write to them. Sessions, consumer\n' +
+    'groups and their offsets are not copied. To log in to the other cluster, set ROUNDHOUSE_FROM_USER and\n' +
     'ROUNDHOUSE_FROM_PASSWORD.',
   run: async (input, shell) => {
     const { from } = input.options
     if (from === undefined) throw new UsageError(['--from is missing: nodes of the cluster to copy from'])
-    // Time for pending calls after an interrupt.
+    // Pending calls get some time to finish after an interrupt.
     const target = Nodes.from(input, { ...shell, signal: delayedSignal(shell.signal, endingMsMax) })
     const source = new Nodes(
       parseNodes([from].flat().join(','), '--from'),
       target.timeoutMs,
       shell.signal,
       sourceTlsOf(input),
-      // Not this cluster's password: the other one has users of its own.
+      // The other cluster has its own users, and must not receive this cluster's password.
       authorizationOf({}, shell.env.ROUNDHOUSE_FROM_USER, shell.env.ROUNDHOUSE_FROM_PASSWORD),
     )
     try {
@@ -100,7 +95,7 @@ class Mirror {
   private readonly stop = new AbortController()
   /** By `stream/partition`. */
   private readonly parts = new Map<string, PartitionMirror>()
-  /** What the source called them when they were found: one that is recreated under its name is another one. */
+  /** The streams' IDs at the source when they were found. A recreated stream has a different ID. */
   private readonly ids = new Map<string, bigint>()
   private readonly running = new Set<Promise<void>>()
   private failure: unknown = null
@@ -143,7 +138,7 @@ class Mirror {
     return exitCodes.done
   }
 
-  /** Looks for new streams at the source until it is stopped or something fails. */
+  /** Polls the source for new streams until the mirror stops or fails. */
   private async goOn(): Promise<void> {
     while (!this.stop.signal.aborted) {
       await pause(lookMs, this.stop.signal)
@@ -179,12 +174,12 @@ class Mirror {
     }
   }
 
-  /** null: the source knows no streams, it is one log. */
+  /** Returns null if the source is a plain log without streams. */
   private async streamsAtSource(): Promise<readonly Stream[] | null> {
     try {
       return (await this.source.ask('read', StreamsClient, streams => streams.list, {})).streams
     } catch (error) {
-      // It was asked without an argument: what it does not know is the call.
+      // The request has no arguments, so this error means that the source does not know the method.
       if (error instanceof RemoteError && error.code === 'INVALID_ARGUMENT') return null
       throw error
     }
@@ -203,7 +198,7 @@ class Mirror {
     if (stream !== undefined && stream.partitions !== source.partitions)
       throw new RoundhouseError('MIRROR', {
         partition: source.name,
-        why: `it has ${stream.partitions} partitions here, ${source.partitions} at the source`,
+        why: `it has ${stream.partitions} partitions here but ${source.partitions} at the source`,
       })
   }
 
@@ -263,7 +258,7 @@ class Mirror {
   }
 }
 
-/** What a log without streams is called here. */
+/** The stream that represents a plain log. */
 const plainLog: Stream = { name: 'default', id: 0n, partitions: 1, createdMs: 0n, slots: [] }
 
 const sum = (values: readonly number[]) => values.reduce((all, each) => all + each, 0)

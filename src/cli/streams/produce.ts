@@ -1,6 +1,6 @@
 /**
- * `produce STREAM < file`: a line a record, in batches over the client, which repeats what breaks off and appends it once. A
- * partition has one batch under way, so that nothing is appended behind one that failed.
+ * `produce STREAM < file`: appends one record per line, in batches. The client retries interrupted calls and appends each
+ * batch once. A partition has only one batch in flight, so nothing is appended after a batch that failed.
  */
 import { createReadStream, fstatSync, statSync } from 'node:fs'
 import { ignoredFieldWarner } from '../../api/json/fields.ts'
@@ -23,41 +23,45 @@ const limits = {
   recordsMax: 1_000,
   bytesMax: 256 * 1024,
   progressMs: 100,
-  /** After an interrupt, so long is waited for the answers to the last batches. */
+  /** How long to wait for the last batches' responses after an interrupt. */
   endingMs: 5_000,
-  /** In JSON a character may take six bytes; whether the record fits is seen when it is read. */
+  /** JSON can need six bytes per character. The record's own size is checked after parsing. */
   jsonLineBytes: 6 * produceLimits.recordBytesMax,
 } as const
 
 export const produceVerb: Verb = {
   path: ['produce'],
-  summary: 'Append records to a stream: a line a record, from standard input',
+  summary: 'Append lines from standard input to a stream, one record per line',
   group: 'streams',
-  positionals: [{ name: 'stream', kind: 'required', describe: 'Its name' }],
+  positionals: [{ name: 'stream', kind: 'required', describe: 'Stream name' }],
   options: {
-    key: { kind: 'text', alias: 'k', describe: 'Of all records; one key is one partition' },
-    partition: { kind: 'text', alias: 'p', describe: 'Where to; else by key, else batch by batch in turn' },
-    headers: { kind: 'text', describe: 'Of all records: name=value,name=value' },
+    key: { kind: 'text', alias: 'k', describe: 'Key for all records; it determines their partition' },
+    partition: {
+      kind: 'text',
+      alias: 'p',
+      describe: 'Target partition (default: by key, or round-robin per batch)',
+    },
+    headers: { kind: 'text', describe: 'Headers for all records: name=value,name=value' },
     json: {
       kind: 'boolean',
       describe: 'Lines are JSON, as consume -o json prints them: value, key, headers, type',
     },
     raw: {
       kind: 'boolean',
-      describe: 'Keep lines as they are: only LF ends one, and no byte is changed',
+      describe: 'Split lines only at LF, and change no bytes',
     },
     file: { kind: 'text', alias: 'f', describe: 'Read from a file', isFile: true },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['produce orders --key u42 < file', 'each line a record; done when all are durable'],
-    ['produce orders --json < records.jsonl', 'each with a key and headers of its own'],
+    ['produce orders --key u42 < file', 'exits once every record is durable'],
+    ['produce orders --json < records.jsonl', 'each record has its own key and headers'],
   ],
   notes:
-    'Text may be UTF-8 or UTF-16, its lines may end in LF or CRLF. An interrupted call is repeated through another node by\n' +
-    'itself, and no record is appended twice. Whatever ends it, it says how many records were acknowledged, and of how many\n' +
-    'that is not known (-o json: records, unknown).',
+    'Input can be UTF-8 or UTF-16, with LF or CRLF line endings. An interrupted call is retried through another node, and no\n' +
+    'record is appended twice. On any exit, the command reports how many records were acknowledged and how many have an\n' +
+    'unknown outcome (records and unknown with -o json).',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const run = new Producing(input, shell, nodes)
@@ -85,16 +89,16 @@ class Producing {
   /** Records that may have been appended. */
   private unknown = 0
   private failure: unknown = null
-  /** By partition; of none in particular under -1. */
+  /** Unsent batches by partition. Records for any partition are under -1. */
   private readonly filling = new Map<number, Batch>()
-  /** By partition; they never reject. */
+  /** The batch in flight for each partition. These promises never reject. */
   private readonly sending = new Map<number, Promise<void>>()
   private readonly done = new Map<number, { first: number; last: number; count: number }>()
   private doneBytes = 0
   private totalBytes: number | null = null
   private readonly progress: Progress
   private shownMs = 0
-  /** Where records without a key go. */
+  /** The round-robin counter for records without a key. */
   private turn = Math.floor(Math.random() * 1024)
 
   constructor(input: Input, shell: Shell, nodes: Nodes) {
@@ -107,7 +111,7 @@ class Producing {
 
   async all(): Promise<void> {
     const { partition, json, raw } = this.input.options
-    if (json === true && raw === true) throw new UsageError(['--json and --raw are given: one is accepted'])
+    if (json === true && raw === true) throw new UsageError(['--json cannot be combined with --raw'])
     const only = partition === undefined ? null : integerOf(partition, '--partition', 0, 1023)
     const { read, lineBytesMax } = this.reader()
     const source = this.source()
@@ -119,7 +123,7 @@ class Producing {
       only === null ? await partitions.ask(this.stream, { timeoutMs: this.nodes.timeoutMs, signal }) : 1
     const placeOf = ({ key }: GivenRecord) =>
       only ?? (count === 1 ? 0 : key === undefined ? -1 : partitions.ofKey(key, count))
-    // Ctrl-C ends the input; what was read is settled, but for a line that was cut.
+    // Ctrl-C ends the input. Complete lines that were already read are still sent.
     const stop = () => (source as { destroy?: () => void }).destroy?.()
     signal.addEventListener('abort', stop, { once: true })
     const options = { lineBytesMax, isCut: () => signal.aborted, isRaw: raw === true }
@@ -133,7 +137,7 @@ class Producing {
           const place = placeOf(record)
           if (this.add(record, place, bytes.length + 1)) await this.flush(client, place, count)
         }
-        // What is typed, or comes from a file that grows, is sent at once.
+        // Typed input, or input from a growing file, is sent at once.
         for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
       }
     } catch (error) {
@@ -142,7 +146,7 @@ class Producing {
       signal.removeEventListener('abort', stop)
     }
     try {
-      // Also before a line that is no record: so it is certain where to go on.
+      // The records before an invalid line are sent too, so that it is clear where to resume.
       for (const place of [...this.filling.keys()]) await this.flush(client, place, count)
     } catch (error) {
       mistake ??= error
@@ -154,8 +158,8 @@ class Producing {
   }
 
   /**
-   * Says how far it came. As long as one record may have been appended its outcome is unknown, whatever ended it. Answers the
-   * exit code; throws in text.
+   * Reports how far the command got. If any record may have been appended without an acknowledgment, the outcome is
+   * unknown, whatever the error. Returns the exit status for JSON output, and throws otherwise.
    */
   fail(error: unknown): number {
     const { acknowledged, unknown } = this
@@ -168,7 +172,7 @@ class Producing {
       printJson(this.shell.stdout, { ...reportOf(told, true), outcome, ...this.facts(), unknown, ...line })
       return exitCodeOf(told)
     }
-    const ofUnknown = unknown === 0 ? '' : `, of ${unknown} it is not known`
+    const ofUnknown = unknown === 0 ? '' : `; the outcome of ${unknown} more is unknown`
     if (acknowledged + unknown > 0)
       this.shell.stderr.write(`${acknowledged} records were acknowledged before that${ofUnknown}\n`)
     throw told
@@ -188,7 +192,7 @@ class Producing {
     return [...this.done].sort(([a], [b]) => a - b)
   }
 
-  /** What was acknowledged, for tools. */
+  /** The acknowledged records, for JSON output. */
   private facts() {
     return {
       stream: this.stream,
@@ -199,7 +203,7 @@ class Producing {
     }
   }
 
-  /** How a line becomes a record; null: it is none, and no mistake. */
+  /** `read` converts a line to a record, or returns null for a line that is skipped. */
   private reader(): {
     readonly read: (line: Buffer, number: number) => GivenRecord | null
     readonly lineBytesMax: number
@@ -211,7 +215,7 @@ class Producing {
       type: 0,
     }
     const { recordBytesMax } = produceLimits
-    // Two more bytes say how long a value is that is not empty.
+    // The length prefix of a large value takes two more bytes than that of an empty one.
     const room = recordBytesMax - storedBytes({ value: Buffer.alloc(0), ...common }) - 2
     if (json !== true) return { read: value => ({ value, ...common }), lineBytesMax: room }
     const onIgnored = ignoredFieldWarner(text => this.shell.stderr.write(text))
@@ -243,18 +247,18 @@ class Producing {
       }
     }
     const { stream } = this.shell.stdin
-    if (stream === null) throw new UsageError(['standard input is the prompt here: use --file'])
+    if (stream === null) throw new UsageError(['standard input is not available at the prompt; use --file'])
     const { fd } = stream as { fd?: number }
     try {
       const found = fd === undefined ? null : fstatSync(fd)
       if (found?.isFile()) this.totalBytes = found.size
     } catch {
-      // Then its length is unknown.
+      // The input's length stays unknown.
     }
     return stream as AsyncIterable<Buffer>
   }
 
-  /** True: the batch is full. */
+  /** Returns true if the batch is full. */
   private add(record: GivenRecord, place: number, inputBytes: number): boolean {
     const batch = this.filling.get(place) ?? { records: [], bytes: 0, inputBytes: 0 }
     this.filling.set(place, batch)
@@ -264,7 +268,7 @@ class Producing {
     return batch.records.length >= limits.recordsMax || batch.bytes >= limits.bytesMax
   }
 
-  /** Sends what is there, once the batch before it is acknowledged. Throws what failed. */
+  /** Sends a batch once the partition's previous one is acknowledged. Throws if an earlier batch failed. */
   private async flush(client: Client<Buffer>, place: number, count: number): Promise<void> {
     const batch = this.filling.get(place)!
     this.filling.delete(place)
@@ -308,7 +312,7 @@ function storedBytes({ key, ...record }: GivenRecord): number {
   return encodeBatch([{ ...record, key: key ?? null }])[0]!.length
 }
 
-/** What comes before the signal. */
+/** Yields the input until the signal aborts. */
 async function* untilEnd(source: AsyncIterable<Buffer>, signal: AbortSignal): AsyncGenerator<Buffer> {
   try {
     yield* source

@@ -1,20 +1,22 @@
-/** Records as people write them on a command line. */
+/** Parses records and headers given to the CLI. */
 import type { OnIgnoredField } from '../../api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordOfJson } from '../../api/json/record.ts'
 import { UsageError } from '../core/shell.ts'
 
-/** `a=b,c=d`. Throws UsageError. */
+/** Parses `a=b,c=d`. Throws UsageError. */
 export function headersOf(text: string): { name: string; value: Buffer }[] {
   if (text === '') return []
   return text.split(',').map(each => {
     const at = each.indexOf('=')
     if (at < 1)
-      throw new UsageError([`--headers: ${JSON.stringify(each)} is not name=value (commas between several)`])
+      throw new UsageError([
+        `--headers: ${JSON.stringify(each)} is not name=value (separate headers with commas)`,
+      ])
     return { name: each.slice(0, at), value: Buffer.from(each.slice(at + 1)) }
   })
 }
 
-/** One line of `produce --json`. Throws UsageError, with the line's number. */
+/** Parses one line of `produce --json`. Throws UsageError with the line number. */
 export function recordOfLine(line: Buffer, number: number, onIgnored?: OnIgnoredField): GivenRecord {
   try {
     return recordOfJson(line, name => onIgnored?.(name, number))

@@ -1,7 +1,7 @@
 /**
- * What all partitions of a stream hold, for many callers that ask about one each: `describe` answers for the whole stream,
- * so callers share one call as long as it has not been sent. One that is under way already is too old: what a caller has
- * seen happen since may not be in it.
+ * Fetches the offset ranges of a stream's partitions for many callers. `describe` covers the whole stream, so callers
+ * share a call that has not been sent yet. A call that is already in flight is too old, because it may miss changes that
+ * the caller has seen.
  */
 import { type StreamPartition, StreamsClient } from '../../gen/roundhouse/v1/streams.ts'
 import type { Nodes } from '../core/connection.ts'
@@ -9,9 +9,9 @@ import type { Nodes } from '../core/connection.ts'
 export class StreamRanges {
   private readonly nodes: Nodes
   private readonly stream: string
-  /** Settles with the call that is under way; never rejects. */
+  /** Settles with the call in flight, and never rejects. */
   private last: Promise<unknown> = Promise.resolve()
-  /** Begins when that one has ended. */
+  /** The next call, which starts when that one has finished. */
   private next: Promise<readonly StreamPartition[]> | null = null
 
   constructor(nodes: Nodes, stream: string) {
@@ -19,7 +19,7 @@ export class StreamRanges {
     this.stream = stream
   }
 
-  /** Of all partitions, as they are later than now. */
+  /** The ranges of all partitions, read after this call was made. */
   all(): Promise<readonly StreamPartition[]> {
     if (this.next !== null) return this.next
     const next = this.last.then(() => {

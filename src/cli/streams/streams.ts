@@ -1,4 +1,4 @@
-/** `stream create | list | describe | change | delete | truncate`: the catalogue of streams. */
+/** The `stream` subcommands: create, list, describe, change, delete and truncate. */
 
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
 import type { StreamInfo, Streams } from '../../client/streams/streams.ts'
@@ -9,16 +9,16 @@ import { bytesText, printAnswer } from '../core/print.ts'
 import { type Input, type OptionSpec, type Shell, UsageError, type Verb } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
-const name = { name: 'stream', kind: 'required', describe: 'Its name' } as const
+const name = { name: 'stream', kind: 'required', describe: 'Stream name' } as const
 const retentionOptions: Readonly<Record<string, OptionSpec>> = {
   retention: {
     kind: 'text',
-    describe: 'How long records stay, such as 36h or 7d; none: for ever',
+    describe: 'How long to keep records, such as 36h or 7d, or none for no limit',
     elsewhere: ['retention-ms', 'max-age', 'ttl'],
   },
   'retention-bytes': {
     kind: 'text',
-    describe: 'How much of a partition stays, such as 1GiB; none: all',
+    describe: 'How much to keep per partition, such as 1GiB, or none for no limit',
     elsewhere: ['max-bytes', 'retention-size'],
   },
 }
@@ -26,7 +26,7 @@ const group = 'streams'
 
 const create: Verb = {
   path: ['stream', 'create'],
-  summary: 'Make a stream',
+  summary: 'Create a stream',
   group,
   isWrite: true,
   positionals: [{ ...name, describe: '1 to 255 bytes, no control characters' }],
@@ -34,28 +34,31 @@ const create: Verb = {
     partitions: {
       kind: 'text',
       alias: 'p',
-      describe: 'How many; it can not be changed later',
+      describe: 'Number of partitions; cannot be changed later',
       fallback: '1',
     },
     ...retentionOptions,
     compact: {
       kind: 'boolean',
-      describe: 'Keep the last record of each key; others go after a minute',
+      describe: 'Keep the last record of each key; delete older ones after a minute',
       elsewhere: ['compacted', 'log-compaction'],
     },
-    'compact-after': { kind: 'text', describe: 'As --compact; others go after so long, such as 10m' },
+    'compact-after': {
+      kind: 'text',
+      describe: 'Like --compact, but delete older records after this time, such as 10m',
+    },
     'if-missing': {
       kind: 'boolean',
-      describe: 'A stream that is there is as good',
+      describe: 'Succeed if the stream already exists',
       elsewhere: ['if-not-exists'],
     },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['stream create orders --partitions 8', 'kept for ever'],
-    ['stream create audit --retention 7d --retention-bytes 1GiB', 'whichever comes first'],
-    ['stream create prices --compact', 'the last record of each key stays'],
+    ['stream create orders --partitions 8', 'keeps records forever'],
+    ['stream create audit --retention 7d --retention-bytes 1GiB', 'applies whichever limit is reached first'],
+    ['stream create prices --compact', 'keeps the last record of each key'],
   ],
   run: (input, shell) =>
     withStreams(input, shell, async streams => {
@@ -70,7 +73,7 @@ const create: Verb = {
 
 const list: Verb = {
   path: ['stream', 'list'],
-  summary: 'All streams',
+  summary: 'List all streams',
   group,
   options: { ...outputOption, ...connectionOptions },
   run: (input, shell) =>
@@ -80,7 +83,7 @@ const list: Verb = {
       const rows = all.map(each => [printable(each.name), each.id, each.partitions, ...columnsOf(each)])
       const text =
         all.length === 0
-          ? 'no streams: "roundhouse stream create NAME" makes one'
+          ? 'no streams; create one with "roundhouse stream create NAME"'
           : table(colorsFor(shell.stdout, shell.env), head, rows)
       printAnswer(input, shell, all.map(streamJson), text)
     }),
@@ -88,7 +91,7 @@ const list: Verb = {
 
 const describe: Verb = {
   path: ['stream', 'describe'],
-  summary: 'A stream with its partitions: where they are, what they hold',
+  summary: 'Show a stream and the location and contents of its partitions',
   group,
   positionals: [name],
   options: { ...outputOption, ...connectionOptions },
@@ -119,19 +122,21 @@ const change: Verb = {
   isWrite: true,
   positionals: [name],
   options: { ...retentionOptions, ...outputOption, ...connectionOptions },
-  examples: [['stream change audit --retention 30d --retention-bytes none', 'what is not named stays']],
+  examples: [
+    ['stream change audit --retention 30d --retention-bytes none', 'an omitted limit stays unchanged'],
+  ],
   run: (input, shell) =>
     withStreams(input, shell, async streams => {
       const retention = retentionOf(input)
       if (Object.keys(retention).length === 0)
-        throw new UsageError(['--retention or --retention-bytes must be given'])
+        throw new UsageError(['--retention or --retention-bytes is required'])
       showChanged(input, shell, await streams.change(streamOf(input), retention))
     }),
 }
 
 const remove: Verb = {
   path: ['stream', 'delete'],
-  summary: 'Remove a stream with all its records',
+  summary: 'Delete a stream and all its records',
   group,
   isWrite: true,
   positionals: [name],
@@ -140,33 +145,33 @@ const remove: Verb = {
     withStreams(input, shell, async streams => {
       await streams.delete(streamOf(input))
       const name = streamOf(input)
-      printAnswer(input, shell, { outcome: 'applied', name }, `${name} is gone`)
+      printAnswer(input, shell, { outcome: 'applied', name }, `deleted ${name}`)
     }),
 }
 
 const truncate: Verb = {
   path: ['stream', 'truncate'],
-  summary: 'Remove the records of a partition before an offset',
+  summary: 'Delete the records of a partition before an offset',
   group,
   isWrite: true,
   positionals: [name],
   options: {
-    before: { kind: 'text', describe: 'The first offset that stays', elsewhere: ['offset', 'to'] },
-    partition: { kind: 'text', describe: 'Which one', fallback: '0' },
+    before: { kind: 'text', describe: 'The first offset to keep', elsewhere: ['offset', 'to'] },
+    partition: { kind: 'text', describe: 'Partition number', fallback: '0' },
     ...outputOption,
     ...connectionOptions,
   },
-  examples: [['stream truncate orders --partition 3 --before 1000', 'offsets 0 to 999 are gone']],
+  examples: [['stream truncate orders --partition 3 --before 1000', 'deletes offsets 0 to 999']],
   run: (input, shell) =>
     withStreams(input, shell, async streams => {
       const { before, ...options } = input.options
-      if (before === undefined) throw new UsageError(['--before is missing: the first offset that stays'])
+      if (before === undefined) throw new UsageError(['--before is missing: the first offset to keep'])
       const partition = integerOf(options.partition ?? '0', '--partition', 0, 1023)
       const start = await streams.truncate(streamOf(input), {
         ...{ partition, before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER) },
       })
       const json = { outcome: 'applied', partition, start }
-      printAnswer(input, shell, json, `${streamOf(input)}/${partition} begins at ${start}`)
+      printAnswer(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)
     }),
 }
 
@@ -183,9 +188,9 @@ function showChanged(input: Input, shell: Shell, stream: StreamInfo): void {
 
 // --- Shared with produce and consume --------------------------------------------------------------------------------
 
-/** The name that was given; an empty one is most likely a variable that is not set. Throws UsageError. */
+/** Returns the stream name. An empty one is rejected, because it is probably an unset variable. Throws UsageError. */
 export function streamOf({ positionals: [name = ''] }: Input): string {
-  if (name === '') throw new UsageError(['stream is empty: 1 to 255 bytes are accepted'])
+  if (name === '') throw new UsageError(['the stream name is empty; expected 1 to 255 bytes'])
   return name
 }
 
@@ -203,18 +208,18 @@ export function timeText(ms: bigint | number): string {
   return new Date(Number(ms)).toISOString()
 }
 
-/** A name may hold whatever is no control character. */
+/** A name may contain any character except control characters. */
 function printable(text: string): string {
   return text.replaceAll(/\p{Cc}/gu, '?')
 }
 
-/** What was given; null: no limit. Throws UsageError. */
+/** The limits that were given, with null for no limit. Throws UsageError. */
 function retentionOf({ options }: Input): { retentionMs?: number | null; retentionBytes?: number | null } {
   const read = (option: string, parse: (text: string) => number | undefined, accepted: string) => {
     const value = String(options[option])
     const parsed = value === 'none' ? null : parse(value)
     if (parsed === undefined || parsed === 0)
-      throw new UsageError([`--${option}: ${JSON.stringify(value)} is not ${accepted}, nor none`])
+      throw new UsageError([`--${option}: ${JSON.stringify(value)} is not ${accepted}, or none`])
     return parsed
   }
   return {
@@ -239,9 +244,9 @@ function compactionOf({ options }: Input): { compactAfterMs?: number } {
 function describeText(stream: StreamInfo): string {
   const { id, partitions, compactAfterMs } = stream
   const [age, bytes] = columnsOf(stream)
-  const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} a partition`]
+  const limits = [age === 'ever' ? '' : `for ${age}`, bytes === 'any' ? '' : `up to ${bytes} per partition`]
   const kept = limits.filter(each => each !== '').join(', ')
-  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}, kept ${kept === '' ? 'for ever' : kept}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
+  return `id ${id}, ${partitions} ${partitions === 1 ? 'partition' : 'partitions'}, kept ${kept === '' ? 'forever' : kept}${compactAfterMs === null ? '' : `, compacted after ${formatDuration(compactAfterMs)}`}`
 }
 
 function columnsOf({ retentionMs, retentionBytes, createdMs }: StreamInfo): [string, string, string] {

@@ -1,4 +1,4 @@
-/** Things with a position as the text of a file, which geo-file.ts reads again. */
+/** Writes geo objects in the file formats that file.ts reads. */
 import { jsonOf } from '../../api/json/bytes.ts'
 import type { GeoThing } from './geo.ts'
 
@@ -26,7 +26,7 @@ export async function* exportThings(
   if (format === 'geojson') yield '\n]}\n'
 }
 
-/** A spreadsheet would run it: it gets one more apostrophe in front, which the import takes off again. */
+/** Whether a spreadsheet would run the text as a formula. The export adds an apostrophe, and the import removes it. */
 export const isFormula = (text: string) => /^'*[=+\-@\t\r]/.test(text) && !/^'*[+-][\d.]*$/.test(text)
 
 function csvCell(id: string): string {

@@ -1,4 +1,4 @@
-/** Located things: what `client.geo` does. Positions are exact; distances are metres. */
+/** The geo API, `client.geo`. Positions are stored exactly, and distances are in meters. */
 import { textOf } from '../../lib/saved-text.ts'
 import type { Page, Value } from '../commands/reply.ts'
 import type { Duration, Input } from '../commands/table.ts'
@@ -7,7 +7,7 @@ import type { Watcher } from '../watch/watch.ts'
 import { exportThings, type GeoFormat, geoFormats } from './export.ts'
 import { GeoWatcher, type GeoWatchOptions } from './watch.ts'
 
-/** Degrees. */
+/** A position in degrees. */
 export interface GeoPosition {
   readonly latitude: number
   readonly longitude: number
@@ -21,7 +21,7 @@ export interface NearThing<Data> extends GeoThing<Data> {
   readonly meters: number
 }
 
-/** Edges are inside. A box runs from its west eastwards to its east: from 170 to -170 it is 20° wide. */
+/** An area includes its boundary. A box extends eastward from `west` to `east`, so 170 to -170 is 20° wide. */
 export type GeoArea =
   | {
       readonly box: {
@@ -35,14 +35,14 @@ export type GeoArea =
   | { readonly polygon: readonly GeoPosition[] }
 
 export interface GeoSaveOptions {
-  /** Time to live, seconds from now, or such as `5m`. Without it the thing stays, also one that had a time to live. */
+  /** The time to live, in seconds or as a duration such as `5m`. Without it, the object no longer expires. */
   readonly ex?: Duration | undefined
 }
 
 export interface GeoNearestOptions {
-  /** 10 by default. */
+  /** The maximum number of results. Defaults to 10. */
   readonly count?: number | undefined
-  /** Metres. */
+  /** The maximum distance in meters. */
   readonly within?: number | undefined
 }
 
@@ -73,13 +73,13 @@ export type GeoFenceEvent = 'enter' | 'exit' | 'inside'
 export interface GeoFenceOptions {
   readonly area: GeoArea
   /**
-   * The stream that gets the events: records with the thing's id as their key and JSON as their value, { fence, event, id,
-   * lat, lon, at }. It is made where there is none; several fences may have one.
+   * The stream that receives the events. Each record has the object's ID as its key and the JSON { fence, event, id, lat,
+   * lon, at } as its value. The stream is created if necessary, and several fences can share one.
    */
   readonly stream: string
-  /** All three by default. */
+  /** The events to report. Defaults to all three. */
   readonly detect?: readonly GeoFenceEvent[] | undefined
-  /** Whatever is in the area already enters now. Without it, it is inside when it moves next. */
+  /** Reports `enter` now for objects already in the area. Otherwise their next move within it reports `inside`. */
   readonly initial?: boolean | undefined
 }
 
@@ -90,13 +90,13 @@ export interface GeoFence {
   readonly detect: readonly GeoFenceEvent[]
 }
 
-/** Concurrent saves of many things. */
+/** The number of concurrent writes in `saveAll`. */
 const savesAtOnce = 256
 const mistakesNamedMax = 20
 const world: GeoArea = { box: { south: -90, west: -180, north: 90, east: 180 } }
 
 const meters = {
-  accepted: 'a number of metres',
+  accepted: 'a number of meters',
   read: (value: unknown) => (typeof value === 'number' && value >= 0 ? value : undefined),
 }
 
@@ -117,7 +117,7 @@ export class Geo<Data> {
     this.watchThings = watch
   }
 
-  /** The thing is there from now on, wherever it was. */
+  /** Creates or moves an object. */
   async save(
     namespace: Input,
     id: Input,
@@ -128,9 +128,9 @@ export class Geo<Data> {
     await this.run('GEO.SAVE', namespace, id, degrees(latitude), degrees(longitude), ...words)
   }
 
-  /** Side by side, in no order. */
+  /** Saves objects concurrently, in no particular order. */
   async saveAll(namespace: Input, things: Iterable<GeoThing<Input>>): Promise<void> {
-    // A generator, so that the first failure ends the others' loops too.
+    // The workers share one generator, so the first failure also ends the other loops.
     const left = (function* () {
       yield* things
     })()
@@ -166,7 +166,7 @@ export class Geo<Data> {
     }
   }
 
-  /** All things of a namespace as pieces of a file, CSV by default: `await writeFile(path, client.geo.export('fleet'))`. */
+  /** Yields a file with all objects of a namespace, CSV by default: `await writeFile(path, client.geo.export('fleet'))`. */
   export(
     namespace: Input,
     options?: { readonly format?: GeoFormat | undefined },
@@ -175,7 +175,7 @@ export class Geo<Data> {
     return exportThings(this.within(namespace, world), format)
   }
 
-  /** null: there is no such thing. */
+  /** Returns null if the object does not exist. */
   async get(namespace: Input, id: Input): Promise<GeoPosition | null> {
     const found = await this.run('GEO.GET', namespace, id)
     if (found === null) return null
@@ -183,7 +183,7 @@ export class Geo<Data> {
     return { latitude: latitude!, longitude: longitude! }
   }
 
-  /** How many of them there were. */
+  /** Returns the number of objects deleted. */
   async delete(namespace: Input, ...ids: readonly Input[]): Promise<number> {
     return Number(await this.run('GEO.DELETE', namespace, ...ids))
   }
@@ -192,12 +192,12 @@ export class Geo<Data> {
     return Number(await this.run('GEO.COUNT', namespace))
   }
 
-  /** Forgets all things of a namespace; how many there were. */
+  /** Deletes all objects of a namespace and returns their number. */
   async drop(namespace: Input): Promise<number> {
     return Number(await this.run('GEO.DROP', namespace))
   }
 
-  /** Things in an area, in no order. One that stays there comes exactly once, also while it moves. */
+  /** Yields the objects in an area, unordered. An object that stays in the area appears exactly once, even if it moves. */
   async *within(namespace: Input, area: GeoArea): AsyncGenerator<GeoThing<Data>, void, void> {
     const words = areaWords(area)
     for (let cursor = '0'; ; ) {
@@ -208,7 +208,7 @@ export class Geo<Data> {
     }
   }
 
-  /** Nearest first. */
+  /** Returns the objects nearest to a position, closest first. */
   async nearest(
     namespace: Input,
     { latitude, longitude }: GeoPosition,
@@ -231,8 +231,9 @@ export class Geo<Data> {
   }
 
   /**
-   * What things do in an area, as they do it, in order for each of them: `for await (const { event, id } of client.geo.watch('fleet'))`.
-   * It goes on through failures of nodes. Nodes keep the last events alone: for all of them make a fence.
+   * Yields events in an area as they happen, in order for each object: `for await (const { event, id } of
+   * client.geo.watch('fleet'))`. The watch survives node failures. Nodes retain only recent events; use a fence to keep
+   * all of them.
    */
   watch(namespace: Input, options: GeoWatchOptions = {}): GeoWatcher<Data> {
     const { area, from, signal } = options
@@ -241,7 +242,10 @@ export class Geo<Data> {
     )
   }
 
-  /** Resolves when every write is judged by it. The same fence again is no mistake; another one of that name is refused. */
+  /**
+   * Resolves once the fence applies to every write. Creating an identical fence again succeeds, but a different one with
+   * the same name is rejected.
+   */
   async createFence(namespace: Input, name: string, options: GeoFenceOptions): Promise<void> {
     const { area, stream, detect, initial } = options
     const words = [
@@ -257,7 +261,7 @@ export class Geo<Data> {
     return items.map(([name, json]) => ({ name: String(name), ...JSON.parse(String(json)) }) as GeoFence)
   }
 
-  /** Whether there was one. Its events stay in the stream. */
+  /** Returns whether the fence existed. Its events remain in the stream. */
   async deleteFence(namespace: Input, name: string): Promise<boolean> {
     return Number(await this.run('GEO.FENCE.DELETE', namespace, name)) > 0
   }

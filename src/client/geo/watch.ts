@@ -1,20 +1,20 @@
-/** Located things as they move: a watch (watch.ts) of a namespace, seen from an area. */
+/** Watches the geo objects of a namespace as they move, relative to an area. */
 import type { WatchCursor } from '../../api/watch-cursor.ts'
 import type { WatchEvent, Watcher } from '../watch/watch.ts'
 import type { GeoArea, GeoFenceEvent, GeoThing } from './geo.ts'
 
 export interface GeoWatchOptions {
-  /** The whole earth by default. */
+  /** Defaults to the whole earth. */
   readonly area?: GeoArea | undefined
-  /** The cursor of an earlier watch, as an object or a text; by default what comes from now on. */
+  /** The cursor of an earlier watch, as an object or a string. By default, the watch starts now. */
   readonly from?: WatchCursor | string | undefined
   readonly signal?: AbortSignal | undefined
 }
 
 export interface GeoEvent<Data> extends GeoThing<Data> {
-  /** exit: it left, was deleted, or its time was over. */
+  /** `exit` means that the object left the area, was deleted or expired. */
   readonly event: GeoFenceEvent
-  /** By the shard's clock, ms since 1970. */
+  /** The shard's time, in ms since 1970. */
   readonly timestampMs: number
   readonly shard: number
   readonly revision: number
@@ -23,17 +23,17 @@ export interface GeoEvent<Data> extends GeoThing<Data> {
 export class GeoWatcher<Data> implements AsyncIterable<GeoEvent<Data>> {
   private readonly watcher: Watcher<Data>
 
-  /** `client.geo.watch` makes one. */
+  /** Created by `client.geo.watch`. */
   constructor(watcher: Watcher<Data>) {
     this.watcher = watcher
   }
 
-  /** Resolves when a node watches: what is acknowledged from then on will come. */
+  /** Resolves once the watch is active. Every change acknowledged after that is delivered. */
   ready(): Promise<void> {
     return this.watcher.ready()
   }
 
-  /** Where to go on after the events that were given out. */
+  /** The position after the events delivered so far, from which another watch can resume. */
   get cursor(): WatchCursor {
     return this.watcher.cursor
   }

@@ -162,7 +162,7 @@ describe('a backup', () => {
     for (let i = 0; i < 20; i++) {
       const { exit, text } = await verify(archive.subarray(0, Math.floor((archive.length * i) / 20)))
       assert.equal(exit, 1, `${i} of 20 parts`)
-      assert.match(text, /it ends/)
+      assert.match(text, /truncated/)
     }
     assert.equal((await verify(archive.subarray(0, -1))).exit, 1)
     // A tar's second half KiB is where its first file begins.
@@ -295,10 +295,10 @@ describe('a backup', () => {
 
   it('does not touch a directory with a whole backup or with other files', async () => {
     const other = join(home, 'other')
-    assert.match((await run('backup', join(home, 'first'))).err, /has a whole backup already/)
+    assert.match((await run('backup', join(home, 'first'))).err, /already contains a complete backup/)
     assert.equal((await run('backup', other)).exit, 0)
     await rm(join(other, 'manifest.json'))
     await writeFile(join(other, 'notes.txt'), 'mine')
-    assert.match((await run('backup', other)).err, /has other files/)
+    assert.match((await run('backup', other)).err, /contains other files/)
   })
 })

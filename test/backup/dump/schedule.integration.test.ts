@@ -86,7 +86,7 @@ describe('backups that nodes make by themselves', () => {
     assert.equal((await readdir(join(home, 'backups'))).length, 2)
     reserveBytes = 2 ** 60
     await next(4)
-    assert.match(made[3]!.error, /has room for/)
+    assert.match(made[3]!.error, /bytes free, but/)
     assert.equal((await readdir(join(home, 'backups'))).length, 2)
     nodes.close()
   })

@@ -139,9 +139,9 @@ describe('an import from a Redis', () => {
       ])
       await target.call(['SET', 'a', 'old'])
       await target.call(['SET', 'l', 'old'])
-      assert.equal(await run(), 'imported: 1 key; 2 keys were there and stay\n')
+      assert.equal(await run(), 'imported: 1 key; 2 keys already existed and were kept\n')
       assert.equal(await target.call(['GET', 'l']), 'old')
-      assert.equal(await run(), 'imported: 0 keys; 3 keys were there and stay\n')
+      assert.equal(await run(), 'imported: 0 keys; 3 keys already existed and were kept\n')
       assert.equal(await run('--overwrite'), 'imported: 3 keys\n')
       assert.deepEqual(await contentsOf(target), await contentsOf(source))
     }),
@@ -191,7 +191,9 @@ describe('an import from a Redis', () => {
       const { exit, err } = await attempt([`redis://127.0.0.1:${relay.port}`])
       assert.equal(exit, 75)
       assert.match(err, /^error: cannot reach 127\.0\.0\.1:\d+: (it closed the connection|ECONNRESET.*)$/m)
-      const cursor = /^All before cursor (\S+) is written: --from-cursor \1 goes on there\.$/m.exec(err)![1]!
+      const cursor = /^Everything before cursor (\S+) is written\. Resume with --from-cursor \1$/m.exec(
+        err,
+      )![1]!
       const there = Number(await target.call(['DBSIZE']))
       assert.ok(there > 1_000 && there < names.length, `${there} keys`)
 
@@ -203,10 +205,13 @@ describe('an import from a Redis', () => {
       assert.deepEqual(await target.call(['MGET', ...names]), await source.call(['MGET', ...names]))
 
       await target.call(['DEL', ...names.slice(0, 100)])
-      assert.equal(await run(), `imported: 100 keys; ${names.length - 100} keys were there and stay\n`)
+      assert.equal(
+        await run(),
+        `imported: 100 keys; ${names.length - 100} keys already existed and were kept\n`,
+      )
       assert.match(
         (await attempt([url(), '--from-cursor', `a${cursor}`])).err,
-        /no cursor of it, or it was started again/,
+        /not a cursor of this server, or the server has restarted/,
       )
     }),
   )
@@ -237,10 +242,10 @@ describe('an import from a Redis', () => {
         ['SET', 'a', '1'],
         ['CONFIG', 'SET', 'requirepass', Buffer.from('p@ss ü').toString('latin1')],
       ])
-      assert.match(await errorOf(url()), /^1 error: .* wants a password: in ROUNDHOUSE_FROM_PASSWORD/)
+      assert.match(await errorOf(url()), /^1 error: .* requires a password; set ROUNDHOUSE_FROM_PASSWORD/)
       assert.match(
         await errorOf(`redis://:wrong@${at}`),
-        /^1 error: .* refuses the user or the password: WRONGPASS/,
+        /^1 error: .* rejected the user or password: WRONGPASS/,
       )
       assert.match(await errorOf(`redis://${at}`, { ROUNDHOUSE_FROM_PASSWORD: 'p@ss ü' }), /^0 $/)
       assert.match(await errorOf(`redis://:p%40ss%20%C3%BC@${at}`), /^0 $/)
@@ -252,7 +257,7 @@ describe('an import from a Redis', () => {
       ])
       assert.match(await errorOf(`redis://reader:secret@${at}`), /^0 $/)
       assert.match(await errorOf(`redis://reader@${at}`, { REDISCLI_AUTH: 'secret' }), /^0 $/)
-      assert.match(await errorOf(`redis://writer:secret@${at}`), /^1 error: .* refuses: NOPERM/)
+      assert.match(await errorOf(`redis://writer:secret@${at}`), /^1 error: .* denied a command: NOPERM/)
       assert.match(await errorOf(`redis://:needless@${at}`), /^0 $/)
 
       assert.match(
@@ -260,7 +265,7 @@ describe('an import from a Redis', () => {
         /^75 error: cannot reach 127\.0\.0\.1:1: ECONNREFUSED/,
       )
       for (const wrong of ['redis://', 'redis://a/b', 'redis://a/1?x=secret', 'redis://:sec/ret@a'])
-        assert.match(await errorOf(wrong), /^2 error: the URL of a Redis is (?!.*secret)/, wrong)
+        assert.match(await errorOf(wrong), /^2 error: invalid Redis URL: (?!.*secret)/, wrong)
     }),
   )
 
@@ -274,10 +279,18 @@ describe('an import from a Redis', () => {
           /^75 error: .* is not ready: LOADING/,
         ],
         ['-DENIED Redis is running in protected mode. In this\r\n', 'redis', /^1 error: .*protected mode\n$/],
-        ['HTTP/1.1 400 Bad Request\r\n', 'redis', /^1 error: .*it is no Redis: its answer begins with "HTTP/],
-        ['\x15\x03\x01\0\x02\x02\x46', 'redis', /^1 error: .*it wants TLS: rediss:/],
-        ['-ERR Protocol error\r\n', 'rediss', /^1 error: no TLS with .*: it speaks none: redis:/],
-        ['', 'redis', /^75 error: cannot reach .*perhaps it is no Redis, or wants TLS/],
+        [
+          'HTTP/1.1 400 Bad Request\r\n',
+          'redis',
+          /^1 error: .*it is not Redis; its response starts with "HTTP/,
+        ],
+        ['\x15\x03\x01\0\x02\x02\x46', 'redis', /^1 error: .*it requires TLS; use rediss:/],
+        [
+          '-ERR Protocol error\r\n',
+          'rediss',
+          /^1 error: no TLS with .*: the server does not use TLS; use redis:/,
+        ],
+        ['', 'redis', /^75 error: cannot reach .*it may not be Redis, or may require TLS/],
       ]
       for (const [answer, scheme, expected] of answers) {
         const server = createServer(client => {
@@ -304,7 +317,7 @@ describe('an import from a Redis', () => {
       if (secure === null) return t.skip('this redis-server has no TLS')
       t.after(() => secure.stop())
       const unknown = await attempt([`rediss://127.0.0.1:${port}`])
-      assert.match(unknown.err, /no authority that is known here .*; --from-tls-ca-path names its CA/)
+      assert.match(unknown.err, /signed by an unknown CA; pass that CA with --from-tls-ca-path/)
       const { exit, out, err } = await attempt([`rediss://127.0.0.1:${port}`, '--from-tls-ca-path', ca])
       assert.deepEqual([exit, out], [0, 'imported: 0 keys\n'], err)
     }),
@@ -328,7 +341,7 @@ describe('an import from a Redis', () => {
 
       await connections[1]!.call(['ACL', 'SETUSER', 'reader', 'on', '>secret', '~*', '+@read'])
       const refused = await attempt([`redis://reader:secret@127.0.0.1:${nodes[1]!.port}`])
-      assert.match(refused.err, /refuses: NOPERM .*cluster\|slots/)
+      assert.match(refused.err, /denied a command: NOPERM .*cluster\|slots/)
     }),
   )
 })

@@ -63,7 +63,7 @@ describe('a key of a Redis', () => {
     })
     assert.deepEqual([changed.texts, changed.events], [[['m']], []])
     const restless = await read({ TYPE: ['string'], STRLEN: [wrongType] })
-    assert.deepEqual(restless.events, ['k that changed their type all the while'])
+    assert.deepEqual(restless.events, ['k whose type kept changing'])
     const gone = await read({ TYPE: ['string'], STRLEN: [0], GET: [null], PEXPIRETIME: [-2] })
     assert.deepEqual([gone.parts, gone.events], [[], []])
   })

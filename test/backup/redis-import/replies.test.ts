@@ -63,7 +63,7 @@ describe('replies of a Redis', () => {
       assert.throws(() => parse(Buffer.from(text, 'latin1')), NotRedis, text)
     assert.throws(
       () => parse(Buffer.from('HTTP/1.1 400 Bad Request\r\n')),
-      /begins with "HTTP\/1.1 400 Bad Request"/,
+      /starts with "HTTP\/1.1 400 Bad Request"/,
     )
   })
 })

@@ -68,7 +68,7 @@ describe('a restore', () => {
     assert.match(err, /shard-0002\.jsonl\.gz/)
     assert.equal(await target.run('DBSIZE'), 0)
     const rest = await attempt(to, 'restore', directory, '--skip-damaged', '--prefix', 'key:')
-    assert.match(rest.err, /^left out: .*shard-0002\.jsonl\.gz/)
+    assert.match(rest.err, /^skipped: .*shard-0002\.jsonl\.gz/)
     const lost = (await readManifest(directory, 'manifest.json'))!.shards[2]!
     const count = Number(await target.run('DBSIZE'))
     assert.ok(count < 50 && count >= 50 - lost.keys, `${count} keys`)
@@ -79,11 +79,11 @@ describe('a restore', () => {
   it('does not take a cluster for empty that has only things with a position; `import` keeps them', async () => {
     const [here, lines] = [{ latitude: 1, longitude: 2 }, join(home, 'places.jsonl')]
     await target.geo.save('own', 'a', here)
-    assert.match((await attempt(to, 'restore', directory)).err, /has things with a position/)
+    assert.match((await attempt(to, 'restore', directory)).err, /has geo objects/)
     const line = (place: string) =>
       `${JSON.stringify({ namespace: 'own', place, latitude: 5, longitude: 6, expires_at_ms: 4e12 })}\n`
     await writeFile(lines, line('a') + line('b'))
-    assert.match(await run(to, 'import', lines), /1 place, 0 records; 1 /)
+    assert.match(await run(to, 'import', lines), /1 geo object, 0 records; kept 1 /)
     assert.deepEqual(await target.geo.get('own', 'a'), here)
     await run(to, 'import', lines, '--overwrite')
     assert.deepEqual(await target.geo.get('own', 'a'), { latitude: 5, longitude: 6 })
@@ -118,7 +118,7 @@ describe('a restore', () => {
 
   it('gives a cluster with other shards every key, expiry, record, place and offset that was there', async () => {
     const out = await run(to, 'restore', directory)
-    assert.match(out, /^restored: 58 keys, 1 place, 55 records\n/)
+    assert.match(out, /^restored: 58 keys, 1 geo object, 55 records\n/)
     assert.match(out, /stream change orders --retention 168h\n/)
     const copied = join(home, 'copied')
     await run(to, 'backup', copied, '--full-speed')
@@ -142,11 +142,11 @@ describe('a restore', () => {
     assert.match((await attempt(to, 'restore', directory)).err, /the cluster has 58 keys and 3 streams/)
     assert.match(
       (await attempt(to, 'restore', directory, '--prefix', 'key:')).err,
-      /there are keys with "key:"/,
+      /keys with the prefix "key:" exist/,
     )
     assert.match(
       (await attempt(to, 'restore', directory, '--stream', 'orders')).err,
-      /there is a stream orders/,
+      /the stream orders exists/,
     )
     assert.equal(await target.get('key:1'), 'changed')
     await run(to, 'restore', directory, '--overwrite', '--prefix', 'key:')
@@ -190,7 +190,7 @@ describe('a restore', () => {
     await clear(target)
     const file = join(home, 'all.jsonl')
     await writeFile(file, await run(from, 'export'))
-    assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 place, 55 records\n/)
+    assert.match(await run(to, 'import', file), /^imported: 58 keys, 1 geo object, 55 records\n/)
     const copied = join(home, 'imported')
     await run(to, 'backup', copied, '--full-speed')
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
@@ -204,7 +204,10 @@ describe('a restore', () => {
       { stream: 'orders', value: 'one more', partition: 0 },
     ]
     await writeFile(file, lines.map(line => `${JSON.stringify(line)}\n`).join(''))
-    assert.match(await run(to, 'import', file), /^imported: 1 key, 0 places, 1 record; 1 were there and stay/)
+    assert.match(
+      await run(to, 'import', file),
+      /^imported: 1 key, 0 geo objects, 1 record; kept 1 that already existed/,
+    )
     assert.equal(await target.get('key:1'), 'value 1')
     assert.equal((await target.streams.describe('orders')).parts[0]!.end, 6)
     const good = [
@@ -215,9 +218,12 @@ describe('a restore', () => {
     await writeFile(file, `${text}{"key": "b", "value": null}\n`)
     const { err } = await attempt(to, 'import', file)
     assert.match(err, /line 3, field "value": .* a string/)
-    assert.match(err, /--from-line 3 goes on there/)
+    assert.match(err, /--from-line 3\n/)
     await writeFile(file, `${text}{"key": "b", "value": "2"}\n`)
-    assert.match(await run(to, 'import', file, '--from-line', '3'), /^imported: 1 key, 0 places, 0 records/)
+    assert.match(
+      await run(to, 'import', file, '--from-line', '3'),
+      /^imported: 1 key, 0 geo objects, 0 records/,
+    )
     assert.equal((await target.streams.describe('orders')).parts[0]!.end, 7)
   })
 
@@ -245,7 +251,7 @@ describe('a restore', () => {
       await writeFile(file, [other, ...lines].join('\n'))
       const { exit, err } = await attempt(to, 'import', file)
       assert.equal(exit, 1)
-      assert.match(err, /--from-line 2 goes on there/)
+      assert.match(err, /--from-line 2\n/)
       assert.match(err, /invalid line [34]/)
       assert.equal(await target.run('DBSIZE'), 1)
     }
@@ -253,7 +259,7 @@ describe('a restore', () => {
     assert.match(await run(to, 'import', file), /^imported: 1 key,/)
     assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['a', 'b', 'c', 'd'])
     assert.equal(await target.run('PEXPIRETIME', 'l'), 4000000000123)
-    assert.match(await run(to, 'import', file), /^imported: 0 keys.*; 1 were there and stay/)
+    assert.match(await run(to, 'import', file), /^imported: 0 keys.*; kept 1 that already existed/)
     await writeFile(file, [part(['e'], { more: true }), part(['f'], {})].join('\n'))
     assert.match(await run(to, 'import', file, '--overwrite'), /^imported: 1 key,/)
     assert.deepEqual(await target.run('LRANGE', 'l', 0, -1), ['e', 'f'])
@@ -276,7 +282,7 @@ describe('a restore', () => {
     }
     const cut = await piped(archive.subarray(0, -2_000))
     assert.equal(cut.exit, 1)
-    assert.match(cut.text, /it ends/)
+    assert.match(cut.text, /truncated/)
     assert.equal(await target.run('DBSIZE'), 0)
     const whole = await piped(archive)
     assert.equal(whole.exit, 0, whole.text)
@@ -299,8 +305,11 @@ describe('a restore', () => {
     await call({ note, holdsClients: true, replacedStreams: [] })
     admin.close()
     await assert.rejects(target.with({ timeout: 300 }).get('key:1'), /a backup is being restored/)
-    assert.match(await run(to, 'status'), /restore +under way/)
-    assert.match((await attempt(to, 'restore', directory, '--prefix', 'x')).err, /was not finished here/)
+    assert.match(await run(to, 'status'), /while a backup is being restored/)
+    assert.match(
+      (await attempt(to, 'restore', directory, '--prefix', 'x')).err,
+      /is unfinished on this cluster/,
+    )
     await run(to, 'restore', directory)
     assert.equal(await target.get('key:1'), 'value 1')
     const copied = join(home, 'resumed')

@@ -171,7 +171,7 @@ describe('consumer groups in the shell', () => {
 
   it('name what can not be', async () => {
     for (const [line, exit, text] of [
-      ['consume orders --group g --partition 1', 2, /the group says who reads which partition/],
+      ['consume orders --group g --partition 1', 2, /--partition cannot be combined with --group/],
       ['stream groups orders --reset earliest', 2, /--reset is for one group/],
       ['stream groups orders --group billing --reset soon', 2, /"soon" is not an integer/],
       ['stream groups orders --group nope', 1, /no such consumer group: "nope"/],

@@ -128,7 +128,7 @@ describe('mirror', () => {
     assert.equal(refused.exit, 1)
     assert.match(
       refused.err,
-      /orders\/0 is not mirrored: the source let records 3 to 3 go before.*--skip-gaps/,
+      /orders\/0 is not mirrored: the source deleted records 3 to 3 before.*--skip-gaps/,
     )
     assert.deepEqual(await values(here, 'orders'), ['c'])
     const skipped = await run('--once --skip-gaps')
@@ -141,12 +141,12 @@ describe('mirror', () => {
     await make(here, 'orders', 1)
     await produce(there, 'orders', 0, 'a', 'b')
     await produce(here, 'orders', 0, 'x')
-    assert.match((await run('--once')).err, /orders\/0 is not mirrored:.*record 0 is another one here/)
+    assert.match((await run('--once')).err, /orders\/0 is not mirrored:.*record 0 differs/)
     await produce(here, 'orders', 0, 'y', 'z')
-    assert.match((await run('--once')).err, /it ends at 3 here, at 2 at the source/)
+    assert.match((await run('--once')).err, /it ends at 3 here but at 2 at the source/)
     await make(here, 'audit', 2)
     await make(there, 'audit', 1)
-    assert.match((await run('--once --streams audit')).err, /2 partitions here, 1 at the source/)
+    assert.match((await run('--once --streams audit')).err, /2 partitions here but 1 at the source/)
     assert.equal((await held(here, 'orders')).end, 3)
   })
 
@@ -159,7 +159,7 @@ describe('mirror', () => {
     streams.find = async (name, partition, id = 0) => await find.call(streams, name, partition, id && id + 1)
     const { exit, err } = await run('--once')
     assert.deepEqual(
-      [exit, /orders\/0 is not mirrored: it was deleted and made anew/.test(err)],
+      [exit, /orders\/0 is not mirrored: it was deleted and recreated/.test(err)],
       [1, true],
       err,
     )
@@ -217,7 +217,7 @@ describe('mirror', () => {
         log[1] = undefined
         const { exit, err } = await run('', plain.address)
         assert.equal(exit, 1, err)
-        assert.match(err, /default\/0.*the source does not have record 1, the last here/)
+        assert.match(err, /default\/0.*the source does not have record 1, the last one here/)
       } finally {
         plain.close()
       }

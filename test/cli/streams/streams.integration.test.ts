@@ -41,7 +41,7 @@ describe('streams in the shell', () => {
     const made = await run('stream create orders --partitions 2 --retention 7d --retention-bytes 1GiB')
     assert.deepEqual(made, {
       exit: 0,
-      out: 'orders: id 1, 2 partitions, kept for 168h, up to 1GiB a partition\n',
+      out: 'orders: id 1, 2 partitions, kept for 168h, up to 1GiB per partition\n',
       err: '',
     })
     assert.match((await run('stream list')).out, /^NAME .*\norders +1 +2 +168h +1GiB/)
@@ -58,7 +58,7 @@ describe('streams in the shell', () => {
 
   it('take changes of what they keep', async () => {
     const changed = await run('stream change orders --retention none')
-    assert.match(changed.out, /kept up to 1GiB a partition/)
+    assert.match(changed.out, /kept up to 1GiB per partition/)
     const nothing = await run('stream change orders')
     assert.deepEqual([nothing.exit, /--retention or --retention-bytes/.test(nothing.err)], [2, true])
   })
@@ -68,7 +68,7 @@ describe('streams in the shell', () => {
       ['stream create x --partitions 0', /--partitions: "0" is not an integer from 1 to 1024/],
       [
         'stream create x --retention soon',
-        /--retention: "soon" is not a duration such as 36h or 7d, nor none/,
+        /--retention: "soon" is not a duration such as 36h or 7d, or none/,
       ],
       ['stream create x --retention-bytes much', /is not a size such as 512MiB or 1GiB/],
       ['stream truncate orders', /--before is missing/],
@@ -224,7 +224,7 @@ describe('streams in the shell', () => {
     ]) {
       const shell = fakeShell({ ROUNDHOUSE_NODE: h.address }, false, Readable.from([Buffer.from('x\n')]))
       assert.equal(await runCli([...line.split(' '), ''], shell, verbs), 2, line)
-      assert.match(shell.stderr.text(), /stream is empty/)
+      assert.match(shell.stderr.text(), /stream name is empty/)
     }
     assert.equal((await run('consume default')).out, 'kept\n')
   })
@@ -473,9 +473,9 @@ describe('streams in the shell', () => {
   })
 
   it('are truncated and deleted', async () => {
-    assert.equal((await run('stream truncate tail --before 1')).out, 'tail/0 begins at 1\n')
+    assert.equal((await run('stream truncate tail --before 1')).out, 'tail/0 starts at 1\n')
     assert.equal((await run('consume tail')).out, 'new\n')
-    assert.equal((await run('stream delete tail')).out, 'tail is gone\n')
+    assert.equal((await run('stream delete tail')).out, 'deleted tail\n')
     assert.equal((await run('consume tail')).exit, 1)
   })
 
