@@ -4,6 +4,7 @@ import type { Family } from './family.ts'
 import { forwardingFamilies } from './forwarding-families.ts'
 import { httpFamilies } from './http-families.ts'
 import { http2Families } from './http2-families.ts'
+import { importFamilies } from './import-families.ts'
 import { loggerheadFamilies } from './loggerhead-families.ts'
 import { respFamilies } from './resp-families.ts'
 import { stateFamilies } from './state-families.ts'
@@ -26,4 +27,5 @@ export const families: readonly Family[] = [
   ...watchFamilies,
   ...commandFamilies,
   ...textFamilies,
+  ...importFamilies,
 ]
