@@ -1,17 +1,13 @@
 /**
- * What a run of the tests executes: test files and the program, compiled once, before the first of them starts. A process a
- * file that compiles for itself pays for the compiler each time, and a node made of two hundred small files takes a third
- * longer to start than one of a few: of a run with a hundred nodes and more test files than that it was a quarter.
+ * Compiles the test files and the program once, before the first test starts. Compiling in each test process, and starting
+ * each node from hundreds of small files, would take a large share of a run.
  *
  *     node_modules/.cache/roundhouse-tests/run-XXXXXX/
- *       package.json            as the program looks for it, two folders above itself
- *       dist/program/main.js    … and its worker threads and child processes beside it
- *       dist/tests/*.js         a file for each test file and each program that tests start, and what they share
+ *       package.json            where the program expects it, two directories above itself
+ *       dist/program/main.js    the program with its dependencies, next to its worker threads and child processes
+ *       dist/tests/*.js         one file per test file and helper program, plus shared chunks
  *
- * Sources are as they were when the run began. Stacks and places of failures name them, by source maps; paths that a test
- * makes from `import.meta` are those of its source. What the program needs of its packages is compiled into it, as it is
- * installed: to find and read their four hundred files was a quarter of what a node computed until it was ready. A thread or a
- * child gets a file of its own, with nothing in it that it does not use. Packages of tests stay outside.
+ * Edits made during a run do not affect it. Stack traces and `import.meta` paths refer to the source files.
  */
 import { copyFileSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -20,12 +16,12 @@ import { pathToFileURL } from 'node:url'
 
 const root = resolve(import.meta.dirname, '..')
 const cache = join(root, 'node_modules', '.cache', 'roundhouse-tests')
-/** What a run that was killed left behind is removed when it is so old, ms: no run takes so long. */
+/** The directory of a killed run is removed at this age, which no run reaches. */
 const unusedMsMax = 6 * 3_600_000
-/** Started by the program, by their names beside its own file. */
+/** The program starts these by name, from its own directory. */
 const threads = ['src/storage/state-worker.ts', 'src/storage/state-scrub-child.ts']
 
-/** Started by tests, or imported by what they start (lib/program.ts). */
+/** Programs that tests start, and modules that those programs import (lib/program.ts). */
 const programs = [
   'src/client/entry.ts',
   'src/testing.ts',
@@ -40,26 +36,23 @@ const programs = [
 ]
 
 /**
- * What stays where it is installed: koffi looks for its library of the machine's own by more than its place, and prom-client,
- * made for `require`, has no names for who imports it later. jsonc-parser loads its parts through a UMD wrapper.
+ * Packages that cannot be bundled. koffi locates its native library relative to its own files, and prom-client is
+ * CommonJS and would lose its named exports in a dynamic import. jsonc-parser loads its parts through a UMD wrapper.
  */
 const installed = ['koffi', 'prom-client', 'jsonc-parser']
-/** Used by tests alone. */
+/** Packages that only tests use. */
 const ofTests = ['playwright-core', 'ioredis', 'redis', 'tsx', 'typescript', 'esbuild', 'fast-check']
-/** Packages that were made for `require` ask for Node's own modules by it. */
+/** Bundled CommonJS packages need `require` for the built-in modules. */
 const banner = `import { createRequire as ownRequire } from 'node:module'; const require = ownRequire(import.meta.url)`
 
-/**
- * A test's own place is that of its source, and a package's that of what is installed: fixtures, programs, locales and
- * contracts that they read are found from there.
- */
+/** Replaces `import.meta` paths and `__dirname` with the original location, where fixtures and package data are. */
 const places = {
   name: 'places',
   setup(build) {
     const placed = path => {
       const own = { dirname: dirname(path), filename: path, url: pathToFileURL(path).href }
       const text = readFileSync(path, 'utf8')
-      // A module of the new kind that says `__dirname` has made it by itself.
+      // An ES module that uses `__dirname` defines it itself.
       const names = text.includes('import.meta')
         ? /\bimport\.meta\.(dirname|filename|url)\b/g
         : /\b__(dirname|filename)\b/g
@@ -83,12 +76,12 @@ const seededProperties = {
 }
 
 /**
- * Compiles the program and these test files into `directory`; `sources` gives the source of each compiled file. What was made goes when the
- * process does. Rejects, the mistakes told on stderr, where sources can't be compiled.
+ * Compiles the program and these test files into `directory`, which is removed when the process exits. `sources` maps each
+ * compiled file to its source. On a compile error, prints it to stderr and rejects.
  */
 export async function bundle(files) {
   const require = createRequire(import.meta.url)
-  // The compiler that tsx brings: no version of its own to keep in step.
+  // Uses the esbuild of tsx, so that there is no second version to keep in sync.
   const esbuild = createRequire(require.resolve('tsx'))('esbuild')
   removeOld()
   mkdirSync(cache, { recursive: true })

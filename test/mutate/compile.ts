@@ -1,4 +1,4 @@
-/** The simulator as one file, with or without a bug in it. It starts sooner and runs faster than its sources under tsx. */
+/** Bundles the simulator into one file, with or without a mutation. The bundle runs faster than the sources under tsx. */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
@@ -8,7 +8,7 @@ import type { Mutation } from './mutations.ts'
 
 export const root = join(import.meta.dirname, '../..')
 
-// The compiler that tsx brings, as in test/bundle.mjs.
+// The esbuild of tsx, as in test/bundle.mjs.
 const esbuild = createRequire(import.meta.resolve('tsx'))('esbuild') as typeof Esbuild
 
 /** Below node_modules, so that packages are found from there. */
@@ -20,7 +20,7 @@ process.on('exit', () => rmSync(home, { recursive: true, force: true }))
 /** Each file as it was first read: edits during a long run do not count. */
 const sources = new Map<string, string>()
 
-/** Compiles search-child.ts and answers the path of the program, which the next call for a bug replaces. */
+/** Compiles search-child.ts and returns the path of the program. The next mutation overwrites that file. */
 export async function compileSimulator(mutation: Mutation | null): Promise<string> {
   const outfile = join(home, mutation === null ? 'clean.mjs' : 'with-bug.mjs')
   const load = ({ path }: Esbuild.OnLoadArgs): Esbuild.OnLoadResult => {

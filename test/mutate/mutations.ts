@@ -1,6 +1,6 @@
 /**
- * Deliberate bugs: one-line changes of the real source, each a classic of its kind, that the simulator must notice. What
- * it does not notice it does not test. `find` is text that stands exactly once in `file`; mutations.test.ts keeps that true.
+ * Mutations: one-line bugs in the real source that the simulator must catch. `find` must occur exactly once in `file`, which
+ * mutations.test.ts checks.
  */
 export interface Mutation {
   readonly name: string

@@ -1,19 +1,18 @@
 /**
- * Loaded before each file of tests (run.mjs). To know of which test an error is that nobody caught, `node:test` follows every
- * promise by an async hook: an `await` costs twenty times as much, and of a test with a cluster in its process that is half of
- * its time. Tests of a file run one after another, so the test that began last is the one; a later release of Node that does
- * without the hook is left as it is.
+ * Preloaded into each test process. To attribute uncaught errors to tests, `node:test` tracks every promise with an async
+ * hook, which makes `await` many times slower. The tests of a process run one after another, so this module removes the hook
+ * and attributes an error to the test that started last. Node.js releases that do not use the hook are unaffected.
  */
 import hooks from 'node:async_hooks'
 import { isMainThread } from 'node:worker_threads'
 
 const { AsyncResource, createHook, executionAsyncId } = hooks
-/** The test or suite that began last. */
+/** The test or suite that started last. */
 let last = null
-/** Tells `node:test` that what runs under this id belongs to this test. */
+/** Associates an async ID with a test in `node:test`. */
 let belongs = () => {}
 
-/** Tests and suites are made of it. */
+/** The base class of tests and suites. */
 class Resource extends AsyncResource {
   runInAsyncScope(...args) {
     last = this
