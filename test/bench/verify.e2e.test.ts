@@ -129,7 +129,7 @@ interface VerifyJson {
 
 describe('bench --verify', () => {
   it('finds a real cluster linearizable and every kind of lie, keeps histories that matter, and leaves no key', async () => {
-    await Cluster.with({}, async cluster => {
+    await Cluster.with({ shardCount: 4 }, async cluster => {
       address = cluster.node(1).address
       const kept = join(directory, 'kept.jsonl')
       const [good, bad] = await Promise.all([verify(honest, '--history', kept), verify(liar)])

@@ -22,7 +22,7 @@ async function cli(...args: readonly string[]): Promise<{ code: number | null; t
 }
 
 describe('of three nodes', () => {
-  const shared = Cluster.shared({ flags: ['--heartbeat-interval', '200ms'] })
+  const shared = Cluster.shared({ shardCount: 4, flags: ['--heartbeat-interval', '200ms'] })
 
   it(
     'one whose directory is lost is rebuilt under its name by replace, and nothing that was acknowledged is missing',

@@ -43,7 +43,7 @@ function send(port: number, bytes: Uint8Array): Promise<void> {
 
 describe('nodes that must not start', () => {
   it('say why and end, and the cluster beside them does not notice', async () => {
-    await Cluster.with({}, async cluster => {
+    await Cluster.with({ shardCount: 4 }, async cluster => {
       const { client, anyNode } = cluster
       await client.session().write(anyNode, { command: 'SET', key: 'k', args: ['v'] }, soon())
       const place = (name: string) => join(cluster.directory, name)
