@@ -23,7 +23,7 @@ export interface Harness {
   close(): Promise<void>
 }
 
-const keyless = ['PING', 'ECHO', 'SCAN']
+const keyless = ['GROUP.LIST', 'PING', 'ECHO', 'SCAN']
 
 export async function startServer(
   messageTimeoutMs = 5000,
