@@ -21,13 +21,28 @@ export interface Bounds {
   readonly upper: Int32Array
 }
 
+/** Limits on what the nodes of a zone hold together. */
+export interface ZoneLimits {
+  /** The zone of each node. */
+  readonly zones: readonly string[]
+  readonly perZoneMax: number
+  /** The total by which zones may exceed `perZoneMax`. */
+  readonly spare: number
+}
+
 /**
- * Bounds for sharing `total` things by `weights`, where a node can hold `perNodeMax` at most: what a heavy node can't
- * take is shared by the others. `total ≤ perNodeMax × weights.length`, so `mean` sums to `total`.
+ * Bounds for distributing `total` items by `weights`. What a node or a zone cannot take because of its limit goes to the
+ * others. The limits must leave enough capacity, so `mean` sums to `total`.
  */
-export function boundsFor(weights: readonly number[], total: number, perNodeMax: number): Bounds {
+export function boundsFor(
+  weights: readonly number[],
+  total: number,
+  perNodeMax: number,
+  limits: ZoneLimits | null = null,
+): Bounds {
   assert(total <= perNodeMax * weights.length, `${total} can't be held by ${weights.length} × ${perNodeMax}`)
   const mean = fairShares(weights, total, perNodeMax)
+  if (limits !== null) limitZones(mean, weights, total, perNodeMax, limits)
   return {
     mean,
     share: Int32Array.from(mean, floor),
@@ -35,6 +50,45 @@ export function boundsFor(weights: readonly number[], total: number, perNodeMax:
     upper: Int32Array.from(mean, each =>
       Math.min(perNodeMax, Math.max(ceil(each), floor(each * (1 + slack)))),
     ),
+  }
+}
+
+/** Lowers each zone that exceeds its limit and redistributes the excess, until all zones are within their limits. */
+function limitZones(
+  mean: Float64Array,
+  weights: readonly number[],
+  total: number,
+  perNodeMax: number,
+  { zones, perZoneMax, spare }: ZoneLimits,
+): void {
+  const sum = (nodes: readonly number[]) => nodes.reduce((all, node) => all + mean[node]!, 0)
+  const distribute = (nodes: readonly number[], amount: number) => {
+    const shares = fairShares(
+      nodes.map(node => weights[node]!),
+      amount,
+      perNodeMax,
+    )
+    for (const [i, node] of nodes.entries()) mean[node] = shares[i]!
+  }
+  const groups = [...new Set(zones)].map(zone => [...zones.keys()].filter(node => zones[node] === zone))
+  const excessOf = (nodes: readonly number[]) => Math.max(0, sum(nodes) - perZoneMax)
+  const excess = groups.reduce((all, nodes) => all + excessOf(nodes), 0)
+  if (excess <= spare + epsilon) return
+  // Zones share the spare capacity in proportion to their excess.
+  let open = groups.map(nodes => ({ nodes, max: perZoneMax + (spare * excessOf(nodes)) / excess }))
+  let left = total
+  for (;;) {
+    const over = open.filter(({ nodes, max }) => sum(nodes) > max + epsilon)
+    if (over.length === 0) return
+    for (const { nodes, max } of over) {
+      distribute(nodes, max)
+      left -= max
+    }
+    open = open.filter(zone => !over.includes(zone))
+    distribute(
+      open.flatMap(({ nodes }) => nodes),
+      left,
+    )
   }
 }
 

@@ -11,8 +11,9 @@
  *
  * Invariants: k = min(replication factor, eligible nodes) distinct nodes a shard; every node at or below its upper bound
  * and at or above its lower one; the answer depends on nothing but its input, and given its own answer as `today` it
- * changes nothing. Bounds come before zones: "distinct zones" is a preference, as on the ring. In one zone a join copies
- * exactly the new node's share; with zones, what `spread` mends for the sake of safety may come on top.
+ * changes nothing. The zone rule (zones.ts) takes priority over equal load: each shard has enough replicas in different
+ * zones to choose its voters by that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone,
+ * a join copies exactly the new node's share; with zones, further moves may be needed.
  */
 
 import { isShardCount, shardCountMax } from '../api/slot.ts'
@@ -94,6 +95,7 @@ export function place(input: PlaceInput): Placement {
     zones: nodes.map(node => node.zone),
     weights: nodes.map(node => node.weight),
     replicas: Math.min(replicationFactor, nodes.length),
+    voterCount,
     ring,
     today: shardsToday.map(indexesOf),
   })

@@ -3,10 +3,14 @@
  * turn today's into the target. Moving a replica is an arc between two nodes; where no single move helps, a shortest path
  * of moves does (u gives one to w, w gives another to v). That is the augmenting path of a bipartite flow, so a placement
  * within the bounds is always reached: the fractional one, every shard's replicas shared out by weight, exists.
+ *
+ * The zone rule (zones.ts) adds a capacity between each shard and each zone. No move breaks it, and the bounds are derived
+ * from it, so the fractional placement still exists.
  */
 import { assert } from '../lib/assert.ts'
 import { type Bounds, boundsFor } from './bounds.ts'
 import type { Ring } from './ring.ts'
+import { votersPerZoneMax } from './zones.ts'
 
 /** Sweeps of `spread`: each one that is followed by another has mended something. */
 const spreadSweepsMax = 8
@@ -17,6 +21,7 @@ export interface ReplicaTableInput {
   readonly weights: readonly number[]
   /** Replicas a shard, ≤ the number of nodes. */
   readonly replicas: number
+  readonly voterCount: number
   readonly ring: Ring
   /** By shard: distinct nodes in today's order. */
   readonly today: readonly (readonly number[])[]
@@ -34,6 +39,10 @@ export class ReplicaTable {
   private readonly load: Int32Array
   private readonly zoneOf: Int32Array
   private readonly zoneCount: number
+  /** The most voters of a shard in one zone; null if the zone rule does not apply. */
+  private readonly perZoneMax: number | null
+  /** The number of replicas per shard that do not vote. They may exceed `perZoneMax`. */
+  private readonly learnerCount: number
   /** 1 at shard × nodeCount + node where the node holds the shard; `heldToday` the same for today. */
   private readonly holds: Uint8Array
   private readonly heldToday: Uint8Array
@@ -49,7 +58,14 @@ export class ReplicaTable {
     this.shardCount = input.today.length
     this.ring = input.ring
     this.today = input.today
-    this.bounds = boundsFor(input.weights, this.shardCount * this.replicaCount, this.shardCount)
+    this.perZoneMax = votersPerZoneMax(input.zones, input.voterCount)
+    this.learnerCount = input.replicas - input.voterCount
+    const { shardCount, perZoneMax } = this
+    const limits =
+      perZoneMax === null
+        ? null
+        : { zones: input.zones, perZoneMax: shardCount * perZoneMax, spare: shardCount * this.learnerCount }
+    this.bounds = boundsFor(input.weights, shardCount * this.replicaCount, shardCount, limits)
     this.load = new Int32Array(this.nodeCount)
     const zones = [...new Set(input.zones)]
     this.zoneOf = Int32Array.from(input.zones, zone => zones.indexOf(zone))
@@ -65,16 +81,23 @@ export class ReplicaTable {
     })
   }
 
-  /** Takes over what today has. A shard with too many replicas drops those that add no zone, then the fullest nodes'. */
+  /**
+   * Takes over the current placement. A shard first drops the replicas that break the zone rule. If it still has too many,
+   * it drops those that add no zone, and then those on the fullest nodes.
+   */
   keep(): void {
     this.today.forEach((nodes, shard) => {
       for (const node of nodes) this.add(shard, node)
     })
     this.replicas.forEach((nodes, shard) => {
-      while (nodes.length > this.replicaCount) {
-        const dropped = nodes.reduce((worst, node) => (this.dropsBefore(shard, node, worst) ? node : worst))
-        this.remove(shard, dropped)
-      }
+      const dropOneOf = (candidates: readonly number[]) =>
+        this.remove(
+          shard,
+          candidates.reduce((worst, node) => (this.dropsBefore(shard, node, worst) ? node : worst)),
+        )
+      while (this.zoneExcessOf(shard) > this.learnerCount)
+        dropOneOf(nodes.filter(node => this.zoneUseOf(shard, this.zoneOf[node]!) > this.perZoneMax!))
+      while (nodes.length > this.replicaCount) dropOneOf(nodes)
     })
   }
 
@@ -87,8 +110,13 @@ export class ReplicaTable {
           this.add(shard, node)
           continue
         }
+        const outside = this.nodesWhere(each => !this.has(shard, each) && this.fitsZones(shard, -1, each))
+        if (this.perZoneMax !== null) {
+          // A path could move this shard as well and so break the zone rule. `balance` relieves the node afterwards.
+          this.add(shard, this.byExcess(outside).at(-1)!)
+          continue
+        }
         // All nodes outside the shard are full: one of them takes it and hands on another.
-        const outside = this.nodesWhere(each => !this.has(shard, each))
         const path = this.pathTo(
           outside,
           this.nodesWhere(each => this.load[each]! < this.bounds.upper[each]!),
@@ -175,6 +203,7 @@ export class ReplicaTable {
     let isFruitful = false
     for (let other = 0; other < this.shardCount; other++) {
       if (other === shard || !this.has(other, to) || this.zoneGain(other, to, from) < 0) continue
+      if (!this.fitsZones(other, to, from)) continue
       isFruitful = true
       if (this.has(other, from)) continue
       const cost = this.moveCost(other, to, from)
@@ -192,6 +221,7 @@ export class ReplicaTable {
     let bestClass = 4
     for (const node of this.walkOf(shard)) {
       if (this.has(shard, node) || this.load[node]! >= this.bounds.upper[node]!) continue
+      if (!this.fitsZones(shard, -1, node)) continue
       const addsZone = this.zoneUseOf(shard, this.zoneOf[node]!) === 0
       const isBelowShare = this.load[node]! < this.bounds.share[node]!
       const preference = (addsZone ? 0 : 2) + (isBelowShare ? 0 : 1)
@@ -265,7 +295,7 @@ export class ReplicaTable {
     for (let shard = 0; shard < this.shardCount; shard++) {
       if (!this.has(shard, from) || this.has(shard, to)) continue
       const gain = this.zoneGain(shard, from, to)
-      if (gain < gainMin) continue
+      if (gain < gainMin || !this.fitsZones(shard, from, to)) continue
       const order = (gain < 0 ? 9 : 0) + (this.moveCost(shard, from, to) + 1) * 3 + (1 - Math.max(0, gain))
       const score = order * this.nodeCount + this.rankOf(shard, to)
       if (best !== -1 && score >= bestScore) continue
@@ -287,6 +317,25 @@ export class ReplicaTable {
     const enters = this.zoneOf[to]!
     if (leaves === enters) return 0
     return (this.zoneUseOf(shard, enters) === 0 ? 1 : 0) - (this.zoneUseOf(shard, leaves) === 1 ? 1 : 0)
+  }
+
+  /** Whether the shard satisfies the zone rule after a replica moves between the nodes. `from` is -1 for a new replica. */
+  private fitsZones(shard: number, from: number, to: number): boolean {
+    const { perZoneMax } = this
+    const enters = this.zoneOf[to]!
+    if (perZoneMax === null || this.zoneUseOf(shard, enters) < perZoneMax) return true
+    const leaves = from === -1 ? null : this.zoneOf[from]!
+    if (leaves !== null && (leaves === enters || this.zoneUseOf(shard, leaves) > perZoneMax)) return true
+    return this.zoneExcessOf(shard) < this.learnerCount
+  }
+
+  /** The number of the shard's replicas that the zone rule does not allow to vote. */
+  private zoneExcessOf(shard: number): number {
+    if (this.perZoneMax === null) return 0
+    let excess = 0
+    for (let zone = 0; zone < this.zoneCount; zone++)
+      excess += Math.max(0, this.zoneUseOf(shard, zone) - this.perZoneMax)
+    return excess
   }
 
   private dropsBefore(shard: number, node: number, other: number): boolean {

@@ -10,6 +10,7 @@ import {
   votersFor,
 } from '../../src/ring/place.ts'
 import { Ring, vNodeCountDefault } from '../../src/ring/ring.ts'
+import { votersAcrossZones, votersPerZoneMax } from '../../src/ring/zones.ts'
 import { difference, hash64, leadersOn, member, members, replicasOn } from './cluster.ts'
 
 interface Cluster {
@@ -39,7 +40,15 @@ function checkPlacement(cluster: Cluster, placement: Placement): void {
     )
     assert.ok(on.slice(0, placement.voterCount).includes(leader!), `shard ${shard} is led by a voter`)
   }
-  const forReplicas = boundsFor(weights, shardCount * replicas, shardCount)
+  const { voterCount } = placement
+  const zones = nodes.map(each => each.zone)
+  const max = votersPerZoneMax(zones, voterCount)
+  const zoneOf = (id: string) => nodes.find(each => each.nodeId === id)!.zone
+  for (const [shard, { replicas: on }] of max === null ? [] : placement.shards.entries())
+    assert.notEqual(votersAcrossZones(on, zoneOf, voterCount), null, `one zone dominates shard ${shard}`)
+  const spare = shardCount * (replicas - voterCount)
+  const limits = max === null ? null : { zones, perZoneMax: shardCount * max, spare }
+  const forReplicas = boundsFor(weights, shardCount * replicas, shardCount, limits)
   const forLeaders = boundsFor(weights, shardCount, shardCount)
   nodes.forEach(({ nodeId }, i) => {
     const held = replicasOn(placement.shards, nodeId)
@@ -235,7 +244,20 @@ describe('place', () => {
     }
   })
 
-  it('puts two replicas in one zone rather than overload a node', () => {
+  it('gives the only node of a third zone every shard, and balances the other zones internally', () => {
+    const cluster = {
+      members: [...members(8, 2), member('z', { zone: 'z' })],
+      shardCount: 64,
+      replicationFactor: 3,
+    }
+    for (const { shards } of [placed(cluster), grown(cluster)]) {
+      assert.equal(replicasOn(shards, 'z'), 64)
+      for (const { nodeId } of members(8, 2))
+        assert.ok(Math.abs(replicasOn(shards, nodeId) - 16) <= 1, nodeId)
+    }
+  })
+
+  it('with two zones, puts two replicas in one zone rather than overload a node', () => {
     const nodes = [member('a', { zone: 'x' }), member('b', { zone: 'x' }), member('c', { zone: 'y' })]
     const cluster = { members: nodes, shardCount: 64, replicationFactor: 2 }
     const placement = placed(cluster)

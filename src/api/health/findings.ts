@@ -4,7 +4,7 @@
  *
  * A message contains nothing that changes every second, so that `status --watch` and screen readers report only real changes.
  */
-import type { NodeStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
+import type { NodeStatus, ShardStatus, StatusResponse } from '../../gen/roundhouse/v1/admin.ts'
 import { amount, listText } from '../../lib/plural.ts'
 import { downNodes, hasQuorumWithout, isAvailable, isDown, shardState } from './availability.ts'
 
@@ -38,6 +38,7 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   metaShard,
   disks,
   missingReplicas,
+  zones,
   accessRules,
   certificates,
   rebalancing,
@@ -164,6 +165,33 @@ function missingReplicas({ nodes, shards, rebalance, replicationFactor = 0 }: St
       actions: [{ text: 'See what rebalancing is waiting for:', command: ['rebalance'] }],
     },
   ]
+}
+
+/** The rebalancer spreads voters over zones. This reports the groups for which it cannot, or not yet. */
+function zones({ nodes, shards, meta, rebalance }: StatusResponse): Finding[] {
+  const zoneOf = new Map(nodes.map(({ nodeId, zone }) => [nodeId, zone]))
+  const all = [...new Set(zoneOf.values())].sort()
+  if (all.length < 2 || rebalance?.state === 'running') return []
+  return all.flatMap((zone): Finding[] => {
+    const inZone = new Set(nodes.filter(node => node.zone === zone).map(({ nodeId }) => nodeId))
+    const dependsOnZone = (shard: ShardStatus) => shard.voters.length > 1 && !hasQuorumWithout(shard, inZone)
+    const count = shards.filter(dependsOnZone).length
+    const groups = [
+      ...(count > 0 ? [amount(count, 'shard')] : []),
+      ...(meta !== undefined && dependsOnZone(meta) ? ['the meta shard'] : []),
+    ]
+    if (groups.length === 0) return []
+    return [
+      {
+        code: 'zone_majority',
+        severity: 'warning',
+        message: `${zone === '' ? 'the nodes without a zone hold' : `zone ${zone} holds`} a majority of the voters of ${groups.join(' and ')}`,
+        actions: [
+          { text: 'To survive the loss of a zone, run nodes in at least three zones of similar size.' },
+        ],
+      },
+    ]
+  })
 }
 
 function accessRules(status: StatusResponse): Finding[] {

@@ -2,6 +2,7 @@ import type { OpenRequest } from '../../metadata/commands.ts'
 import { membersOf, metaGroup, type Register, type ShardRecord } from '../../metadata/metadata.ts'
 import { type Placement, place, type ShardPlacement, votersFor } from '../../ring/place.ts'
 import type { Hash64 } from '../../ring/ring.ts'
+import { votersAcrossZones } from '../../ring/zones.ts'
 import type { Member } from '../../shard/configuration.ts'
 
 /**
@@ -34,6 +35,8 @@ export interface RebalancePlan {
 const receivingMax = 12
 /** Voters of the meta shard. */
 const metaVotersMax = 5
+/** The fewest voters that survive the loss of a zone. */
+const metaVotersMin = 3
 
 /**
  * Nodes that are to hold data: members, without those that are lost where enough others are there. (One that joins or leaves
@@ -100,11 +103,12 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   }
   const { replicationFactor } = register.settings
   const voterCount = votersFor(replicationFactor, held.size)
+  const zones = new Map(register.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
   for (let shard = 0; shard < register.settings.shardCount; shard++) {
     const record = register.shards.get(shard)
     const wanted = target.shards[shard]
     if (record === undefined || wanted === undefined) continue
-    const request = difference(shard, record, wanted, voterCount)
+    const request = difference(shard, record, wanted, voterCount, zones)
     if (request === null) continue
     const added = [...request.voters, ...request.learners].filter(member => member.replica === null)
     const current = record.operation
@@ -141,6 +145,7 @@ function difference(
   record: ShardRecord,
   wanted: ShardPlacement,
   voterCount: number,
+  zones: ReadonlyMap<string, string>,
 ): OpenRequest | null {
   const present = record.operation === null ? membersOf(record) : operationMembers(record)
   const byNode = new Map<string, Member>()
@@ -151,8 +156,10 @@ function difference(
   // A voter stays one where it can: a promotion costs a joint change.
   const nodes = [...wanted.replicas].sort((a, b) => Number(votes.has(b)) - Number(votes.has(a)))
   const named = (node: string) => ({ node, replica: byNode.get(node)?.replica ?? null })
-  const voters = nodes.slice(0, voterCount).map(named)
-  const learners = nodes.slice(voterCount).map(named)
+  const chosen =
+    votersAcrossZones(nodes, node => zones.get(node) ?? '', voterCount) ?? nodes.slice(0, voterCount)
+  const voters = chosen.map(named)
+  const learners = nodes.filter(node => !chosen.includes(node)).map(named)
   // What an open operation will make of it counts: back to what was there before takes another one.
   const next = record.operation ?? record
   if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
@@ -187,7 +194,12 @@ function planMeta(
       Number(votes.has(b.nodeId)) - Number(votes.has(a.nodeId)) ||
       Number(isDown(a.nodeId)) - Number(isDown(b.nodeId)),
   )
-  const chosen = new Set(ranked.slice(0, voterCount).map(node => node.nodeId))
+  // Promoting a node that is down would stall the operation until that node returns.
+  const available = ranked.filter(({ nodeId }) => votes.has(nodeId) || !isDown(nodeId))
+  const spread = (count: number) => votersAcrossZones(available, node => node.zone, count)
+  // Three voters in three zones are safer than five of which one zone holds three.
+  const elected = spread(voterCount) ?? spread(metaVotersMin) ?? ranked.slice(0, voterCount)
+  const chosen = new Set(elected.map(node => node.nodeId))
   const named = nodes.map(node => ({ node: node.nodeId, replica: node.metaReplica }))
   const voters = named.filter(member => chosen.has(member.node))
   const learners = named.filter(member => !chosen.has(member.node))

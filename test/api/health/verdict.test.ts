@@ -37,6 +37,14 @@ describe('the verdict', () => {
     assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
   })
 
+  it('warns of a zone that holds a majority of the voters', () => {
+    const inZones = (...zones: string[]) => verdict(zones.map(zone => ({ zone }))).brief
+    assert.deepEqual(inZones('a', 'b', 'c'), ['healthy'])
+    assert.deepEqual(inZones('a', 'a', 'a'), ['healthy'])
+    assert.match(inZones('a', 'b', 'a').join(), /^healthy,zone a holds a majority of the voters of 2 shards/)
+    assert.match(inZones('', '', 'a').join(), /^healthy,the nodes without a zone hold a majority/)
+  })
+
   it('is degraded when a node is down, and says what to do', () => {
     for (const down of [{ state: 'dead' }, { state: 'suspect' }, { unreachable: true }]) {
       const { brief, summary, findings } = verdict([{}, down])
