@@ -244,6 +244,12 @@ const definitions = {
       `node ${f.node} is registered with store ${f.registered}, not ${f.offered}: its volume was lost or swapped; ` +
       `to rebuild it from the others: roundhouse replace ${f.node} ${f.node}, then start it again with an empty directory`,
   ),
+  DUPLICATE_NODE: define<{ node: string; address: string }>(
+    'precondition',
+    f =>
+      `node ${f.node} already runs at ${f.address} with a copy of this data directory; ` +
+      'to add a node, start it with an empty directory and its own node ID',
+  ),
   UNKNOWN_NODE: define<{ node: string; known: string }>(
     'precondition',
     f => `node ${f.node} is not a member: members are ${f.known}`,

@@ -69,6 +69,7 @@ const floors: Record<string, readonly string[]> = {
     'storage',
     'log',
     'commands',
+    'keyspace',
     'api',
     'net',
     'config',

@@ -54,6 +54,10 @@ export interface MemberDetails {
   readonly rules?: string
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: number
+  /** Where a second process with a copy of its data directory was recently rejected. Empty or absent if none was. */
+  readonly duplicateAddress?: string
+  /** The number of its replicas that held committed entries which the cluster has lost. */
+  readonly divergedReplicas?: number
 }
 
 export interface MemberRecord extends MemberDetails {
@@ -111,6 +115,8 @@ export function isWellFormed(record: MemberRecord): boolean {
     isCount(record.redisClusterPort ?? 0) &&
     isCount(record.certificateExpiresMs ?? 0) &&
     isCount(record.releaseLevel ?? 0) &&
+    isCount(record.divergedReplicas ?? 0) &&
+    (record.duplicateAddress ?? '').length <= textCharsMax &&
     (record.rules ?? '').length <= rulesCharsMax &&
     (record.disk === undefined || diskStates.includes(record.disk)) &&
     leads.length <= leadsMax &&
@@ -143,6 +149,8 @@ function compareDetails(a: MemberRecord, b: MemberRecord): number {
     (a.redisClusterPort ?? 0) - (b.redisClusterPort ?? 0) ||
     (a.certificateExpiresMs ?? 0) - (b.certificateExpiresMs ?? 0) ||
     (a.releaseLevel ?? 0) - (b.releaseLevel ?? 0) ||
+    (a.divergedReplicas ?? 0) - (b.divergedReplicas ?? 0) ||
+    compareTexts(a.duplicateAddress ?? '', b.duplicateAddress ?? '') ||
     compareTexts(a.rules ?? '', b.rules ?? '')
   )
 }

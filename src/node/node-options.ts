@@ -7,7 +7,7 @@ import type { Hash64 } from '../ring/ring.ts'
 import type { HostLimits } from '../shard/host-options.ts'
 import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica.ts'
-import type { ClockMemory, NodeDisk, Peers } from './ports.ts'
+import type { ClockMemory, NodeDisk, Peers, QuarantineStore } from './ports.ts'
 
 /** What a node is made with: who it is, its settings, and its ports to the world. */
 export interface NodeOptions {
@@ -65,6 +65,7 @@ export interface NodeOptions {
   readonly schedule: (run: () => void) => void
   /** Durably notes which cluster this directory belongs to. */
   readonly setClusterId: (clusterId: string) => void
+  readonly quarantine: QuarantineStore
   /** Absent: there is always room. */
   readonly disk?: NodeDisk
   /** Absent: the cluster's time is not known after a restart before another node has told it. */

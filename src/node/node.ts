@@ -18,6 +18,7 @@ import { Heartbeats } from './cluster/heartbeats.ts'
 import { Membership } from './cluster/membership.ts'
 import { Figures } from './cluster/metrics.ts'
 import { NodeTable } from './cluster/node-table.ts'
+import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
 import { dueLookMs, Verifier } from './cluster/verifier.ts'
@@ -195,10 +196,24 @@ export class Node implements Service, PeerService {
       isStopping: node => this.detector.view.member(node)?.isStopping === true,
       isDiskUnusable: node => ['full', 'hung'].includes(nodes.diskOf(node)),
       movesMax: options.rebalanceMovesMax,
+      quarantine: options.quarantine,
       members: () => nodes.known,
       onRegister: register => this.onRegister(register),
     })
+    const processGuard = new ProcessGuard({
+      node: options,
+      detector: this.detector,
+      register: () => this.controller.register,
+      onAdmitted: () => {
+        if (this.isStopping) return
+        this.heartbeats.sendToAll()
+        void this.heartbeats.search()
+        if (this.isReady) void this.membership.announce()
+      },
+      onFatal: error => this.fail(error),
+    })
     this.membership = new Membership({
+      mayAnnounce: () => processGuard.mayAnnounce,
       node: options,
       host,
       controller: this.controller,
@@ -217,6 +232,7 @@ export class Node implements Service, PeerService {
     this.copies = new ShardCopies(context)
     this.view = new ClusterView(host, this.controller, this.detector, clock, this.clusterClock)
     this.heartbeats = new Heartbeats({
+      processGuard,
       node: options,
       host,
       controller: this.controller,
@@ -269,6 +285,7 @@ export class Node implements Service, PeerService {
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
     this.scanCursors = new ScanCursors({ ...context, others, execute: call => this.router.execute(call) })
     this.peerRequests = new PeerRequests({
+      processGuard,
       host,
       controller: this.controller,
       membership: this.membership,

@@ -20,6 +20,21 @@ export interface ClusterAnswer {
   readonly hasLeft: boolean
 }
 
+export interface ProcessRequest {
+  readonly storeId: string
+  /** The caller's address, if it has lost to the callee and is about to exit. */
+  readonly yieldsAt?: string
+}
+
+/** Distinguishes processes that run with copies of one data directory. */
+export interface ProcessInfo {
+  readonly storeId: string
+  /** Drawn at random when the process starts. */
+  readonly id: number
+  readonly startCount: number
+  readonly isAdmitted: boolean
+}
+
 export interface JoinAnswer {
   readonly clusterId: string
   readonly node: RegisteredNode
@@ -121,6 +136,7 @@ const peerMethods = {
     level: checkedByHandler,
     expected: checkedByHandler,
   }),
+  process: method<ProcessRequest, ProcessInfo>({ storeId: isName, yieldsAt: optional(isName) }),
   meta: method<{ command: string; request: unknown }, unknown>({
     command: isString,
     request: checkedByHandler,

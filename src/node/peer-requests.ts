@@ -7,6 +7,7 @@ import type { ShardCopies } from './backup/shard-copies.ts'
 import type { Controller } from './cluster/controller.ts'
 import type { Membership } from './cluster/membership.ts'
 import type { Figures } from './cluster/metrics.ts'
+import type { ProcessGuard } from './cluster/process-guard.ts'
 import type { Replication } from './cluster/replication.ts'
 import type { Verifier } from './cluster/verifier.ts'
 import {
@@ -40,6 +41,7 @@ interface PeerRequestsOptions {
   readonly host: Host
   readonly controller: Controller
   readonly membership: Membership
+  readonly processGuard: ProcessGuard
   readonly verifier: Verifier
   readonly figures: Figures
   readonly replication: Replication
@@ -65,6 +67,7 @@ export class PeerRequests {
     this.handlers = {
       cluster: (_, from) => this.clusterFor(from),
       join: (request, from) => this.join(request, from),
+      process: request => options.processGuard.respond(request),
       meta: ({ command, request }) => {
         if (!metaCommands.has(command)) throw new RoundhouseError('UNKNOWN_COMMAND', { command })
         return controller.execute(command, request, 1)

@@ -5,7 +5,7 @@ import type { RecordBody } from '../keyspace/streams/record.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { RestoreRequest } from '../metadata/backups.ts'
 import type { StreamRecord } from '../metadata/metadata.ts'
-import type { Outbox, PeerMessage, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
+import type { Outbox, PeerMessage, ReplicaState, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
 import type { ThingWatchService, WatchService } from './watch/ports.ts'
@@ -255,6 +255,10 @@ export interface NodeStatus {
   readonly redisClusterPort?: number
   /** Digest of its rules for users; empty or absent: it has none. */
   readonly rules?: string
+  /** Where a second process with a copy of the node's data directory was recently rejected. */
+  readonly duplicateAddress?: string
+  /** The number of its replicas that held committed entries which the cluster has lost. */
+  readonly divergedReplicas?: number
   /** The node refuses connections. This is known before gossip suspects the node. */
   readonly isUnreachable?: boolean
   /** How far the node's wall clock is ahead of the cluster time. */
@@ -461,6 +465,19 @@ export interface StreamService {
 }
 
 // --- Between nodes --------------------------------------------------------------------------------------------------
+
+/** Keeps the data of diverged replicas for the operator. */
+export interface QuarantineStore {
+  /** Saves the rows durably and returns where they are. `streams` maps stream IDs to names. */
+  save(
+    group: number,
+    replica: number,
+    rows: ReplicaState,
+    streams: ReadonlyMap<number, string>,
+  ): Promise<string>
+  /** The number of saved replicas that the operator has not removed. */
+  count(): number
+}
 
 /** Who speaks. Checked at the start of every stream and with every question. */
 export interface Identity {

@@ -4,7 +4,8 @@
  *   {"load":[replicas, leaders, storedBytes, freeBytes, operationsPerSecond],"leads":[shard, term, shard, term, …],
  *    "disk":"full" where it is not ok, "stops":true where it is about to,
  *    "redis":port where it speaks Redis Cluster, "rules":digest where it has some,
- *    "expires":ms since 1970 at which its first TLS certificate expires}
+ *    "expires":ms since 1970 at which its first TLS certificate expires,
+ *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas}
  *
  * Broken hints cost only themselves. A record without a state (the predecessors' heartbeats) or with a broken one is left
  * out; whether the others are well formed and members is gossip's to judge.
@@ -19,6 +20,7 @@ import {
   memberStates,
   noLoad,
   rulesCharsMax,
+  textCharsMax,
 } from '../gossip/member.ts'
 
 /** Room for every shard of the largest cluster and then some. */
@@ -46,6 +48,8 @@ export function writeMember(record: MemberRecord): Node {
       ...(record.releaseLevel === undefined ? {} : { release: record.releaseLevel }),
       ...(rules === '' ? {} : { rules }),
       expires: record.certificateExpiresMs,
+      duplicate: record.duplicateAddress || undefined,
+      diverged: record.divergedReplicas || undefined,
     }),
   }
 }
@@ -101,7 +105,17 @@ function readHints(text: string): Omit<MemberDetails, 'peerAddress' | 'clientAdd
     ...(isLevel(hints?.release) ? { releaseLevel: hints.release } : {}),
     ...(isDigest(hints?.rules) ? { rules: hints.rules } : {}),
     ...(isTime(hints?.expires) ? { certificateExpiresMs: hints.expires } : {}),
+    ...(isAddress(hints?.duplicate) ? { duplicateAddress: hints.duplicate } : {}),
+    ...(isReplicaCount(hints?.diverged) ? { divergedReplicas: hints.diverged } : {}),
   }
+}
+
+function isAddress(value: unknown): value is string {
+  return typeof value === 'string' && value.length > 0 && value.length <= textCharsMax
+}
+
+function isReplicaCount(value: unknown): value is number {
+  return Number.isInteger(value) && (value as number) > 0 && (value as number) < 2 ** 32
 }
 
 function isLevel(value: unknown): value is number {

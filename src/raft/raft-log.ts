@@ -8,6 +8,7 @@
  * of committed entries and not the memory of the process.
  */
 import { assert } from '../lib/assert.ts'
+import { fingerprintOf } from './fingerprint.ts'
 import type { Storage } from './storage.ts'
 import { type Entry, entriesBytes, entryBytes, type Snapshot } from './types.ts'
 import { Unstable } from './unstable.ts'
@@ -59,6 +60,36 @@ export class RaftLog {
 
   matchTerm(index: number, term: number): boolean {
     return this.term(index) === term
+  }
+
+  /** The fingerprint of the entry at `index`, or 0 if the entry is not available. */
+  fingerprint(index: number): number {
+    if (index < this.firstIndex() || index > this.lastIndex()) return 0
+    const { offset, entries } = this.unstable
+    const entry = index >= offset ? entries[index - offset] : this.storage.peek(index)
+    return entry == null ? 0 : fingerprintOf(entry.data)
+  }
+
+  /** Whether it is certain that this log does not contain that entry, not even in its compacted part. */
+  lacks(index: number, term: number, fingerprint: number): boolean {
+    if (index > this.lastIndex()) return true
+    const own = this.term(Math.max(index, this.firstIndex() - 1))
+    if (own === undefined) return false
+    // Terms never decrease along a log, so the last compacted term bounds all earlier ones.
+    if (index < this.firstIndex()) return term > own || (index === this.firstIndex() - 1 && term !== own)
+    if (own !== term) return true
+    const ownFingerprint = fingerprint === 0 ? 0 : this.fingerprint(index)
+    return ownFingerprint !== 0 && ownFingerprint !== fingerprint
+  }
+
+  /**
+   * Whether a log with that entry cannot continue this one: it differs in what is committed here, or it has other data at
+   * the same index and term.
+   */
+  contradicts(index: number, term: number, fingerprint: number): boolean {
+    if (index <= this.committed) return this.lacks(index, term, fingerprint)
+    if (this.matchTerm(index, term)) return fingerprint !== 0 && this.lacks(index, term, fingerprint)
+    return term < (this.term(this.committed) ?? 0)
   }
 
   /** Raft §5.4.1: the later last term wins; of equal terms the longer log. */

@@ -14,6 +14,7 @@ import { emptyBytes, equalBytes, fromLatin1 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import { decodeConfChange, encodeConfChange, leaveJoint, leavesJoint } from './conf-change.ts'
 import { type ChangeRefusal, change, restore } from './confchange.ts'
+import { fingerprintOf } from './fingerprint.ts'
 import { decodePosition, encodePosition } from './position.ts'
 import { jointIndex } from './quorum.ts'
 import { RaftLog } from './raft-log.ts'
@@ -70,6 +71,8 @@ export interface Config {
   readonly stepDownOnRemoval: boolean
   /** A replica that has all entries is told of a commit by MsgCommit, in place of an append without any, which it answers. */
   readonly commitMessages?: boolean
+  /** Probes and granted votes carry what the receiver needs to detect that committed entries were lost. */
+  readonly comparesHistory?: boolean
 }
 
 const mib = 1 << 20
@@ -89,6 +92,7 @@ export const productionConfig: Omit<Config, 'id' | 'random' | 'applied'> = {
   disableProposalForwarding: true,
   stepDownOnRemoval: true,
   commitMessages: true,
+  comparesHistory: true,
 }
 
 /** Why a proposal is not in the log. All are definite: it was not appended and never will be. */
@@ -108,8 +112,17 @@ export type ProposeResult = 'ok' | 'forwarded' | DropReason
  * unknownPeer, localMessage, malformed: ignored. dropped: a forwarded proposal or read that can't be served here.
  * lostEntries: a leader proved that this replica once acknowledged entries it no longer has; nothing was changed, and it must
  * be quarantined: its votes and acknowledgements may be wrong.
+ * diverged: the leader has committed an entry that contradicts this log, so a majority has lost entries. The log is
+ * unchanged, and the replica must be quarantined.
  */
-export type StepResult = 'ok' | 'unknownPeer' | 'localMessage' | 'malformed' | 'dropped' | 'lostEntries'
+export type StepResult =
+  | 'ok'
+  | 'unknownPeer'
+  | 'localMessage'
+  | 'malformed'
+  | 'dropped'
+  | 'lostEntries'
+  | 'diverged'
 
 /** postponed: answered after the leader's first commit. dropped: no leader, or too many wait. */
 export type ReadIndexResult = 'ok' | 'postponed' | 'dropped'
@@ -360,6 +373,7 @@ export class Raft {
       // The term asked about: of a granted pre-vote it is not this replica's own.
       response.term = message.term
       response.context = encodePosition(message.index, message.logTerm)
+      if (this.config.comparesHistory) this.describeCommit(response)
       if (!isPreVote) {
         this.electionElapsed = 0
         this.vote = message.from
@@ -370,6 +384,16 @@ export class Raft {
     }
     // A vote must be on disk before it is on the wire: forgotten in a crash, it could be cast twice in a term.
     this.sendAfterAppend(response)
+  }
+
+  /** Adds the last committed entry to a granted vote; see `handleVoteResponse`. */
+  private describeCommit(response: Draft): void {
+    const { committed } = this.log
+    const term = this.log.term(committed)
+    if (term === undefined) return
+    response.commit = committed
+    response.logTerm = term
+    response.rejectHint = this.log.fingerprint(committed)
   }
 
   /**
@@ -535,7 +559,11 @@ export class Raft {
     const isForThisLog =
       asked !== null && asked.index === this.log.lastIndex() && asked.term === this.log.lastTerm()
     if (!message.reject && !isForThisLog) return
-    this.tracker.recordVote(message.from, !message.reject)
+    // A leader needs every committed entry (§5.4.3). The election restriction ensures that only while no voter has lost
+    // entries. Otherwise a candidate with a higher last term could win and contradict what the majority has committed.
+    const lacksCommit =
+      message.commit > 0 && this.log.lacks(message.commit, message.logTerm, message.rejectHint)
+    this.tracker.recordVote(message.from, !message.reject && !lacksCommit)
     switch (this.tracker.voteResult()) {
       case 'won':
         if (this.role === 'preCandidate') {
@@ -565,16 +593,14 @@ export class Raft {
     switch (message.kind) {
       case 'MsgApp':
         this.hear(message.from)
-        this.handleAppend(message)
-        return 'ok'
+        return this.handleAppend(message)
       case 'MsgHeartbeat':
         return this.handleHeartbeat(message)
       case 'MsgCommit':
         return this.handleCommit(message)
       case 'MsgSnap':
         this.hear(message.from)
-        this.handleSnapshot(message)
-        return 'ok'
+        return this.handleSnapshot(message)
       case 'MsgTimeoutNow':
         // The leader saw that this log is complete and wants it to lead: no pre-vote, no waiting (thesis §3.10).
         this.hup('transfer')
@@ -604,10 +630,19 @@ export class Raft {
   }
 
   /** Raft §5.3. */
-  private handleAppend(message: Message): void {
+  private handleAppend(message: Message): StepResult {
+    const conflict = this.findContradiction(message)
+    if (conflict !== null) {
+      // Only a committed entry is proof. A deposed leader may hold uncommitted entries that contradict this log, and this
+      // replica may have forgotten the later term in a crash.
+      if (conflict <= message.commit) return 'diverged'
+      // Until there is proof, the append must not be acknowledged.
+      if (message.index < this.log.committed || this.log.matchTerm(message.index, message.logTerm))
+        return 'ok'
+    }
     const response = this.draft('MsgAppResp', message.from)
     if (message.index < this.log.committed) {
-      // An old one: what is committed can't differ from any leader's log.
+      // A late or repeated append.
       response.index = this.log.committed
     } else {
       const last = this.log.maybeAppend(message.index, message.logTerm, message.entries, message.commit)
@@ -626,6 +661,23 @@ export class Raft {
       }
     }
     this.sendAfterAppend(response)
+    return 'ok'
+  }
+
+  /** The index of an entry that the append names or carries and that contradicts this log; null if there is none. */
+  private findContradiction({ index, logTerm, rejectHint, entries }: Message): number | null {
+    const { log } = this
+    if (log.contradicts(index, logTerm, rejectHint)) return index
+    let shared: Entry | null = null
+    for (const entry of entries) {
+      if (log.matchTerm(entry.index, entry.term)) shared = entry
+      else if (entry.index > log.committed) break
+      else if (log.lacks(entry.index, entry.term, 0)) return entry.index
+    }
+    // Logs that have diverged do not converge again, so the last shared position is enough.
+    return shared !== null && log.lacks(shared.index, shared.term, fingerprintOf(shared.data))
+      ? shared.index
+      : null
   }
 
   /** By these two a leader announces no commit beyond what this very replica has acknowledged. */
@@ -649,12 +701,15 @@ export class Raft {
     return 'ok'
   }
 
-  private handleSnapshot(message: Message): void {
+  private handleSnapshot(message: Message): StepResult {
     assert(message.snapshot !== null, 'MsgSnap without a snapshot')
+    const { index, term } = message.snapshot.meta
+    if (this.log.contradicts(index, term, 0)) return 'diverged'
     this.restoreSnapshot(message.snapshot)
     const response = this.draft('MsgAppResp', message.from)
     response.index = this.log.committed
     this.sendAfterAppend(response)
+    return 'ok'
   }
 
   /** Of no use is one that is older than the log, or of a configuration without this replica. */
@@ -947,6 +1002,9 @@ export class Raft {
     message.logTerm = logTerm
     message.entries = entries
     message.commit = this.log.committed
+    // Once a probe has succeeded, the logs are known to agree, and appends need no fingerprint.
+    if (progress.state === 'probe' && this.config.comparesHistory)
+      message.rejectHint = this.log.fingerprint(index)
     this.messages.push(message)
     progress.sentEntries(entries.length, payloadBytes(entries))
     progress.sentCommit(this.log.committed)

@@ -17,6 +17,8 @@ export interface Storage {
    * null = `from` is compacted away. `to` ≤ lastIndex + 1, the caller's duty.
    */
   entries(from: number, to: number, bytesMax: number): readonly Entry[] | null
+  /** The entry at an index in [firstIndex, lastIndex], for comparing logs. Returns null instead of failing if it cannot be read. */
+  peek(index: number): Entry | null
   /** The term of an entry in [firstIndex - 1, lastIndex]; undefined outside it. */
   term(index: number): number | undefined
   /** The first entry there is; lastIndex + 1 when there is none. */

@@ -140,6 +140,7 @@ export interface Message {
   readonly vote: number
   readonly snapshot: Snapshot | null
   readonly reject: boolean
+  /** In a MsgApp or a granted vote, which reject nothing, this field carries a fingerprint (fingerprint.ts) or 0. */
   readonly rejectHint: number
   readonly context: Uint8Array
   readonly responses: readonly Message[]

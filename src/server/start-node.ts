@@ -40,6 +40,7 @@ import { Scrubber } from '../storage/scrubber.ts'
 import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
+import { QuarantineDirectory } from './quarantine-directory.ts'
 import { scheduleBackups } from './schedule-backups.ts'
 
 /**
@@ -192,6 +193,8 @@ async function bind(
     onLost: (peer, address, why) => log.info('no link to a peer', { peer, address, why }),
   })
   opened.push(() => peers.close())
+  const quarantine = new QuarantineDirectory(path, disk)
+  opened.push(() => quarantine.close())
   node = new Node({
     // Zone, intervals and limits have the names of their settings.
     ...settings,
@@ -225,6 +228,7 @@ async function bind(
     schedule: run => void setImmediate(run),
     setClusterId: id => directory.setClusterId(id),
     disk: space,
+    quarantine,
     clockMemory: new ClockFile(path),
     storedBytes,
     processStats: () => ({

@@ -1,4 +1,5 @@
 import { isError } from '../errors.ts'
+import { BrokenInvariant } from '../lib/assert.ts'
 import type { Storage } from '../raft/storage.ts'
 import type { ConfState, Entry, HardState, Snapshot } from '../raft/types.ts'
 import type { Journal } from './ports.ts'
@@ -40,6 +41,16 @@ export class RaftStorage implements Storage {
       if (!isError(error, 'CORRUPT')) throw error
       this.onCorrupt(error.message)
       // Nothing more is asked of this replica: it falls silent with this turn.
+      return null
+    }
+  }
+
+  /** A failed read has no consequences here: a checkpoint may already cover the entry. */
+  peek(index: number): Entry | null {
+    try {
+      return this.journal.entries(this.replica, index, index + 1, 0)[0] ?? null
+    } catch (error) {
+      if (error instanceof BrokenInvariant) throw error
       return null
     }
   }

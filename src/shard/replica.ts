@@ -20,7 +20,14 @@ import type { Clock } from '../lib/clock.ts'
 import type { Random } from '../lib/prng.ts'
 import { type Config, type ProposeResult, productionConfig } from '../raft/raft.ts'
 import { RawNode } from '../raft/raw-node.ts'
-import type { ConfChange, Entry, HardState, Message, Snapshot } from '../raft/types.ts'
+import {
+  type ConfChange,
+  type Entry,
+  type HardState,
+  isStorageKind,
+  type Message,
+  type Snapshot,
+} from '../raft/types.ts'
 import { type BackgroundBudget, isBackgroundEntry } from './background.ts'
 import {
   type Configuration,
@@ -94,6 +101,8 @@ const entriesBetweenLooks = 64
 /** Of the entries that a follower may gather (applier.ts), each counted with 1 KiB more than it has. */
 const gatheredBytesMax = 64 * 1024
 
+const divergedWhy = 'the leader contradicts entries that were committed here'
+
 /** All groups of a node together may keep so much proposed and not committed. */
 export const nodeUncommittedBytesMax = 256 * 1024 * 1024
 
@@ -147,6 +156,8 @@ export class Replica {
   appliedBytes = 0
   /** Why this replica has stopped taking part; null while it works. */
   halted: string | null = null
+  /** The leader's log contradicts entries that are committed here. The rows may be the only copy of acknowledged writes. */
+  isDiverged = false
   /** Set while a snapshot replaces the rows: what is for the storage waits. */
   isInstalling = false
   /** A VERIFY entry was just applied: nothing more is until a checkpoint has frozen the rows as they are at it. */
@@ -389,11 +400,25 @@ export class Replica {
   // --- A turn of the loop, in its order -----------------------------------------------------------------------------
 
   step(message: Message): void {
-    if (this.raft.step(message) === 'lostEntries') {
-      this.halt('a leader proved that it has lost entries it had acknowledged')
-      return
-    }
-    if (message.from === this.raft.lead) this.noteLeaderCommit(message)
+    // A diverged replica ignores its peers. It only finishes its own writes, so that it can apply what it has committed.
+    const isIgnored = this.isDiverged && !isStorageKind(message.kind)
+    const result = isIgnored ? 'diverged' : this.raft.step(message)
+    if (result === 'lostEntries') this.halt('a leader proved that it has lost entries it had acknowledged')
+    else if (result === 'diverged') this.diverge()
+    else if (message.from === this.raft.lead) this.noteLeaderCommit(message)
+  }
+
+  /** The halt is not durable yet: after a crash, the replica opens again and finds the same conflict. */
+  private diverge(): void {
+    this.isDiverged = true
+    if (this.appliedIndex >= this.raft.raft.log.committed) this.halt(divergedWhy, false)
+  }
+
+  /** The rows of a diverged replica were saved, so it may be quarantined durably and replaced. */
+  abandonDiverged(): void {
+    assert(this.isDiverged && this.halted !== null, 'only a halted, diverged replica is abandoned')
+    this.isDiverged = false
+    this.options.onHalt(this, this.halted, true)
   }
 
   /**

@@ -17,6 +17,7 @@ const descriptions: Record<ErrorCode, string> = {
   DEADLINE: 'The deadline passed before the call completed.',
   DENIED: 'The caller does not have the required permission.',
   DISK_FULL: 'The disks of a quorum of the shard are nearly full.',
+  DUPLICATE_NODE: 'Another process is running with a copy of the same data directory.',
   EMPTY_KEY: 'The key is empty.',
   FENCE_EXISTS: 'A fence with this name exists with a different definition.',
   GROUP_ACTIVE: 'The consumer group has active members.',

@@ -975,6 +975,63 @@ export const mutations: readonly Mutation[] = [
     replace: '      write.settle({ ok: false, error: this.notLeader(), isDefinite: true })',
   },
 
+  // --- Operator accidents ---------------------------------------------------------------------------------------------
+  {
+    name: 'committed-conflict-unreported',
+    why: 'A follower whose committed entries the leader contradicts is never quarantined, and the loss is not reported.',
+    file: 'src/raft/raft.ts',
+    find: "if (conflict <= message.commit) return 'diverged'",
+    replace: '',
+  },
+  {
+    name: 'fingerprints-ignored',
+    why: 'Two leaders of one term write different entries at the same index, and their logs are taken to match.',
+    file: 'src/raft/raft-log.ts',
+    find: 'return ownFingerprint !== 0 && ownFingerprint !== fingerprint',
+    replace: 'return false',
+  },
+  {
+    name: 'vote-despite-missing-commit',
+    why: 'A candidate that lacks the committed entries of its voters wins, and the majority is quarantined.',
+    file: 'src/raft/raft.ts',
+    find: '!message.reject && !lacksCommit',
+    replace: '!message.reject',
+  },
+  {
+    name: 'diverged-data-discarded',
+    why: 'A diverged replica is replaced before its rows are saved, which destroys the only copy of the lost writes.',
+    file: 'src/node/cluster/controller.ts',
+    find: 'if (replica?.isDiverged) this.saveDiverged(register, replica)',
+    replace: 'if (replica?.isDiverged && replica.halted !== null) replica.abandonDiverged()',
+  },
+  {
+    name: 'clone-gossips-at-once',
+    why: 'A clone announces its address before it has looked for the original, and takes over its Raft traffic.',
+    file: 'src/node/cluster/heartbeats.ts',
+    find: "processGuard.mayAnnounce ? (membership.clusterId ?? '') : ''",
+    replace: "membership.clusterId ?? ''",
+  },
+  {
+    name: 'clone-outranks-original',
+    why: 'A clone that was never admitted wins against the running original.',
+    file: 'src/node/cluster/process-guard.ts',
+    find: 'Number(a.isAdmitted) - Number(b.isAdmitted) || ',
+    replace: '',
+  },
+  {
+    name: 'displaced-process-stays',
+    why: 'A process that was replaced during a partition keeps running beside its successor.',
+    file: 'src/node/cluster/process-guard.ts',
+    find: '!this.isAdmitted || compareVersions(known, self) > 0',
+    replace: '!this.isAdmitted',
+  },
+  {
+    name: 'own-address-unchecked',
+    why: 'A clone that advertises the address of the original keeps running.',
+    file: 'src/node/cluster/process-guard.ts',
+    find: 'void this.probe(self.peerAddress, 1)',
+    replace: '',
+  },
   // --- Pipelines ------------------------------------------------------------------------------------------------------
   {
     name: 'batch-passes-a-read',

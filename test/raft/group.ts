@@ -295,6 +295,7 @@ export class Group {
   private step(message: Message): void {
     const result = this.member(message.to).raw.step(message)
     assert.notEqual(result, 'lostEntries')
+    assert.notEqual(result, 'diverged')
     this.check()
   }
 

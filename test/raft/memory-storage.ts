@@ -29,6 +29,10 @@ export class MemoryStorage implements Storage {
     return limitBytes(this.log.slice(from - this.firstIndex(), to - this.firstIndex()), bytesMax)
   }
 
+  peek(index: number): Entry | null {
+    return this.log[index - this.firstIndex()] ?? null
+  }
+
   term(index: number): number | undefined {
     if (index === this.dummy.index) return this.dummy.term
     return this.log[index - this.firstIndex()]?.term

@@ -3,6 +3,7 @@ import { changeLimits } from '../../src/keyspace/watch/changes.ts'
 import { type Logger, silentLogger } from '../../src/lib/logger.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
+import { runAccident } from './accidents.ts'
 import { leaveBehind } from './behind.ts'
 import type { CallCounters } from './client.ts'
 import { cutLeader } from './cut.ts'
@@ -75,6 +76,8 @@ const eventsOfTroubleMax = 30_000
 /** … and one that never ends shows nothing: in the time that healing may take, two nodes asking each other in vain. */
 const eventsOfHealingMax = 1_500_000
 const lookMs = 250
+/** One seed in this many also plays an operator accident (accidents.ts). */
+const seedsPerAccident = 4
 /** Elections a minute and group while nothing but one-way cuts happens (PreVote and CheckQuorum are to see to that). */
 const electionsAMinuteMax = 60
 
@@ -97,7 +100,10 @@ export async function runSeed(options: RunOptions): Promise<RunResult> {
   Object.assign(changeLimits, { changesMax: swarm.changesMax })
   if (swarm.isClockQuick) Object.assign(clockLimits, quickClock)
   try {
-    return await run(seed, swarm, faults, logs)
+    const result = await run(seed, swarm, faults, logs)
+    const isPlain = options.only === undefined && kept === undefined && result.violations.length === 0
+    const wrong = isPlain && seed % seedsPerAccident === 0 ? await runAccident(seed / seedsPerAccident) : null
+    return wrong === null ? result : { ...result, violations: [wrong] }
   } finally {
     Object.assign(limits, defaultLimits)
     Object.assign(changeLimits, { changesMax })

@@ -20,7 +20,7 @@ import {
 import { Journal, type OpenedJournal } from '../../src/storage/journal.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { defaultRaftSettings } from '../shard/raft-settings.ts'
-import { MemoryStateStore } from '../storage/memory-state.ts'
+import { type MemoryDisk, MemoryStateStore } from '../storage/memory-state.ts'
 import { ClockSteps } from './clock-steps.ts'
 import { Invariants } from './invariants.ts'
 import { MachineLog } from './machine-log.ts'
@@ -82,6 +82,16 @@ export const defaultSimSettings: SimSettings = {
 /** What a start is told, of what a node takes. */
 export type StartOptions = Partial<Pick<NodeOptions, 'isBootstrap' | 'seeds' | 'discoverSeeds' | 'expected'>>
 
+interface MachineImage {
+  readonly disk: SimDisk
+  readonly tables: MemoryDisk['tables']
+  readonly identity: {
+    readonly storeId: string
+    readonly clusterId: string | null
+    readonly startCount: number
+  }
+}
+
 /** One machine: what survives a crash (disk, stateDisk, identity), and the process that runs on it, if one does. */
 export class SimMachine {
   readonly nodeId: string
@@ -127,6 +137,9 @@ export class SimMachine {
   readonly clockFaults: ClockFaults = { ...goodClock }
   /** How long the disk takes to sync, ms: at least, and the mean of what comes on top. */
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
+
+  /** The row keys of the diverged replicas that its processes have saved. */
+  readonly savedReplicas: { readonly group: number; readonly keys: readonly string[] }[] = []
 
   constructor(cluster: SimCluster, nodeId: string) {
     const { world, network } = cluster
@@ -286,6 +299,13 @@ export class SimMachine {
           this.rememberedMs = { clusterMs, atMs: world.nowMs }
         },
       },
+      quarantine: {
+        save: async (group, replica, rows) => {
+          this.savedReplicas.push({ group, keys: [...rows.range('', '\u00ff')].map(([key]) => key) })
+          return `replica-${replica}`
+        },
+        count: () => this.savedReplicas.length,
+      },
       storedBytes: () => 0,
       processStats: () => ({}),
     })
@@ -385,6 +405,35 @@ export class SimMachine {
     this.rememberedMs = null
     this.ended = null
     this.cluster.invariants?.journal.lost(this.nodeId)
+  }
+
+  // --- Images of the machine ------------------------------------------------------------------------------------------
+
+  /** What a snapshot of the machine's volume would hold now. */
+  image(): MachineImage {
+    const tables = [...this.stateDisk.stateDisk.tables].map(
+      ([replica, { record, rows }]) => [replica, { record, rows: rows.clone() }] as const,
+    )
+    const { storeId, clusterId, startCount } = this
+    return { disk: this.disk.clone(), tables: new Map(tables), identity: { storeId, clusterId, startCount } }
+  }
+
+  /** Ends the process and replaces the volume. The image can be used only once. */
+  restore({ disk, tables, identity }: MachineImage): void {
+    this.crash()
+    this.disk = disk.clone(run => this.clock.soon(this.diskDelay.minMs, run))
+    this.stateDisk = new RottableDisk()
+    for (const [replica, table] of tables) this.stateDisk.stateDisk.tables.set(replica, table)
+    Object.assign(this, identity)
+  }
+
+  /** A second machine with a copy of this volume. It is reachable only if `address` is not this machine's. */
+  cloneAt(address: string): SimMachine {
+    const clone = new SimMachine(this.cluster, this.nodeId)
+    clone.restore(this.image())
+    clone.moveTo(address)
+    this.cluster.network.attach(this.endpoint)
+    return clone
   }
 
   // --- Rows that rot ----------------------------------------------------------------------------------------------------

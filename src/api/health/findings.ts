@@ -38,6 +38,8 @@ export const checks: readonly ((status: StatusResponse) => Finding[])[] = [
   metaShard,
   disks,
   missingReplicas,
+  lostEntries,
+  duplicates,
   zones,
   accessRules,
   certificates,
@@ -165,6 +167,37 @@ function missingReplicas({ nodes, shards, rebalance, replicationFactor = 0 }: St
       actions: [{ text: 'See what rebalancing is waiting for:', command: ['rebalance'] }],
     },
   ]
+}
+
+function lostEntries({ nodes }: StatusResponse): Finding[] {
+  return nodes
+    .filter(({ divergedReplicas = 0 }) => divergedReplicas > 0)
+    .map(({ nodeId, divergedReplicas = 0 }) => ({
+      code: 'committed_entries_lost',
+      severity: 'degraded',
+      message: `acknowledged writes may be lost: ${amount(divergedReplicas, 'replica')} on ${nodeId} had committed entries that the cluster lacks`,
+      actions: [
+        { text: 'This happens when a node is restored from an old disk or VM snapshot.' },
+        {
+          text: `Recover the writes from quarantine/ in the data directory of ${nodeId}, then remove the files.`,
+        },
+      ],
+    }))
+}
+
+function duplicates({ nodes }: StatusResponse): Finding[] {
+  return nodes
+    .filter(({ duplicateAddress }) => duplicateAddress !== undefined)
+    .map(({ nodeId, duplicateAddress }) => ({
+      code: 'duplicate_node',
+      severity: 'warning',
+      message: `a second process with the data directory of ${nodeId} was rejected (it advertised ${duplicateAddress})`,
+      actions: [
+        {
+          text: 'Disable that process and delete its copy. A new node needs an empty directory and its own ID.',
+        },
+      ],
+    }))
 }
 
 /** The rebalancer spreads voters over zones. This reports the groups for which it cannot, or not yet. */

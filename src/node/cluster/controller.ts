@@ -1,5 +1,6 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
+import { sleep } from '../../lib/clock.ts'
 import {
   type CloseRequest,
   metaCommands,
@@ -20,6 +21,7 @@ import { encodeChange } from '../../shard/configuration.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
 import { callPeer } from '../peer-methods.ts'
+import type { QuarantineStore } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 import { nextStep } from './next-step.ts'
 import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer.ts'
@@ -35,6 +37,7 @@ import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer
 export interface ControllerOptions extends NodeContext {
   /** Operations open at a time. */
   readonly movesMax: number
+  readonly quarantine: QuarantineStore
   /** Down for so long that its replicas are to be replaced. */
   readonly isLost: (node: string) => boolean
   /** The node says that its disk is full, or nearly: it is given nothing more. */
@@ -57,6 +60,7 @@ const planningMsMax = 2 * metaTimeoutMs
 const transfersMax = 8
 const transferPauseMs = 1_000
 const looksSkippedMax = 10
+const saveRetryMs = 30_000
 
 export class Controller {
   private readonly options: ControllerOptions
@@ -178,13 +182,42 @@ export class Controller {
       this.reportUnfit(register, group, id)
     }
     for (const [id, group] of held) {
-      if (!isOut(register, group, id)) continue
+      const replica = host.replica(id)
+      if (replica?.isDiverged) this.saveDiverged(register, replica)
+      if (replica?.isDiverged || !isOut(register, group, id)) continue
       // The register says that the id is out, and ids are never reused: this replica does not count any more.
       this.once(`destroy ${id}`, async () => {
         await host.destroy(id)
         log.info('replica removed', { group, replica: id })
       })
     }
+  }
+
+  /** A diverged replica is replaced only after its rows have been saved. */
+  private saveDiverged(register: Register, replica: Replica): void {
+    const { quarantine, log, clock } = this.options
+    const { group, id } = replica
+    if (replica.halted === null) return
+    this.once(`save ${id}`, async () => {
+      const streams = new Map([...register.streams.values()].map(stream => [stream.id, stream.name]))
+      try {
+        const file = await quarantine.save(group, id, replica.state, streams)
+        log.error('the cluster has lost committed entries; the data of this replica was saved', {
+          group,
+          replica: id,
+          file,
+        })
+      } catch (error) {
+        log.error('the data of a diverged replica could not be saved', {
+          group,
+          replica: id,
+          error: (error as Error).message,
+        })
+        // Corrupt rows will never become readable. Other failures, such as a full disk, can be fixed.
+        if (!hasCode(error, 'CORRUPT')) return sleep(clock, saveRetryMs)
+      }
+      if (!this.options.host.isStopped) replica.abandonDiverged()
+    })
   }
 
   /** A replica that can't go on is replaced by another on this node, once the meta shard knows. */

@@ -1,5 +1,5 @@
 import type { Detector } from '../../gossip/detector.ts'
-import { isSuspected, type Leadership, type Load } from '../../gossip/member.ts'
+import { isSuspected, type Leadership, type Load, type MemberDetails } from '../../gossip/member.ts'
 import { metaGroup } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/host.ts'
 import type { NodeOptions } from '../node-options.ts'
@@ -8,6 +8,7 @@ import type { ClusterClock } from './cluster-clock.ts'
 import type { Controller } from './controller.ts'
 import type { Membership } from './membership.ts'
 import type { NodeTable } from './node-table.ts'
+import type { ProcessGuard } from './process-guard.ts'
 import type { ClusterView } from './status.ts'
 
 /** Addresses asked in one round of gossip for a node that is missing. */
@@ -20,6 +21,7 @@ interface HeartbeatsOptions {
   readonly detector: Detector
   readonly nodes: NodeTable
   readonly membership: Membership
+  readonly processGuard: ProcessGuard
   readonly clusterClock: ClusterClock
   readonly view: ClusterView
 }
@@ -44,7 +46,9 @@ export class Heartbeats {
     const disk = nodes.diskOf(node.nodeId)
     const rules = node.rules?.() ?? ''
     const tls = node.certificateExpiresMs && { certificateExpiresMs: node.certificateExpiresMs() }
-    nodes.logChanges(detector.update({ load: this.load(), leads: this.leads(), disk, rules, ...tls }))
+    nodes.logChanges(
+      detector.update({ load: this.load(), leads: this.leads(), disk, rules, ...tls, ...this.accidents() }),
+    )
     view.checkLeaders()
     const { probe, changes } = detector.tick(node.clock.now())
     nodes.logChanges(changes)
@@ -123,9 +127,10 @@ export class Heartbeats {
   }
 
   heartbeat(): Heartbeat {
-    const { node, detector, membership, clusterClock } = this.options
+    const { node, detector, membership, clusterClock, processGuard } = this.options
     return {
-      clusterId: membership.clusterId ?? '',
+      // Nodes of every release respond to a heartbeat without a cluster ID but do not merge it.
+      clusterId: processGuard.mayAnnounce ? (membership.clusterId ?? '') : '',
       view: detector.payload(),
       wallMs: node.clock.wall(),
       clusterMs: clusterClock.greetingMs,
@@ -133,8 +138,9 @@ export class Heartbeats {
   }
 
   receive({ clusterId, view, wallMs, clusterMs }: Heartbeat): void {
-    const { node, detector, nodes, membership, clusterClock } = this.options
+    const { node, detector, nodes, membership, clusterClock, processGuard } = this.options
     const sender = view[0]
+    processGuard.observe(view, clusterId === membership.clusterId)
     if (sender === undefined || clusterId === '' || clusterId !== membership.clusterId) return
     if (wallMs > 0 && detector.view.member(sender.nodeId)?.storeId === sender.storeId)
       clusterClock.receive(sender.nodeId, wallMs, clusterMs)
@@ -156,6 +162,15 @@ export class Heartbeats {
     const { register } = controller
     const leader = host.group(metaGroup)?.leaderNode ?? null
     return register === null || leader === null || !register.nodes.some(node => node.nodeId === leader)
+  }
+
+  private accidents(): Pick<MemberDetails, 'duplicateAddress' | 'divergedReplicas'> {
+    const { node, host, processGuard } = this.options
+    const unsaved = [...host.all()].filter(replica => replica.isDiverged).length
+    return {
+      duplicateAddress: processGuard.duplicateAddress ?? '',
+      divergedReplicas: unsaved + node.quarantine.count(),
+    }
   }
 
   private leads(): Leadership[] {

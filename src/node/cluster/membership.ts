@@ -26,6 +26,8 @@ export interface MembershipOptions {
   readonly host: Host
   readonly controller: Controller
   readonly isStopping: () => boolean
+  /** False while another process may be running with a copy of this data directory. */
+  readonly mayAnnounce: () => boolean
   /** Of nodes that this one has heard of. */
   readonly addresses: () => readonly string[]
   /** Who the members are and where: until the register is here, these are the ways to the others. */
@@ -323,7 +325,7 @@ export class Membership {
     }
     const own = this.controller.register?.nodes.find(node => node.nodeId === this.options.nodeId)
     const request = this.joinRequest()
-    if (own === undefined || this.isAnnouncing) return
+    if (own === undefined || this.isAnnouncing || !this.parent.mayAnnounce()) return
     const isSame =
       own.peerAddress === request.peerAddress &&
       own.clientAddress === request.clientAddress &&

@@ -204,6 +204,8 @@ export class ClusterView {
         isUnreachable: state !== 'joining' && this.isUnreachable(nodeId),
         clockAheadMs: this.clusterClock.offMs(nodeId),
         ...(member?.certificateExpiresMs ? { certificateExpiresMs: member.certificateExpiresMs } : {}),
+        ...(member?.duplicateAddress ? { duplicateAddress: member.duplicateAddress } : {}),
+        ...(member?.divergedReplicas ? { divergedReplicas: member.divergedReplicas } : {}),
         ...((member?.releaseLevel ?? 0) > levelOfNode(node) ? { releaseLevel: member!.releaseLevel! } : {}),
       }
     })

@@ -37,6 +37,16 @@ describe('the verdict', () => {
     assert.equal(verdict().summary, '3 of 3 nodes up, 2 of 2 shards available, 3 voters per shard')
   })
 
+  it('reports lost entries and a rejected duplicate', () => {
+    const { state, findings } = verdict([{ duplicateAddress: 'b:1' }, { divergedReplicas: 2 }])
+    assert.deepEqual(
+      [state, ...findings.map(({ code }) => code)],
+      ['degraded', 'committed_entries_lost', 'duplicate_node'],
+    )
+    assert.match(findings[0]!.message, /2 replicas on n2/)
+    assert.match(findings[1]!.message, /n1 .* b:1/)
+  })
+
   it('warns of a zone that holds a majority of the voters', () => {
     const inZones = (...zones: string[]) => verdict(zones.map(zone => ({ zone }))).brief
     assert.deepEqual(inZones('a', 'b', 'c'), ['healthy'])

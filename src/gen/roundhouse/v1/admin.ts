@@ -70,7 +70,18 @@ export interface NodeStatus {
     | number
     | undefined;
   /** When the first of the node's TLS certificates or their issuers expires, in ms since 1970. Absent without TLS. */
-  certificateExpiresMs?: bigint | undefined;
+  certificateExpiresMs?:
+    | bigint
+    | undefined;
+  /** Where a second process with a copy of the node's data directory was rejected within the last ten minutes. */
+  duplicateAddress?:
+    | string
+    | undefined;
+  /**
+   * The number of the node's replicas that held committed entries which the cluster has lost. Each counts until its
+   * file is removed from the node's quarantine directory.
+   */
+  divergedReplicas?: number | undefined;
 }
 
 export interface ShardStatus {
@@ -524,6 +535,8 @@ function createBaseNodeStatus(): NodeStatus {
     unreachable: undefined,
     clockOffsetS: undefined,
     certificateExpiresMs: undefined,
+    duplicateAddress: undefined,
+    divergedReplicas: undefined,
   };
 }
 
@@ -573,6 +586,12 @@ export const NodeStatus: MessageFns<NodeStatus> = {
         throw new globalThis.Error("value provided for field message.certificateExpiresMs of type uint64 too large");
       }
       writer.uint32(176).uint64(message.certificateExpiresMs);
+    }
+    if (message.duplicateAddress !== undefined) {
+      writer.uint32(322).string(message.duplicateAddress);
+    }
+    if (message.divergedReplicas !== undefined) {
+      writer.uint32(328).uint32(message.divergedReplicas);
     }
     return writer;
   },
@@ -702,6 +721,22 @@ export const NodeStatus: MessageFns<NodeStatus> = {
             message.certificateExpiresMs = reader.uint64() as bigint;
             continue;
           }
+          case 40: {
+            if (tag !== 322) {
+              break;
+            }
+
+            message.duplicateAddress = reader.string();
+            continue;
+          }
+          case 41: {
+            if (tag !== 328) {
+              break;
+            }
+
+            message.divergedReplicas = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -735,6 +770,8 @@ export const NodeStatus: MessageFns<NodeStatus> = {
     message.certificateExpiresMs = (object.certificateExpiresMs !== undefined && object.certificateExpiresMs !== null)
       ? BigInt(object.certificateExpiresMs)
       : undefined;
+    message.duplicateAddress = object.duplicateAddress ?? undefined;
+    message.divergedReplicas = object.divergedReplicas ?? undefined;
     return message;
   },
 };

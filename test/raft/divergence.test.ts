@@ -1,0 +1,108 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { emptyBytes, fromUtf8 } from '../../src/lib/bytes.ts'
+import { fingerprintOf } from '../../src/raft/fingerprint.ts'
+import { draft, type Entry, emptyConfState, type Message } from '../../src/raft/types.ts'
+import { settle, type TestNode, testNode, voteFor } from './test-node.ts'
+
+const entry = (index: number, term: number, text = `${term}/${index}`): Entry => ({
+  index,
+  term,
+  kind: 'normal',
+  data: fromUtf8(text),
+})
+const append = (term: number, fields: Partial<Message>): Message => ({
+  ...draft('MsgApp', 1, 2, term),
+  ...fields,
+})
+const fingerprint = (text: string) => fingerprintOf(fromUtf8(text))
+
+/** A follower with entries of terms 1, 2, 2, 2. The first three are committed. */
+function follower(): TestNode {
+  const node = testNode({ voters: [1, 2, 3] }, { comparesHistory: true })
+  node.raft.step(append(2, { entries: [entry(1, 1), entry(2, 2), entry(3, 2), entry(4, 2)], commit: 3 }))
+  settle(node)
+  return node
+}
+
+describe('a follower whose log the leader contradicts', () => {
+  const contradictions: Record<string, Partial<Message>> = {
+    'another term in a committed entry': { index: 1, logTerm: 1, entries: [entry(2, 3)] },
+    'another term in the previous entry': { index: 3, logTerm: 3 },
+    'an earlier term after the commit index': { index: 4, logTerm: 1 },
+    'other data in the same term': { index: 1, logTerm: 1, entries: [entry(2, 2), entry(3, 2, 'other')] },
+    'another fingerprint of the previous entry': { index: 4, logTerm: 2, rejectHint: fingerprint('other') },
+  }
+  for (const [what, fields] of Object.entries(contradictions)) {
+    it(`reports ${what}`, () => {
+      const node = follower()
+      assert.equal(node.raft.step(append(3, { ...fields, commit: 4 })), 'diverged')
+      assert.deepEqual(settle(node), [])
+      assert.deepEqual([node.raft.lastIndex, node.storage.term(2)], [4, 2])
+    })
+
+    it(`neither reports nor acknowledges ${what} before the leader has committed it`, () => {
+      const node = follower()
+      assert.equal(node.raft.step(append(3, { ...fields, commit: 1 })), 'ok')
+      assert.ok(settle(node).every(({ reject }) => reject))
+    })
+  }
+
+  it('reports a later term in the compacted part, and accepts an earlier one', () => {
+    const node = follower()
+    node.storage.compact(3)
+    assert.equal(node.raft.step(append(3, { index: 1, logTerm: 1, entries: [entry(2, 2)], commit: 3 })), 'ok')
+    assert.equal(
+      node.raft.step(append(3, { index: 1, logTerm: 1, entries: [entry(2, 3)], commit: 3 })),
+      'diverged',
+    )
+  })
+
+  it('reports a snapshot that ends in another committed entry', () => {
+    const confState = { ...emptyConfState, voters: [1, 2, 3] }
+    const snapshot = (term: number) => ({ meta: { index: 2, term, confState }, data: emptyBytes })
+    assert.equal(follower().raft.step({ ...draft('MsgSnap', 1, 2, 3), snapshot: snapshot(2) }), 'ok')
+    assert.equal(follower().raft.step({ ...draft('MsgSnap', 1, 2, 3), snapshot: snapshot(3) }), 'diverged')
+  })
+})
+
+describe('a follower whose log agrees', () => {
+  it('acknowledges a repeated append, with or without a fingerprint', () => {
+    for (const rejectHint of [0, fingerprint('1/1')]) {
+      const node = follower()
+      node.raft.step(append(2, { index: 1, logTerm: 1, rejectHint, entries: [entry(2, 2)], commit: 3 }))
+      assert.deepEqual(
+        settle(node).map(({ index, reject }) => [index, reject]),
+        [[3, false]],
+      )
+    }
+  })
+
+  it('replaces an uncommitted entry', () => {
+    const node = follower()
+    assert.equal(node.raft.step(append(3, { index: 3, logTerm: 2, entries: [entry(4, 3)], commit: 4 })), 'ok')
+    settle(node)
+    assert.equal(node.storage.term(4), 3)
+  })
+})
+
+describe('a candidate', () => {
+  function wins(fields: Partial<Message>): boolean {
+    const node = follower()
+    node.raft.campaign()
+    settle(node)
+    node.raft.step({ ...draft('MsgVoteResp', 1, 2, 3), ...voteFor(node), ...fields })
+    return node.raft.isLeader
+  }
+
+  it('counts a vote only if it has the entry that the voter has committed', () => {
+    assert.ok(wins({ commit: 3, logTerm: 2, rejectHint: fingerprint('2/3') }))
+    assert.ok(!wins({ commit: 3, logTerm: 1 }))
+    assert.ok(!wins({ commit: 3, logTerm: 2, rejectHint: fingerprint('other') }))
+    assert.ok(!wins({ commit: 5, logTerm: 1 }))
+  })
+
+  it('counts the vote of an earlier release, which names no entry', () => assert.ok(wins({})))
+})
+
+it('fingerprints are the same in every release', () => assert.equal(fingerprint('roundhouse'), 520932752))

@@ -1,0 +1,7 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { accidents } from './accidents.ts'
+
+describe('the cluster detects and reports it when', () => {
+  for (const [name, run] of Object.entries(accidents)) it(name, async () => assert.equal(await run(1), null))
+})
