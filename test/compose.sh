@@ -275,9 +275,9 @@ say 'node1, which founded the cluster, loses its volume while all are down'
 quiet compose down
 quiet docker volume rm "${COMPOSE_PROJECT_NAME}_node1"
 quiet compose up -d --no-build node1
-within 60 'node1 waits for its seeds' logged node1 'waiting for a seed before founding a cluster'
+within 60 'node1 waits for its seeds' logged node1 'waiting for a seed before bootstrapping a cluster'
 sleep 5
-so 'and founds nothing while they are silent' not logged node1 'founded a cluster'
+so 'and founds nothing while they are silent' not logged node1 'bootstrapped a cluster'
 so 'nor says that it serves' not roundhouse health --node "127.0.0.1:$p1" --timeout 2s
 quiet compose up -d --no-build
 within 60 'node1 is refused when they answer' logged node1 'its volume was lost or swapped'
@@ -293,7 +293,7 @@ quiet docker volume rm "${COMPOSE_PROJECT_NAME}_node1"
 quiet compose up -d --no-build node1
 within 60 'node1 is refused' logged node1 'its volume was lost or swapped'
 within 60 'is tried again' restarts node1 2
-so 'and has founded nothing' not logged node1 'founded a cluster'
+so 'and has founded nothing' not logged node1 'bootstrapped a cluster'
 load 4 "127.0.0.1:$p2,127.0.0.1:$p3"
 is 'the same cluster' "$cluster" "$(look "$p3" s.cluster_id)"
 for port in "$p2" "$p3"; do so "the 500 keys through $port" holds "$port"; done

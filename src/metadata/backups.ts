@@ -18,27 +18,27 @@ import {
 } from './rows.ts'
 
 /**
- * What the cluster knows of its backups: how far a restore is, which another machine may go on with, and which backups its
- * nodes made by themselves. Since feature level 3.
+ * The progress of a restore, stored so that another machine can resume it. This file also records the backups that
+ * nodes make on a schedule. Both need feature level 3.
  */
 export interface RestoreRecord {
-  /** What the client that restores has done already. */
+  /** The restoring client's own record of its progress. */
   readonly note: string
-  /** Until the restore is over clients are refused: they would take half of the data for all of it. */
+  /** Whether client requests are rejected until the restore ends, so that clients never see partial data. */
   readonly holdsClients: boolean
 }
 
 const limits = {
   noteMax: 16 * 1024,
-  /** Later ones take the place of the oldest; the last complete one stays. */
+  /** The number of backups to record. The oldest are dropped first, but the latest successful one is always kept. */
   backupsMax: 10,
 } as const
 
 export interface RestoreRequest {
-  /** null: it is over. */
+  /** Null ends the restore. */
   readonly note: string | null
   readonly holdsClients: boolean
-  /** Names of streams that are to be replaced: not where a fence writes to one of them. */
+  /** The names of the streams to replace. The request is rejected if a fence writes to one of them. */
   readonly replacedStreams: readonly string[]
 }
 
@@ -59,7 +59,7 @@ const restore = define<RestoreRequest>(
   },
 )
 
-/** Answers the restore that is under way, or null: copies of the register are not used for that, because they may be old. */
+/** Returns the restore in progress, or null. This is a linearizable read, because local metadata may be stale. */
 const findRestore = define<object>(
   'META.RESTORE.FIND',
   {},
@@ -67,8 +67,8 @@ const findRestore = define<object>(
   'read',
 )
 
-/** What writes a backup back, and what looks whether there is room for one. */
-const restoring: ReadonlySet<string> = new Set([
+/** The commands that a restore uses to check the cluster and to write the data. */
+const restoreCommands: ReadonlySet<string> = new Set([
   'KEY.LOAD',
   'KEY.RAISE',
   'GEO.SAVE',
@@ -81,7 +81,7 @@ const restoring: ReadonlySet<string> = new Set([
 
 /** Throws RESTORING. */
 export function refuseWhileRestoring(register: Pick<Register, 'restore'> | null, command: string): void {
-  if (register?.restore?.holdsClients === true && !restoring.has(command.toUpperCase()))
+  if (register?.restore?.holdsClients === true && !restoreCommands.has(command.toUpperCase()))
     throw new RoundhouseError('RESTORING', {})
 }
 
@@ -90,7 +90,7 @@ const shape: Shape<BackupRecord> = {
   directory: value => typeof value === 'string' && value.length <= 4_096,
 }
 
-const noteBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backup) => {
+const recordBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backup) => {
   const cluster: ClusterRow = loadCluster(keyspace)
   const backups = [backup, ...(cluster.backups ?? [])]
   const complete = backups.find(each => each.error === '')
@@ -100,4 +100,4 @@ const noteBackup = define<BackupRecord>('META.BACKUP', shape, (keyspace, backup)
   return json({})
 })
 
-export const backupCommands: readonly Command[] = [...[restore, noteBackup].map(ofLevel3), findRestore]
+export const backupCommands: readonly Command[] = [...[restore, recordBackup].map(ofLevel3), findRestore]

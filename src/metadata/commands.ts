@@ -44,16 +44,17 @@ import {
 import { nextStreamOf, streamCommands } from './streams.ts'
 
 /**
- * The commands of the meta shard: its state machine is the same as any shard's, with this table instead of the clients'.
- * Each takes one JSON argument and answers JSON. They are decided where they are applied, on every replica alike, so two
- * that were proposed at once can't both get the same replica id or both open an operation on one shard.
+ * The commands of the meta shard. It runs the same state machine as any shard, with this table instead of the client
+ * commands. Each command takes one JSON argument and returns JSON. Decisions are made when an entry is applied,
+ * identically on every replica, so concurrent proposals cannot get the same replica ID or both open an operation on one
+ * shard.
  */
 
 export interface FoundRequest {
   readonly clusterId: string
   readonly settings: ClusterSettings
   readonly node: Omit<RegisteredNode, 'state'>
-  /** First replicas: shard i is replica firstReplica + i. */
+  /** The first replica of shard i has the ID `firstReplica + i`. */
   readonly firstReplica: number
 }
 
@@ -63,17 +64,17 @@ export interface JoinRequest {
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
-  /** Feature level that its release supports; absent: 1. */
+  /** The feature level that the node supports. The default is 1. */
   readonly level?: number
-  /** Settings that the node was given by a person: they must be the cluster's. */
+  /** The settings that the operator gave the node explicitly. They must match the cluster's. */
   readonly expected?: Partial<ClusterSettings>
 }
 
 export interface OpenRequest {
   readonly group: number
-  /** The operation that this one replaces, 0 for none: another one meanwhile and nothing is opened. */
+  /** The operation that this one replaces, or 0 for none. Nothing is opened if a different one is open by then. */
   readonly replaces: number
-  /** A member without replica id gets a new one. */
+  /** A member without a replica ID is assigned a new one. */
   readonly voters: readonly { readonly node: string; readonly replica: number | null }[]
   readonly learners: readonly { readonly node: string; readonly replica: number | null }[]
 }
@@ -84,13 +85,13 @@ export interface UnfitRequest {
 }
 
 export interface UnfitAnswer {
-  /** The replica of the meta shard that the node has now; null when the group knows nothing of the unfit one. */
+  /** The node's current meta replica, or null if the group does not know the unfit replica. */
   readonly metaReplica: number | null
 }
 
 export interface ReplaceRequest {
   readonly nodeId: string
-  /** The store that is lost: a request that comes when the node has another one is late. Absent below feature level 3. */
+  /** The lost store. The request is ignored if the node already has another one. Absent below feature level 3. */
   readonly storeId?: string
 }
 
@@ -141,7 +142,7 @@ function loadShard(keyspace: Keyspace, group: number): ShardRecord | undefined {
   return load<ShardRecord>(keyspace, shardKey(group))
 }
 
-function foundedBy(birth: Member): ShardRecord {
+function initialRecord(birth: Member): ShardRecord {
   return { birth, voters: [birth], learners: [], index: 1, operation: null, former: [], unfit: [] }
 }
 
@@ -163,8 +164,8 @@ const found = define<FoundRequest>('META.FOUND', foundShape, (keyspace, request)
   const { clusterId, settings, node, firstReplica } = request
   const { shardCount } = settings
   for (let shard = 0; shard < shardCount; shard++)
-    storeShard(keyspace, shard, foundedBy({ replica: firstReplica + shard, node: node.nodeId }))
-  storeShard(keyspace, metaGroup, foundedBy({ replica: node.metaReplica, node: node.nodeId }))
+    storeShard(keyspace, shard, initialRecord({ replica: firstReplica + shard, node: node.nodeId }))
+  storeShard(keyspace, metaGroup, initialRecord({ replica: node.metaReplica, node: node.nodeId }))
   store(keyspace, nodesKey, [{ ...node, state: 'member' } satisfies RegisteredNode])
   const nextReplica = Math.max(node.metaReplica, firstReplica + shardCount - 1) + 1
   storeCluster(keyspace, {
@@ -180,14 +181,14 @@ const found = define<FoundRequest>('META.FOUND', foundShape, (keyspace, request)
   return json({})
 })
 
-/** Registers a node, or takes its new addresses. The same store may ask again and gets the same replica id. */
+/** Registers a node or updates its addresses. A repeated request from the same store gets the same replica ID. */
 const join = define<JoinRequest>('META.JOIN', joiner, (keyspace, { expected, ...request }) => {
   const cluster = loadCluster(keyspace)
   const differences = differencesOf(expected ?? {}, cluster.settings)
   if (differences !== null) throw new RoundhouseError('SETTINGS_DIFFER', { differences })
   const level = cluster.level ?? 1
   const supported = levelOfNode(request)
-  // It could not read what the others write.
+  // The node could not read the entries that the others write.
   if (supported < level)
     throw new RoundhouseError('RELEASE_TOO_OLD', { node: request.nodeId, supported, level })
   const nodes = loadNodes(keyspace)
@@ -221,7 +222,7 @@ const setState = define<{ nodeId: string; state: RegisteredState }>(
     const nodes = loadNodes(keyspace)
     const known = nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) throw unknownNode(nodeId, nodes)
-    // joining → member → leaving → left, never back: a command that comes late changes nothing.
+    // The state only moves forward (joining → member → leaving → left), so a late command changes nothing.
     const order = states
     if (order.indexOf(state) <= order.indexOf(known.state)) return json(known)
     storeNode(keyspace, { ...known, state })
@@ -243,7 +244,7 @@ const open = define<OpenRequest>(
         .filter(node => node.state !== 'left')
         .map(node => node.nodeId),
     )
-    // The plan of a meta leader that has been replaced may come late and name a node that was removed meanwhile.
+    // A late plan from a former meta leader may name a node that has since been removed.
     if (![...request.voters, ...request.learners].every(member => nodes.has(member.node)))
       return json({ operation: null })
     let { nextReplica } = cluster
@@ -263,7 +264,7 @@ const open = define<OpenRequest>(
   },
 )
 
-/** A group's configuration, as its leader has it. */
+/** A group's configuration, as reported by its leader. */
 type Configuration = Pick<ShardRecord, 'voters' | 'learners' | 'index'>
 const configuration = { group: id, voters: members, learners: members, index: id }
 
@@ -271,7 +272,7 @@ function replicasOf({ voters, learners }: Pick<Configuration, 'voters' | 'learne
   return new Set([...voters, ...learners].map(member => member.replica))
 }
 
-/** What is known of a group once no operation is open on it. */
+/** The record of a group after its operation has closed. */
 function settled({ birth, unfit }: ShardRecord, { voters, learners, index }: Configuration): ShardRecord {
   const now = replicasOf({ voters, learners })
   const stillUnfit = unfit.filter(replica => now.has(replica))
@@ -294,15 +295,15 @@ const close = define<CloseRequest>('META.CLOSE', { operation: id, ...configurati
   return json({})
 })
 
-/** Members of a group that a record, its operation and former ones name. */
+/** All members that the record names, including those of its open and replaced operations. */
 function named(record: ShardRecord): Member[] {
   const { voters, learners, former, operation } = record
   return [...voters, ...learners, ...former, ...(operation?.voters ?? []), ...(operation?.learners ?? [])]
 }
 
 /**
- * The configuration of a group as its leader has it, where no operation explains the difference: an operator forced it. Only
- * the group itself decides who votes.
+ * Records a configuration that an operator forced and that no operation explains. The group itself is the authority on
+ * who votes.
  */
 const report = define<ReportRequest>(
   'META.REPORT',
@@ -320,8 +321,9 @@ const report = define<ReportRequest>(
 )
 
 /**
- * Marks a replica as unfit. Its own node reports it and has quarantined it for good: the mark only makes the plan give that
- * node another one. Of the meta shard the new one's id is given at once and answered: the node has no register to find it in.
+ * Marks a replica as unfit. Its node has already quarantined it permanently, and the mark makes the rebalancer assign a
+ * replacement. For the meta shard, the response carries the new ID, because the node can no longer read it from the
+ * metadata.
  */
 const unfit = define<UnfitRequest>(
   'META.UNFIT',
@@ -345,7 +347,10 @@ const unfit = define<UnfitRequest>(
   },
 )
 
-/** A node whose directory is lost comes back with an empty one: none of its replicas counts any more, its name does. */
+/**
+ * Lets a node that lost its directory return with an empty one. The node keeps its ID, and all its replicas become
+ * unfit.
+ */
 const replaceShape: Shape<ReplaceRequest> = { nodeId: text, storeId: optional(text) }
 const replace = define<ReplaceRequest>('META.REPLACE', replaceShape, (keyspace, { nodeId, storeId }) => {
   const cluster = loadCluster(keyspace)
@@ -379,8 +384,8 @@ const pause = define<{ isPaused: boolean }>('META.PAUSE', { isPaused: flag }, (k
 })
 
 /**
- * Raises the level of the cluster to what all members support, as the register says where this is applied: a node that
- * registers itself with an older release at the same moment is refused, or this changes nothing.
+ * Raises the cluster's feature level to the highest that all members support when the entry is applied. If a node
+ * registers an older release concurrently, either that node is rejected or this command changes nothing.
  */
 const raiseLevel = define<object>('META.LEVEL', {}, keyspace => {
   const cluster = loadCluster(keyspace)
@@ -389,10 +394,10 @@ const raiseLevel = define<object>('META.LEVEL', {}, keyspace => {
   return json({})
 })
 
-/** Answers the whole register; what each node's copy of it is made from. */
+/** Returns one metadata row. Each node builds its local copy of the metadata from these rows. */
 const read: Command = {
   name: 'META.READ',
-  summary: 'Of the meta shard',
+  summary: 'An internal command of the meta shard',
   usage: 'row',
   arity: { min: 1, max: 1 },
   keys: 'none',
@@ -411,7 +416,7 @@ export const metaCommands: CommandTable = new Map(
   ].map(command => [command.name, command]),
 )
 
-/** Reads the register through `get`, which answers the bytes of a row. What stands in the same bytes as before keeps its object. */
+/** Reads the metadata through `get`, which returns the bytes of a row. An unchanged row keeps its parsed object. */
 export class RegisterReader {
   private readonly seen = new Map<string, { readonly bytes: Bytes; readonly value: unknown }>()
   private readonly noStreams: Register['streams'] = new Map()
@@ -440,7 +445,7 @@ export class RegisterReader {
     return this.last
   }
 
-  /** `make` runs where the bytes are others than last time. */
+  /** Parses a row and calls `make` only if the bytes have changed since the last read. */
   private cached<Row, Value = Row>(name: string, bytes: Bytes, make?: (row: Row) => Value): Value {
     const seen = this.seen.get(name)
     let value = seen?.value as Value

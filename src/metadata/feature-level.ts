@@ -5,21 +5,21 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { Register, RegisteredNode } from './metadata.ts'
 
 /**
- * The level of the cluster: what every member understands, so what may be written to a log (commands/release.ts). A node
- * looks it up in its own copy of the register. A copy that is behind says less, never more: the level only rises, and
- * only when the members' own registrations say that they support it.
+ * The cluster's feature level defines what every member understands, and therefore what may be written to a log
+ * (commands/machine/release.ts). A node reads it from its local metadata. A stale copy can only understate it, because
+ * the level never falls and rises only when every member has registered support for it.
  */
 
-/** Of a node that was registered before there were levels. */
+/** A node that registered before feature levels existed has level 1. */
 export const levelOfNode = ({ level }: Pick<RegisteredNode, 'level'>) => level ?? 1
 
-/** What all of them support; those that left decide nothing. */
+/** The highest level that all nodes support, ignoring those that have left. */
 export function commonLevel(nodes: readonly Pick<RegisteredNode, 'level' | 'state'>[]): number {
   const levels = nodes.filter(({ state }) => state !== 'left').map(levelOfNode)
   return levels.length === 0 ? 1 : Math.min(...levels)
 }
 
-/** Throws LEVEL_TOO_LOW where an entry of these operations is not for this cluster yet. */
+/** Throws LEVEL_TOO_LOW if these operations need a higher feature level than the cluster has. */
 export function refuseAbove(
   register: Pick<Register, 'level' | 'nodes'> | null,
   operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],

@@ -22,14 +22,15 @@ import {
 } from './rows.ts'
 
 /**
- * The catalogue of fences, a row of the meta shard. Its version rises with every change: shards are given all fences of a
- * version at once (keyspace/fences.ts), and hear of a change when they are asked to or by their leader's look at the register.
+ * An entry in the fence catalog, which is one row of the meta shard. The catalog's version rises with every change. A
+ * shard receives all fences of a version at once (keyspace/geo/fences.ts), either on request or when its leader notices
+ * the change in the metadata.
  */
 export interface FenceRecord extends FenceRequest {
-  /** Never used again, also when the name is. */
+  /** Never reused, even if the name is. */
   readonly id: number
   readonly streamId: number
-  /** By the log clock of the meta shard, ms since 1970. */
+  /** In ms since 1970, by the log clock of the meta shard. */
   readonly createdMs: number
 }
 
@@ -40,9 +41,9 @@ export interface FenceCatalogue {
 }
 
 export const fenceCatalogueLimits = {
-  /** Of one namespace: each write to one of its things looks at all of them. */
+  /** The limit per namespace. Every write to a geo object checks all fences of its namespace. */
   fencesMax: 1_000,
-  /** Of all fences: each shard is given them with every change. */
+  /** The limit on the size of all fences, which every shard receives with every change. */
   bytesMax: 1024 * 1024,
 } as const
 
@@ -68,7 +69,7 @@ const createShape: Shape<CreateFenceRequest> = {
   isInitial: flag,
 }
 
-/** Answers the fence; one that is there and the same is as good as a new one. */
+/** Returns the fence. Creating an identical fence again succeeds. */
 const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (keyspace, request) => {
   const cluster = loadCluster(keyspace)
   const { namespace, name, stream, streamId } = request
@@ -99,7 +100,7 @@ function sameFence(a: CreateFenceRequest, b: CreateFenceRequest): boolean {
   return parts(a) === parts(b)
 }
 
-/** Answers whether there was one. */
+/** Returns whether the fence existed. */
 const remove = define<DeleteFenceRequest>(
   'META.FENCE.DELETE',
   { namespace, name: text },
@@ -114,20 +115,20 @@ const remove = define<DeleteFenceRequest>(
   },
 )
 
-/** What shards are given, with the streams that it is about: both of one moment, for a version is the same everywhere. */
+/** The fences and their streams, read together so that a version means the same on every shard. */
 export interface KnownFences extends FenceCatalogue {
   readonly streams: readonly StreamRecord[]
 }
 
-/** As it is now: a node's copy of the register may be older. */
+/** Reads the catalog linearizably, because local metadata may be stale. */
 const read = define<object>(
   'META.FENCE.LIST',
   {},
   keyspace => {
-    const catalogue = loadFences(keyspace)
-    const used = new Set(catalogue.fences.map(({ streamId }) => streamId))
+    const catalog = loadFences(keyspace)
+    const used = new Set(catalog.fences.map(({ streamId }) => streamId))
     const streams = (load<StreamRecord[]>(keyspace, streamsKey) ?? []).filter(each => used.has(each.id))
-    return json({ ...catalogue, streams } satisfies KnownFences)
+    return json({ ...catalog, streams } satisfies KnownFences)
   },
   'read',
 )

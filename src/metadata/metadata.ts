@@ -4,9 +4,9 @@ import type { RestoreRecord } from './backups.ts'
 import type { FenceCatalogue } from './fences.ts'
 
 /**
- * What the meta shard holds: who the members are, the settings of the cluster, what each shard's replicas were when its
- * last operation closed, and the operations under way. It is replicated like any shard, as rows of its keyspace; every
- * node follows it as a learner, so each has the register at hand and needs no protocol of its own to read it.
+ * The group ID of the meta shard, which holds the cluster metadata: the members, the cluster's settings, each shard's
+ * replicas as of its last operation, and the open operations. The metadata is stored as rows and replicated like any
+ * shard. Every node has a replica, so it can read the metadata locally without a separate protocol.
  */
 export const metaGroup = 4096
 
@@ -22,7 +22,7 @@ const settingNames: Readonly<Record<keyof ClusterSettings, string>> = {
   vNodeCount: 'v_node_count',
 }
 
-/** Names every setting that a person gave a node and that its cluster does not have; null when there is none. */
+/** Describes every explicit setting of a node that differs from the cluster's. Returns null if there is none. */
 export function differencesOf(expected: Partial<ClusterSettings>, actual: ClusterSettings): string | null {
   const found: string[] = []
   for (const [name, text] of Object.entries(settingNames) as [keyof ClusterSettings, string][]) {
@@ -33,7 +33,7 @@ export function differencesOf(expected: Partial<ClusterSettings>, actual: Cluste
   return found.length === 0 ? null : found.join('; ')
 }
 
-/** What another node says that it was given: numbers under known names, whatever else there is. */
+/** Extracts the known numeric settings from a peer's request and ignores everything else. */
 export function expectedOf(value: unknown): Partial<ClusterSettings> {
   if (typeof value !== 'object' || value === null) return {}
   const numbers = Object.entries(value).filter(
@@ -42,34 +42,34 @@ export function expectedOf(value: unknown): Partial<ClusterSettings> {
   return Object.fromEntries(numbers)
 }
 
-/** joining: registered, its meta replica is on its way · member · leaving: being drained · left: gone for good. */
+/** A node is `joining` until its meta replica has caught up, `leaving` while it is drained, and `left` permanently. */
 export type RegisteredState = 'joining' | 'member' | 'leaving' | 'left'
 
-/** Stands for the store of a node whose directory is lost (`replace`). No store is named so: theirs are random. */
+/** The placeholder store ID of a node whose directory is lost (`replace`). Real store IDs are random. */
 export const storeExpected = 'expected'
 
 export interface RegisteredNode {
   readonly nodeId: string
-  /** The data directory that the node was registered with; `storeExpected`: the next one that comes is taken. */
+  /** The ID of the node's data directory. With `storeExpected`, the next directory that joins is accepted. */
   readonly storeId: string
-  /** The directory that was given up for lost, if one was: it is refused should it turn up after all. */
+  /** The directory that was declared lost, if any. It is rejected if it reappears. */
   readonly lostStoreId?: string
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
   readonly state: RegisteredState
-  /** Its replica of the meta shard. */
+  /** The ID of the node's meta replica. */
   readonly metaReplica: number
-  /** Feature level that its release supports; absent: 1. */
+  /** The feature level that the node supports. The default is 1. */
   readonly level?: number
 }
 
 /**
- * A target for one group: whatever its configuration is now, these are to be its voters and learners. The group's leader
- * works towards it step by step; a new leader goes on from the configuration it finds.
+ * The target voters and learners of one group. The group's leader moves toward the target step by step, and a new
+ * leader continues from the configuration that it finds.
  */
 export interface Operation {
-  /** Rises over all groups: a configuration never takes a step of an older operation than its last. */
+  /** Increases across all groups. A group never takes a step of an operation older than its latest one. */
   readonly id: number
   readonly voters: readonly Member[]
   readonly learners: readonly Member[]
@@ -78,70 +78,73 @@ export interface Operation {
 export interface ShardRecord {
   /** The group's first voter. */
   readonly birth: Member
-  /** As reported when the last operation closed; the group itself knows better. */
+  /** The voters when the last operation closed. The group's own configuration may be newer. */
   readonly voters: readonly Member[]
   readonly learners: readonly Member[]
-  /** Index of that configuration. */
+  /** The log index of that configuration. */
   readonly index: number
   readonly operation: Operation | null
-  /** Whom operations that were replaced meant to bring in: they may have a part in the configuration until the next close. */
+  /** The members of replaced operations. They may be part of the configuration until the next operation closes. */
   readonly former: readonly Member[]
-  /** Members that can't go on (damaged, or their node's disk is lost): each is replaced under a new id, and its id never counts again. */
+  /**
+   * Replicas that are corrupt or whose disk is lost. Each is replaced under a new ID, and the old ID never counts
+   * again.
+   */
   readonly unfit: readonly number[]
-  /** When an operator last forced its configuration, if ever (shard/forced.ts). */
+  /** When an operator last forced the configuration, if ever (shard/forced.ts). */
   readonly forcedAt?: number
 }
 
 export interface Register {
   readonly clusterId: string
   readonly settings: ClusterSettings
-  /** Rises with every change. */
+  /** Increases with every change. */
   readonly epoch: number
   readonly isPaused: boolean
-  /** Feature level of the cluster (feature-level.ts): never falls. */
+  /** The cluster's feature level (feature-level.ts). It never falls. */
   readonly level: number
   readonly nextReplica: number
   readonly nextOperation: number
   readonly nodes: readonly RegisteredNode[]
-  /** By group: the shards, and metaGroup. */
+  /** The record of each group, including the meta shard. */
   readonly shards: ReadonlyMap<number, ShardRecord>
-  /** Operations that brought a replica in, closed since the cluster was made. */
+  /** The number of shard replicas that operations have added since the cluster was created. */
   readonly movesDone: number
-  /** By name. */
+  /** The streams by name. */
   readonly streams: ReadonlyMap<string, StreamRecord>
-  /** Ids from here on were never given out: what this register says of them is nothing. */
+  /** The next stream ID. This copy of the metadata knows nothing about this ID or higher ones. */
   readonly nextStream: number
-  /** Absent: there never was one. */
+  /** Absent if no fence was ever created. */
   readonly fences?: FenceCatalogue
-  /** Absent: none is under way. */
+  /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
-  /** Made by nodes, the latest first. */
+  /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
 }
 
-/** A stream of the catalogue (meta-streams.ts). */
+/** An entry in the stream catalog (streams.ts). */
 export interface StreamRecord {
   readonly name: string
-  /** Never used again, also when the name is. */
+  /** Never reused, even if the name is. */
   readonly id: number
   readonly partitions: number
-  /** Of each partition (stream-places.ts); absent: that of its name. */
+  /** The slot of each partition (partition-slots.ts). If absent, the slots follow from the name. */
   readonly slots?: readonly number[]
-  /** null: by age nothing goes. */
+  /** Null disables retention by age. */
   readonly retentionMs: number | null
-  /** Of one partition; null: by size nothing goes. */
+  /** The size limit per partition. Null disables retention by size. */
   readonly retentionBytes: number | null
-  /** Of the records of a key the last stays, and others go when they are so old; absent: all stay. */
+  /** The age at which a record is removed if a later one has the same key. Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
-  /** By the log clock of the meta shard. */
+  /** The creation time by the log clock of the meta shard. */
   readonly createdMs: number
-  /** Of the request that made it. */
+  /** The nonce of the request that created the stream. */
   readonly nonce: number
 }
 
-/** Whether the replica is out of its group for good, so that its data may go. */
+/** Whether the replica has left its group permanently, so that its data may be deleted. */
 export function isOut(register: Register, group: number, replica: number): boolean {
-  // An id that this register has not given out yet belongs to an operation that it has not heard of: it says nothing.
+  // An ID that this copy has not assigned yet belongs to a later operation, so nothing is known about it.
   if (replica >= register.nextReplica) return false
   const record = register.shards.get(group)
   if (record === undefined) return false
@@ -150,7 +153,7 @@ export function isOut(register: Register, group: number, replica: number): boole
   return !named.some(member => member.replica === replica)
 }
 
-/** The group whose record names a replica, for one that has lost its own record of that; null: none that is known. */
+/** Finds the group of a replica that has lost its configuration. Returns null if no group names it. */
 export function groupNaming(register: Register, replica: number): number | null {
   if (replica >= register.nextReplica) return null
   for (const group of register.shards.keys()) if (!isOut(register, group, replica)) return group

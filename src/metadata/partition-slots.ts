@@ -5,13 +5,13 @@ import type { PartitionPlace } from '../node/ports.ts'
 import type { StreamRecord } from './metadata.ts'
 
 /**
- * Where the partitions of streams lie. The catalogue names the slot of each, for ever; streams that were made before it did
- * have none there, and then partition 3 of `orders` lies where the key `orders/3` does. So does every partition of a stream
- * whose name has a hash tag: it is there to be with the tag's keys.
+ * The fields that locate a stream's partitions. The catalog permanently records the slot of each partition. Streams
+ * created below feature level 3 have no recorded slots, so partition 3 of `orders` is in the slot of the key
+ * `orders/3`. The same holds for a stream whose name has a hash tag, which keeps it with the keys of that tag.
  */
 export type Placed = Pick<StreamRecord, 'name' | 'slots'>
 
-/** The key by which commands find a partition: its slot is the partition's. */
+/** The routing key of a partition. It hashes to the partition's slot. */
 export function partitionKey({ name, slots }: Placed, partition: number): Uint8Array {
   const key = fromUtf8(`${name}/${partition}`)
   const slot = slots?.[partition]
@@ -20,14 +20,14 @@ export function partitionKey({ name, slots }: Placed, partition: number): Uint8A
     : fromUtf8(`{${tagOfSlot(slot)}}${name}/${partition}`)
 }
 
-/** Where a shard's own records of a stream go, one that lies in all shards: to the first of its partitions there; null: none is. */
+/** The stream's first partition in the shard, to which the shard writes its own records. Null if there is none. */
 export function partitionIn(stream: StreamRecord, shard: number, shardCount: number): number | null {
   for (let partition = 0; partition < stream.partitions; partition++)
     if (shardOfSlot(slotOf(partitionKey(stream, partition)), shardCount) === shard) return partition
   return null
 }
 
-/** One in each shard. */
+/** Chooses one slot in each shard. */
 export function slotsInAllShards(shardCount: number, random: Random): number[] {
   return Array.from({ length: shardCount }, (_, shard) => {
     const { from, to } = slotsOfShard(shard, shardCount)
@@ -43,12 +43,12 @@ export interface SlotChoiceInput {
 }
 
 /**
- * Slots for a new stream: over as many shards, and over as many leaders, as there are; where there is a choice, where
- * clients that know only the names look (elsewhere their calls take one hop more), then where the fewest partitions are. null:
- * a hash tag decides.
+ * Chooses the slots of a new stream, spread over as many shards and leaders as possible. Ties go first to the slot that
+ * follows from the name, which saves a hop for clients that know only names, and then to the shard with the fewest
+ * partitions. Returns null if the name has a hash tag.
  */
-export function chooseSlots(name: string, partitions: number, around: SlotChoiceInput): number[] | null {
-  const { shardCount, streams, leaderOf, random } = around
+export function chooseSlots(name: string, partitions: number, input: SlotChoiceInput): number[] | null {
+  const { shardCount, streams, leaderOf, random } = input
   const named = Array.from({ length: partitions }, (_, partition) => fromUtf8(`${name}/${partition}`))
   if (hashTag(named[0]!).length < named[0]!.length) return null
   const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard) ?? '')
@@ -73,12 +73,12 @@ export function chooseSlots(name: string, partitions: number, around: SlotChoice
     ownOfLeader.set(leaders[best]!, ownOfLeader.get(leaders[best]!)! + 1)
     if (best === natural) return slot
     const { from, to } = slotsOfShard(best, shardCount)
-    // Any of the shard's would do; restored into a cluster of more shards they part.
+    // A random slot lets partitions separate when they are restored into a cluster with more shards.
     return from + random.below(to - from)
   })
 }
 
-/** Where the partitions of a stream lie whose catalogue entry does not say it. */
+/** The slots of a stream whose catalog entry does not record them. */
 export function slotsByName(name: string, partitions: number): number[] {
   return Array.from({ length: partitions }, (_, partition) => slotOf(fromUtf8(`${name}/${partition}`)))
 }
@@ -88,7 +88,7 @@ function isLess(one: readonly number[], other: readonly number[]): boolean {
   return at !== -1 && one[at]! < other[at]!
 }
 
-/** The arguments with which every command on a partition begins. */
+/** The leading arguments of every command on a partition. */
 export function argsOf({ key, id, partition }: PartitionPlace): Bytes[] {
   return [key, fromUtf8(String(id)), fromUtf8(String(partition))]
 }

@@ -7,9 +7,9 @@ import type { RestoreRecord } from './backups.ts'
 import type { ClusterSettings, RegisteredNode } from './metadata.ts'
 
 /**
- * What the meta shard's commands are made of: rows of JSON, validated requests, answers.
+ * Building blocks of the metadata commands: JSON rows, request validation and responses.
  *
- * Rows: `cluster` (id, settings, counters), `nodes`, `streams`, `fences`, and `shard:<group>`.
+ * The rows are `cluster` (ID, settings and counters), `nodes`, `streams`, `fences` and `shard:<group>`.
  */
 
 export interface ClusterRow {
@@ -17,16 +17,16 @@ export interface ClusterRow {
   readonly settings: ClusterSettings
   readonly epoch: number
   readonly isPaused: boolean
-  /** Feature level of the cluster; absent: 1. */
+  /** The cluster's feature level. The default is 1. */
   readonly level?: number
   readonly nextReplica: number
   readonly nextOperation: number
   readonly movesDone: number
-  /** Id of the next stream; absent: none was made yet. */
+  /** The ID of the next stream. Absent until the first stream is created. */
   readonly nextStream?: number
-  /** Absent: none is under way. */
+  /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
-  /** Made by nodes, the latest first. */
+  /** The scheduled backups, newest first. */
   readonly backups?: readonly BackupRecord[]
 }
 
@@ -47,7 +47,7 @@ export function store(keyspace: Keyspace, key: Bytes, row: unknown): void {
 
 export function loadCluster(keyspace: Keyspace): ClusterRow {
   const row = load<ClusterRow>(keyspace, clusterKey)
-  if (row === undefined) throw new RoundhouseError('NOT_READY', { why: 'the cluster is being founded' })
+  if (row === undefined) throw new RoundhouseError('NOT_READY', { why: 'the cluster is being bootstrapped' })
   return row
 }
 
@@ -59,7 +59,7 @@ export function storeCluster(keyspace: Keyspace, row: ClusterRow): void {
 
 export const json = (value: unknown): Reply => ({ kind: 'value', value: fromUtf8(JSON.stringify(value)) })
 
-/** What each field of a request must be. */
+/** A check for each field of a request. */
 export type Shape<Request> = { readonly [Field in keyof Request]-?: (value: unknown) => boolean }
 
 export const text = (value: unknown) => typeof value === 'string' && value.length <= textMax
@@ -83,8 +83,9 @@ const textMax = 300
 const listMax = 1_000
 
 /**
- * A request comes from another node, so it is checked, and here: an entry that is refused is refused by every replica
- * alike, while one that throws anything else ends every node of the cluster, at every restart again.
+ * Defines a metadata command. Requests come from other nodes, so they are validated when the entry is applied. Every
+ * replica rejects an invalid request in the same way, whereas an unexpected exception would crash every node, again at
+ * every restart.
  */
 export function define<Request>(
   name: string,
@@ -94,7 +95,7 @@ export function define<Request>(
 ): Command {
   return {
     name,
-    summary: 'Of the meta shard',
+    summary: 'An internal command of the meta shard',
     usage: 'json',
     arity: { min: 1, max: 1 },
     keys: 'none',
@@ -104,7 +105,7 @@ export function define<Request>(
   }
 }
 
-/** No replica of an older release may find it in its log. */
+/** Restricts a command to feature level 3, so that an older release never finds it in its log. */
 export const ofLevel3 = (command: Command): Command => ({ ...command, since: 3 })
 
 function parse<Request>(name: string, shape: Shape<Request>, bytes: Bytes | undefined): Request {

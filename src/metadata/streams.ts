@@ -24,26 +24,26 @@ import {
 } from './rows.ts'
 
 /**
- * The catalogue of streams, a row of the meta shard. A stream's id is given out here and never again: whatever shards and
- * disks hold of a stream refers to it, so a stream that is made anew under an old name begins empty. How many partitions a
- * stream has never changes: keys would move between them.
+ * The limits of the stream catalog, which is one row of the meta shard. The catalog assigns stream IDs and never reuses
+ * one. All stored data refers to the ID, so a stream that is recreated under an old name starts empty. Only
+ * META.STREAM.EXTEND changes a stream's partition count, because that moves keys between partitions.
  */
 export const streamLimits = {
   nameBytesMax: 255,
-  /** Of one stream. */
+  /** The limit per stream. */
   partitionsMax: 1024,
-  /** Of a cluster, and of all its streams together: each partition is a log with files of its own on each replica. */
+  /** The limits per cluster. Each partition is a log with its own files on every replica. */
   streamsMax: 1_000,
   allPartitionsMax: 10_000,
   retentionMsMin: 1_000,
   compactAfterMsMin: 1_000,
-  /** Leaves as many again. */
+  /** Leaves the same number of IDs available above it. */
   leastIdMax: 2 ** 52,
-  /** Retention by size cuts whole segments, of 64 MiB: less than one can't be kept to. */
+  /** Retention by size deletes whole 64 MiB segments, so a smaller limit could not be met. */
   retentionBytesMin: 64 * 1024 * 1024,
 } as const
 
-/** Where the seeds' clients produce, who know no names: made when it is first used. */
+/** The stream for Proglog clients, whose API has no stream names. It is created on first use. */
 export const defaultStream = 'default'
 
 export interface CreateStreamRequest {
@@ -51,27 +51,27 @@ export interface CreateStreamRequest {
   readonly partitions: number
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
-  /** Drawn by the asker: the same request, sent again, gets the stream that it made. */
+  /** A random number from the caller. A retry with the same nonce returns the stream that the request created. */
   readonly nonce: number
-  /** True: a stream that is there is as good as a new one. */
+  /** If true, an existing stream of that name is returned instead of an error. */
   readonly ifMissing: boolean
 }
 
-/** Feature level from which on the catalogue names the slots of partitions. */
+/** The first feature level at which the catalog records the slots of partitions. */
 export const placedLevel = 3
 
 export interface PlaceStreamRequest extends CreateStreamRequest {
-  /** Of each partition, for ever. */
+  /** The permanent slot of each partition. */
   readonly slots: readonly number[]
-  /** Absent: all records of a key stay. */
+  /** Absent if the stream is not compacted. */
   readonly compactAfterMs?: number
-  /** Its id is at least this: a restored stream has none that readers of the old one may still hold. */
+  /** The lowest ID to assign, so that a restored stream never has an ID that readers of the old one still hold. */
   readonly leastId?: number
 }
 
 export interface DeleteStreamRequest {
   readonly name: string
-  /** A request that comes late must not delete the next stream of that name. */
+  /** Prevents a late request from deleting a newer stream of the same name. */
   readonly id: number
 }
 
@@ -79,7 +79,7 @@ export interface FindStreamRequest {
   readonly name: string
 }
 
-/** What is absent stays as it is; null: kept for ever. */
+/** An absent field is left unchanged, and null removes the limit. */
 export interface ChangeStreamRequest extends DeleteStreamRequest {
   readonly retentionMs?: number | null
   readonly retentionBytes?: number | null
@@ -139,7 +139,7 @@ const create = define<CreateStreamRequest>('META.STREAM.CREATE', createShape, (k
   addStream(keyspace, request, {}),
 )
 
-/** As META.STREAM.CREATE, of a stream whose partitions lie where the request says. */
+/** Like META.STREAM.CREATE, but the request specifies the slots of the partitions. */
 const place = define<PlaceStreamRequest>(
   'META.STREAM.PLACE',
   {
@@ -179,7 +179,7 @@ function addStream(
     if (ifMissing || known.nonce === nonce) return json(known)
     throw new RoundhouseError('STREAM_EXISTS', { stream: name })
   }
-  checkRoom(streams, partitions)
+  checkCapacity(streams, partitions)
   const stream: StreamRecord = {
     name,
     id: Math.max(nextStreamOf(cluster), leastId),
@@ -195,7 +195,7 @@ function addStream(
   return json(stream)
 }
 
-function checkRoom(streams: readonly StreamRecord[], partitions: number): void {
+function checkCapacity(streams: readonly StreamRecord[], partitions: number): void {
   const { streamsMax, allPartitionsMax } = streamLimits
   if (streams.length >= streamsMax)
     throw new RoundhouseError('OVERLOADED', { what: 'streams of the cluster', max: streamsMax })
@@ -205,7 +205,7 @@ function checkRoom(streams: readonly StreamRecord[], partitions: number): void {
 }
 
 /**
- * Answers {}; a stream that is gone already is no error: the request may have been sent twice. One that a fence writes to stays.
+ * Deletes a stream, unless a fence writes to it. A missing stream is not an error, because the request may be a retry.
  */
 const remove = define<DeleteStreamRequest>('META.STREAM.DELETE', { name: text, id }, (keyspace, request) => {
   const cluster = loadCluster(keyspace)
@@ -252,14 +252,14 @@ const change = define<ChangeStreamRequest>('META.STREAM.CHANGE', changeShape, (k
 })
 
 export interface ExtendStreamRequest extends DeleteStreamRequest {
-  /** As many as the asker has seen: more than that, and the stream stays as it is. */
+  /** The partition count that the caller saw. If the stream has a different count by now, it is left unchanged. */
   readonly partitions: number
   readonly slots: readonly number[]
 }
 
 /**
- * Partitions in more slots, behind those that are there: for streams that shards write to, each to its own. What producers choose
- * by a key goes elsewhere from then on.
+ * Appends partitions in additional slots, for streams to which each shard writes its own records. This changes which
+ * partition a producer's key maps to.
  */
 const extend = define<ExtendStreamRequest>(
   'META.STREAM.EXTEND',
@@ -272,14 +272,17 @@ const extend = define<ExtendStreamRequest>(
     const known = findStream(keyspace, name, id)
     if (known.partitions !== partitions) return json(known)
     checkPartitions(partitions + slots.length)
-    checkRoom(loadStreams(keyspace), slots.length)
+    checkCapacity(loadStreams(keyspace), slots.length)
     const placed = known.slots ?? slotsByName(name, partitions)
     const extended = { ...known, partitions: partitions + slots.length, slots: [...placed, ...slots] }
     return storeChanged(keyspace, cluster, extended)
   },
 )
 
-/** Answers the stream; of its name nothing but this may say that there is none, for any copy of the register may be old. */
+/**
+ * Returns the stream. Only this linearizable read may report that a stream does not exist, because local metadata may
+ * be stale.
+ */
 const find = define<FindStreamRequest>(
   'META.STREAM.FIND',
   { name: text },

@@ -21,7 +21,7 @@ import { NodeTable } from './cluster/node-table.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
-import { dueLookMs, Verifier } from './cluster/verifier.ts'
+import { dueCheckMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
 import { ThingWatches } from './geo/watches.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
@@ -316,11 +316,11 @@ export class Node implements Service, PeerService {
     if (options.clusterId !== null) void membership.checkSeeds()
     intervals.every(options.tickMs, () => this.host.tick())
     intervals.every(options.heartbeatIntervalMs, () => this.heartbeats.tick())
-    intervals.every(lookIntervalMs, () => controller.lookNowAndThen())
+    intervals.every(lookIntervalMs, () => controller.tick())
     intervals.every(lookIntervalMs, () => this.router.shards.forwarded.review())
     intervals.every(options.cleanupIntervalMs, () => this.host.sweep())
-    intervals.every(dueLookMs, () => this.verifier.lookForDue())
-    intervals.every(ClusterClock.lookMs, () => this.clusterClock.look())
+    intervals.every(dueCheckMs, () => this.verifier.verifyDue())
+    intervals.every(ClusterClock.tickMs, () => this.clusterClock.tick())
     intervals.every(SessionPressure.checkMs, () => this.sessionPressure.check())
     intervals.every(Streams.retainMs, () => this.streams.retain())
     intervals.every(Streams.sweepMs, () => this.streams.sweep())

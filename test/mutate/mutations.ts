@@ -649,7 +649,7 @@ export const mutations: readonly Mutation[] = [
     name: 'start-by-own-clock',
     why: 'A node that starts takes its own clock for the time, not what the running nodes tell.',
     file: 'src/node/cluster/cluster-clock.ts',
-    find: 'if (running.length > 0) this.origin = this.exact(middle(running, running[0]!))',
+    find: 'if (running.length > 0) this.origin = this.preferOwn(median(running, running[0]!))',
     replace: 'if (running.length > 0) this.origin = this.ownWall',
   },
   {

@@ -9,7 +9,10 @@ import type { Controller } from './controller.ts'
 import type { NodeTable } from './node-table.ts'
 import type { Verifier } from './verifier.ts'
 
-/** What operators ask for: nodes leave or are replaced, rebalancing pauses, replicas are compared. Each waits out an election. */
+/**
+ * Operator actions: removing and replacing nodes, pausing rebalancing, and verifying replicas. Each one is retried
+ * across an election.
+ */
 export class Administration {
   private readonly options: NodeOptions
   private readonly controller: Controller
@@ -23,7 +26,7 @@ export class Administration {
     this.verifier = verifier
   }
 
-  /** Runs a command of the meta shard. */
+  /** Runs a metadata command. */
   execute<Answer>(command: string, request: unknown): Promise<Answer> {
     return this.retry(() => this.controller.execute<Answer>(command, request))
   }
@@ -53,14 +56,14 @@ export class Administration {
     if (left < replicationFactor && members.length >= replicationFactor && !allowUnderReplicated)
       throw new RoundhouseError('LEAVE_REFUSED', {
         node,
-        why: `${left} members would be left for a replication factor of ${replicationFactor} (--allow-under-replicated lets it go)`,
+        why: `${left} members would be left for a replication factor of ${replicationFactor}; pass --allow-under-replicated to remove it anyway`,
       })
     await this.execute('META.STATE', { nodeId: node, state: 'leaving' })
   }
 
   /**
-   * Gives up a dead node's directory. Under its own name the node may come back with an empty one. If another node replaces
-   * it, which has joined already, the dead one's replicas move as those of any node that leaves.
+   * Abandons a dead node's data directory. If the node replaces itself, it may return with an empty directory. If
+   * another member replaces it, its replicas move as they do for any node that leaves.
    */
   async replace(dead: string, replacement: string): Promise<void> {
     const register = requireJoined(this.controller.register)
@@ -71,7 +74,7 @@ export class Administration {
     if (!this.nodes.isDown(dead))
       throw new RoundhouseError('REPLACE_REFUSED', {
         node: dead,
-        why: 'it is not dead: let it leave instead, or stop it and wait until status shows it dead',
+        why: 'it is not dead; use leave instead, or stop it and wait until status shows it as dead',
       })
     if (dead === replacement) {
       const lost = nodes.find(each => each.nodeId === dead)!
@@ -82,7 +85,7 @@ export class Administration {
     if (nodes.find(each => each.nodeId === replacement)?.state !== 'member' || this.nodes.isDown(replacement))
       throw new RoundhouseError('REPLACE_REFUSED', {
         node: dead,
-        why: `${replacement} is not a living member`,
+        why: `${replacement} is not a live member`,
       })
     await this.execute('META.STATE', { nodeId: dead, state: 'leaving' })
   }
@@ -97,7 +100,7 @@ export class Administration {
     return this.retry(() => this.verifier.verify(shard))
   }
 
-  /** Resolves when this node's copy of the register shows it too, or should by now. */
+  /** Resolves when the local metadata shows the change, or at most one second after the change was committed. */
   async pauseRebalance(isPaused: boolean): Promise<void> {
     const { clock } = this.options
     await this.execute('META.PAUSE', { isPaused })

@@ -3,87 +3,87 @@ import type { Logger } from '../../lib/logger.ts'
 import type { ClockMemory } from '../ports.ts'
 
 /**
- * The cluster's time: leaders stamp entries with it, so expiries, retention and sessions go by it.
+ * The cluster time. Leaders timestamp entries with it, so it governs expiry, retention and sessions.
  *
- * It is no machine's wall clock. It runs on the node's monotonic clock and is steered towards the median of all nodes' wall
- * clocks, because a wall clock may step, on one machine or on all at once, and what a step ahead has expired is gone for
- * good. So a step is followed only when it has lasted:
+ * It runs on the node's monotonic clock and is steered toward the median of all nodes' wall clocks. A wall clock can
+ * step, on one machine or on all at once, and data that a forward step expires is lost permanently. The cluster time
+ * therefore follows a step only after the step has persisted:
  *
- *   off by            the cluster's time
- *   up to 5 s         runs a tenth faster or slower until it fits
- *   more, ahead       ignores it for 10 min, then catches up within an hour; with more than a day, at once
- *   more, behind      ignores it for 10 min, then runs at half speed: time that was stamped can't be taken back. By more
- *                     than a day it stays ahead: at half speed for years, every TTL would last twice as long
+ *   wall clocks are   the cluster time
+ *   within 5 s        runs 10 % faster or slower until it matches
+ *   further ahead     waits 10 min, then catches up within an hour, or at once if the step exceeds a day
+ *   further behind    waits 10 min, then runs at half speed, because timestamps cannot be taken back. If the step
+ *                     exceeds a day, it stays ahead: years at half speed would double every TTL
  *
- * Nodes hand the time on: one that starts takes it from those that run, whatever its own clock shows. Only when nobody runs
- * do wall clocks decide, and then it is never earlier than what the node's logs were stamped with.
+ * A starting node takes the time from the running nodes, whatever its own clock shows. Wall clocks decide only when no
+ * node is running, and the result is never earlier than the latest timestamp in the node's logs.
  */
 export const clockLimits = {
-  /** NTP keeps clocks closer than this: a larger difference means that a clock was set. */
+  /** NTP keeps clocks closer than this, so a larger difference means that a clock was set. */
   stepMs: 5_000,
-  /** How long a step must last before it is followed. */
+  /** How long a step must persist before it is followed. */
   holdMs: 600_000,
-  /** A step ahead is caught up with in so long after that. */
+  /** How long it then takes to catch up with a forward step. */
   catchUpMs: 3_600_000,
-  /** A larger step is followed at once: catching up would expire sessions faster than clients can use them. */
+  /** A larger step is followed at once, because catching up would expire sessions faster than clients can use them. */
   chaseMsMax: 86_400_000,
-  /** What a node showed or said last counts for so long: once it is silent, its clock may have been set since. */
+  /** How long a node's last reading stays valid. The clock of a silent node may have been set since. */
   freshMs: 120_000,
-  /** While a cluster starts, clocks become known one by one: for so long the time may still be corrected at once. */
+  /** How long the time may still jump after a cluster starts, while the clocks become known one by one. */
   settleMs: 2_000,
 }
 
-/** A node's own clock counts, as the most exact that it has, while it is so near to the median. */
-const nearMs = 500
-/** A process that was suspended finds old heartbeats in its sockets, which would set it back: it ignores them for so long. */
-const awakeMs = 3_000
+/** A node prefers its own clock, which it reads most precisely, while that clock is this close to the median. */
+const ownClockToleranceMs = 500
+/** How long a resumed process ignores heartbeats. The old ones in its sockets would set its time back. */
+const resumeGraceMs = 3_000
 
 export interface ClusterClockOptions {
   readonly nodeId: string
   readonly clock: Clock
   readonly log: Logger
-  /** The latest stamp in this node's logs, ms since 1970; 0: none. */
+  /** The latest timestamp in this node's logs, in ms since 1970, or 0 if there is none. */
   readonly stampedMs: () => number
   /** Whether this node knows of other members, running or not. */
   readonly hasOthers: () => boolean
   readonly memory?: ClockMemory
 }
 
-/** Clocks of another node, each as what it shows when this node's monotonic clock shows 0. */
-interface Heard {
+/** Another node's clocks, each expressed as its value when this node's monotonic clock reads 0. */
+interface Reading {
   readonly wall: number
-  /** null: it does not know the cluster's time, or its release does not report it. */
+  /** Null if the node does not know the cluster time or its release does not report it. */
   readonly cluster: number | null
   readonly atMs: number
 }
 
 export class ClusterClock {
-  static readonly lookMs = 1_000
+  static readonly tickMs = 1_000
   private readonly options: ClusterClockOptions
-  private readonly heard = new Map<string, Heard>()
-  /** The cluster's time when the monotonic clock shows 0; null: not known yet. */
+  private readonly heard = new Map<string, Reading>()
+  /** The cluster time when the monotonic clock reads 0, or null if it is not known yet. */
   private origin: number | null = null
-  /** Until then it rests on a few wall clocks, and each further one may correct it. */
+  /** Until this moment, the time rests on only a few wall clocks, and each additional one may correct it. */
   private settledAtMs = 0
-  private settledOf = 0
-  private askedAtMs: number | null = null
-  private lookedAtMs: number
+  private settledCount = 0
+  private firstNeededAtMs: number | null = null
+  private tickedAtMs: number
   private steersFromMs = 0
-  /** Since when all clocks together have been off, and what they show when the monotonic clock shows 0. */
+  /** The current step of the wall clocks: when it started, and their value when the monotonic clock reads 0. */
   private step: { readonly sinceMs: number; walls: number; speed: number } | null = null
   private wasOff = false
 
   constructor(options: ClusterClockOptions) {
     this.options = options
-    this.lookedAtMs = options.clock.now()
+    this.tickedAtMs = options.clock.now()
     const recalledMs = options.memory?.recall() ?? null
-    if (recalledMs !== null) this.origin = recalledMs - this.lookedAtMs
+    if (recalledMs !== null) this.origin = recalledMs - this.tickedAtMs
   }
 
-  /** What a heartbeat of `node` showed; `clusterMs` 0: nothing. */
+  /** Records the clocks in a heartbeat from `node`. A `clusterMs` of 0 means unknown. */
   receive(node: string, wallMs: number, clusterMs: number): void {
     const nowMs = this.options.clock.now()
-    const isResuming = nowMs < this.steersFromMs || nowMs - this.lookedAtMs > clockLimits.stepMs
+    const isResuming = nowMs < this.steersFromMs || nowMs - this.tickedAtMs > clockLimits.stepMs
     if (node === this.options.nodeId || (isResuming && this.origin !== null)) return
     const cluster = clusterMs > 0 ? clusterMs - nowMs : null
     this.heard.set(node, { wall: wallMs - nowMs, cluster, atMs: nowMs })
@@ -94,63 +94,63 @@ export class ClusterClock {
   }
 
   /**
-   * Ms since 1970. NaN while it is not known and the clocks of less than a majority of `voters` are: by its own clock alone
-   * a node that has just started would stamp whatever that one shows.
+   * The cluster time in ms since 1970. Returns NaN until the time, or the clocks of a majority of `voters`, are known.
+   * Otherwise a node that has just started would timestamp entries by its own clock, however wrong it is.
    */
   nowMs(voters: readonly string[]): number {
     if (this.origin === null) {
       const known = voters.filter(node => node === this.options.nodeId || this.heard.has(node)).length
       if (known * 2 <= voters.length) return Number.NaN
-      // A majority by itself: another member may know better, if it runs.
+      // This node may be a majority on its own, but another running member may know the time better.
       const nowMs = this.options.clock.now()
-      this.askedAtMs ??= nowMs
-      const isEarly = nowMs < this.askedAtMs + clockLimits.settleMs
+      this.firstNeededAtMs ??= nowMs
+      const isEarly = nowMs < this.firstNeededAtMs + clockLimits.settleMs
       if (isEarly && this.heard.size === 0 && this.options.hasOthers()) return Number.NaN
-      this.begin()
+      this.initialize()
     }
     return this.options.clock.now() + this.origin!
   }
 
-  /** Ms since 1970; 0 while it is not known. */
+  /** The cluster time in ms since 1970, or 0 if it is not known. */
   get timeMs(): number {
     return this.origin === null ? 0 : Math.floor(this.options.clock.now() + this.origin)
   }
 
-  /** `timeMs` for heartbeats: 0 also while it may still be corrected. */
+  /** The time to send in heartbeats. It is also 0 while the time may still jump. */
   get greetingMs(): number {
     return this.options.clock.now() < this.settledAtMs ? 0 : this.timeMs
   }
 
-  /** How far a node's wall clock is off the cluster's time, ms; 0 while either is unknown. */
+  /** How far a node's wall clock is ahead of the cluster time, or 0 if either is unknown. */
   offMs(node: string): number {
-    const its = node === this.options.nodeId ? this.ownWall : this.heard.get(node)?.wall
-    return its === undefined || this.origin === null ? 0 : its - this.origin
+    const wall = node === this.options.nodeId ? this.ownWall : this.heard.get(node)?.wall
+    return wall === undefined || this.origin === null ? 0 : wall - this.origin
   }
 
   private get ownWall(): number {
     return this.options.clock.wall() - this.options.clock.now()
   }
 
-  private begin(): void {
+  private initialize(): void {
     const nowMs = this.options.clock.now()
     const running = this.running(nowMs)
-    if (running.length > 0) this.origin = this.exact(middle(running, running[0]!))
+    if (running.length > 0) this.origin = this.preferOwn(median(running, running[0]!))
     else {
-      this.origin = this.ofWalls(nowMs)
+      this.origin = this.fromWallClocks(nowMs)
       this.settledAtMs = nowMs + clockLimits.settleMs
-      this.settledOf = this.heard.size
+      this.settledCount = this.heard.size
     }
   }
 
-  /** To be called each `lookMs`. */
-  look(): void {
+  /** Steers the time. Call it once per `tickMs`. */
+  tick(): void {
     const nowMs = this.options.clock.now()
-    const passedMs = nowMs - this.lookedAtMs
-    this.lookedAtMs = nowMs
-    if (passedMs > clockLimits.stepMs) this.steersFromMs = nowMs + awakeMs
+    const passedMs = nowMs - this.tickedAtMs
+    this.tickedAtMs = nowMs
+    if (passedMs > clockLimits.stepMs) this.steersFromMs = nowMs + resumeGraceMs
     if (this.origin === null) {
       if (this.running(nowMs).length === 0) return
-      this.begin()
+      this.initialize()
     }
     const sleptMs = (this.options.memory?.recall() ?? 0) - nowMs - this.origin!
     if (sleptMs > clockLimits.stepMs) this.origin! += sleptMs
@@ -163,18 +163,18 @@ export class ClusterClock {
   private settle(nowMs: number): void {
     const running = this.running(nowMs)
     if (running.length > 0) {
-      this.origin = this.exact(middle(running, running[0]!))
+      this.origin = this.preferOwn(median(running, running[0]!))
       this.settledAtMs = nowMs
-    } else if (this.heard.size > this.settledOf) {
-      this.origin = this.ofWalls(nowMs)
-      this.settledOf = this.heard.size
+    } else if (this.heard.size > this.settledCount) {
+      this.origin = this.fromWallClocks(nowMs)
+      this.settledCount = this.heard.size
     }
   }
 
   private steer(origin: number, nowMs: number, passedMs: number): void {
     const { stepMs, holdMs, catchUpMs, chaseMsMax } = clockLimits
-    const walls = this.exact(middle([this.ownWall, ...this.walls(nowMs)], origin))
-    // A node whose time is nearer to the wall clocks has already followed their step, or this node was suspended meanwhile.
+    const walls = this.preferOwn(median([this.ownWall, ...this.walls(nowMs)], origin))
+    // A node whose time is closer to the wall clocks has already followed their step, or this node was suspended.
     const ahead = this.running(nowMs).find(each => Math.abs(walls - each) < Math.abs(walls - origin) - stepMs)
     if (ahead !== undefined) {
       this.origin = ahead
@@ -186,7 +186,7 @@ export class ClusterClock {
       this.origin = origin + Math.sign(gap) * Math.min(Math.abs(gap), passedMs / 10)
       return
     }
-    // Another step after one that is not followed yet: it must last by itself.
+    // A second step restarts the waiting period.
     if (this.step === null || Math.abs(walls - this.step.walls) > stepMs)
       this.step = { sinceMs: nowMs, walls, speed: 0 }
     this.step.walls = walls
@@ -198,30 +198,33 @@ export class ClusterClock {
     } else if (gap > -chaseMsMax) this.origin = origin - Math.min(-gap, passedMs / 2)
   }
 
-  /** By wall clocks alone. What is earlier than a stamp in the log is wrong; of two others the earlier counts: nothing is over too soon. */
-  private ofWalls(nowMs: number): number {
+  /**
+   * Estimates the time from wall clocks alone. A clock that is behind a timestamp in the log is wrong. Of two middle
+   * values, the earlier one is used, so that nothing expires too soon.
+   */
+  private fromWallClocks(nowMs: number): number {
     const stamped = this.options.stampedMs() - nowMs
     const possible = [this.ownWall, ...this.walls(nowMs)].filter(wall => wall > stamped - clockLimits.stepMs)
     if (possible.length === 0) return stamped
-    return Math.max(stamped, this.exact(middle(possible, Number.NEGATIVE_INFINITY)))
+    return Math.max(stamped, this.preferOwn(median(possible, Number.NEGATIVE_INFINITY)))
   }
 
   private walls(nowMs: number): number[] {
     return this.fresh(nowMs).map(({ wall }) => wall)
   }
 
-  private fresh(nowMs: number): Heard[] {
+  private fresh(nowMs: number): Reading[] {
     return [...this.heard.values()].filter(({ atMs }) => nowMs - atMs < clockLimits.freshMs)
   }
 
-  /** The cluster's time by those nodes that know it. */
+  /** The cluster time according to each node that knows it. */
   private running(nowMs: number): number[] {
     return this.fresh(nowMs).flatMap(({ cluster }) => cluster ?? [])
   }
 
-  /** A heartbeat takes its time; where this node's own clock says nearly the same, it is the better one. */
-  private exact(origin: number): number {
-    return Math.abs(this.ownWall - origin) <= nearMs ? this.ownWall : origin
+  /** Heartbeats are delayed in transit, so the local clock is more precise when it nearly agrees. */
+  private preferOwn(origin: number): number {
+    return Math.abs(this.ownWall - origin) <= ownClockToleranceMs ? this.ownWall : origin
   }
 
   private warn(): void {
@@ -230,13 +233,13 @@ export class ClusterClock {
     if (isOff === this.wasOff) return
     this.wasOff = isOff
     const { log } = this.options
-    if (isOff) log.warn("clock is off: this machine's is not the cluster's time", { offMs })
-    else log.info('clock is right again')
+    if (isOff) log.warn("clock is off: this machine's clock differs from the cluster time", { offMs })
+    else log.info('clock matches the cluster time again')
   }
 }
 
-/** The median; where two are in the middle, the one nearer to `known`. */
-function middle(values: number[], known: number): number {
+/** The median. Of two middle values, it returns the one closer to `known`. */
+function median(values: number[], known: number): number {
   values.sort((a, b) => a - b)
   const low = values[(values.length - 1) >> 1]!
   const high = values[values.length >> 1]!

@@ -27,57 +27,59 @@ import { nextStep } from './next-step.ts'
 import { planRebalance, type RebalancePlan, targetPlacement } from './rebalancer.ts'
 
 /**
- * Carries out what the meta shard has decided. Three roles, each evaluated afresh in every round, none with state that a
- * crash could lose:
+ * Carries out the decisions of the meta shard. The controller has three roles. Each is evaluated from scratch in every
+ * round and keeps no state that a crash could lose:
  *
- *   every node           makes the replicas that operations give to it, destroys those that are out
+ *   every node           creates the replicas that operations assign to it, and destroys those that were removed
  *   a shard's leader     takes the next step of the shard's operation
- *   the meta's leader    plans: opens operations, admits joiners, lets leavers go, spreads leadership
+ *   the meta leader      opens operations, admits and removes nodes, and balances leadership
  */
 export interface ControllerOptions extends NodeContext {
-  /** Operations open at a time. */
+  /** The maximum number of open operations. */
   readonly movesMax: number
   readonly quarantine: QuarantineStore
-  /** Down for so long that its replicas are to be replaced. */
+  /** Whether the node has been down for so long that its replicas must be replaced. */
   readonly isLost: (node: string) => boolean
-  /** The node says that its disk is full, or nearly: it is given nothing more. */
+  /** Whether the node reports a full or nearly full disk. Such a node gets no new replicas. */
   readonly isFull: (node: string) => boolean
-  /** The node says that its disk is full, or hangs: what it led would stand still. */
+  /** Whether the node reports a full or hung disk. Shards that it leads would stall. */
   readonly isDiskUnusable: (node: string) => boolean
-  /** Says that it is about to stop. */
+  /** Whether the node has announced that it is stopping. */
   readonly isStopping: (node: string) => boolean
-  /** Nodes that this one knows an address of. */
+  /** The nodes whose addresses are known. */
   readonly members: () => readonly string[]
-  /** The register changed. */
+  /** Called when the cluster metadata has changed. */
   readonly onRegister: (register: Register) => void
 }
 
-/** A follower this close behind the commit index counts as caught up. */
+/** A follower that lags by at most this many entries counts as caught up. */
 const lagEntriesMax = 128
 const metaTimeoutMs = 5_000
 const planningMsMax = 2 * metaTimeoutMs
-/** Leadership transfers requested in one round. */
+/** The maximum number of leadership transfers per round. */
 const transfersMax = 8
 const transferPauseMs = 1_000
-const looksSkippedMax = 10
+const roundsSkippedMax = 10
 const saveRetryMs = 30_000
 
 export class Controller {
   private readonly options: ControllerOptions
   private reader = new RegisterReader()
   private known: Register | null = null
-  /** The plan is a function of the register and of who is down or full: it is made anew when one of them changed. */
+  /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
   private lastPlan: {
     readonly register: Register
-    readonly able: string
+    readonly usable: string
     readonly plan: RebalancePlan
   } | null = null
   private readonly busy = new Set<string>()
-  /** When the planning that is under way began. */
+  /** When the planning round in progress started. */
   private planningSinceMs = Number.NEGATIVE_INFINITY
-  private looksSkipped = 0
+  private roundsSkipped = 0
   private lastTransferMs = Number.NEGATIVE_INFINITY
-  /** Where the next round of hand-overs begins: shards that can't be handed over now do not stand before the others. */
+  /**
+   * The shard at which the next round of transfers starts, so that shards that cannot move do not starve the others.
+   */
   private nextTransfer = 0
 
   constructor(options: ControllerOptions) {
@@ -88,63 +90,63 @@ export class Controller {
     return this.known
   }
 
-  /** What this node, looking at its own copy of the register, takes for the plan. */
+  /** The plan according to the local copy of the metadata. */
   plan(): RebalancePlan | null {
     const { hash64, isDown, isLost, isFull, movesMax } = this.options
     const register = this.known
     if (register === null) return null
-    const able = register.nodes
+    const usable = register.nodes
       .map(({ nodeId }) => `${isDown(nodeId)} ${isLost(nodeId)} ${isFull(nodeId)}`)
       .join()
-    if (this.lastPlan?.register !== register || this.lastPlan.able !== able) {
+    if (this.lastPlan?.register !== register || this.lastPlan.usable !== usable) {
       const plan = planRebalance({ register, isDown, isLost, isFull, hash64, movesMax })
-      this.lastPlan = { register, able, plan }
+      this.lastPlan = { register, usable, plan }
     }
     return this.lastPlan.plan
   }
 
-  /** The meta replica applied something. */
+  /** Reloads the metadata after the meta replica has applied entries. */
   refresh(): void {
     const replica = this.options.host.group(metaGroup)
     if (replica === undefined) return
     const command = metaCommands.get('META.READ')!
-    let isWhole = true
+    let isComplete = true
     const register = this.reader.read(key => {
       const reply = replica.peek(command, [key])
-      // No answer is not an empty one: a row that can't be read must not pass for one that is not there.
-      if (reply === null) isWhole = false
+      // An unreadable row must not be mistaken for a missing one.
+      if (reply === null) isComplete = false
       return reply?.kind === 'value' ? reply.value : undefined
     })
-    if (!isWhole) {
+    if (!isComplete) {
       this.reader = new RegisterReader()
       return
     }
     if (register === null || register === this.known) return
     this.known = register
     this.options.onRegister(register)
-    this.look()
+    this.runRound()
   }
 
-  /** A replica applied something: perhaps the step that the next one of its operation waits for. */
+  /** Called after a replica has applied entries, which may have completed a step of its operation. */
   progressed(replica: Replica): void {
     if (this.known !== null && replica.isLeader) this.drive(this.known, replica)
   }
 
-  /** Called every few ticks: acts each time while operations are open, seldom otherwise. */
-  lookNowAndThen(): void {
+  /** Called every few ticks. It runs a round every time while work is in progress, and rarely otherwise. */
+  tick(): void {
     const register = this.known
     if (register === null) return
     const isBusy =
       register.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
       [...register.shards.values()].some(record => record.operation !== null)
-    if (isBusy || ++this.looksSkipped >= looksSkippedMax) this.look()
+    if (isBusy || ++this.roundsSkipped >= roundsSkippedMax) this.runRound()
   }
 
-  /** Now and then, and whenever something changed. */
-  look(): void {
+  /** Runs one round of all three roles. */
+  runRound(): void {
     const register = this.known
     if (register === null) return
-    this.looksSkipped = 0
+    this.roundsSkipped = 0
     this.reconcile(register)
     for (const replica of this.options.host.all()) if (replica.isLeader) this.drive(register, replica)
     if (this.options.host.group(metaGroup)?.isLeader) void this.lead(register)
@@ -159,8 +161,8 @@ export class Controller {
 
   private reconcile(register: Register): void {
     const { host, nodeId, log } = this.options
-    // After a restart the register may be older than what this node has done already: a replica that it has destroyed
-    // since would be made again, without its votes and, if it founded its group, as the only voter of an empty one.
+    // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
+    // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
     const isFresh = host.group(metaGroup)?.isFresh === true
     for (const [group, { operation, birth }] of register.shards) {
       if (operation === null || !isFresh) continue
@@ -175,7 +177,7 @@ export class Controller {
     const held = new Map([...host.all()].map(({ id, group }) => [id, group]))
     for (const [id, { group }] of host.unreadable) if (group !== null) held.set(id, group)
     for (const [id, unfit] of host.quarantined) {
-      // Where its configuration is lost, the register may name its group.
+      // If the replica's configuration is lost, the metadata may still name its group.
       const group = unfit.group ?? groupNaming(register, id)
       if (group === null) continue
       held.set(id, group)
@@ -185,7 +187,7 @@ export class Controller {
       const replica = host.replica(id)
       if (replica?.isDiverged) this.saveDiverged(register, replica)
       if (replica?.isDiverged || !isOut(register, group, id)) continue
-      // The register says that the id is out, and ids are never reused: this replica does not count any more.
+      // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
       this.once(`destroy ${id}`, async () => {
         await host.destroy(id)
         log.info('replica removed', { group, replica: id })
@@ -220,19 +222,19 @@ export class Controller {
     })
   }
 
-  /** A replica that can't go on is replaced by another on this node, once the meta shard knows. */
+  /** Reports a quarantined replica to the meta shard, which then assigns this node a replacement. */
   private reportUnfit(register: Register, group: number, replica: number): void {
     const record = register.shards.get(group)
     if (record === undefined || record.unfit.includes(replica) || isOut(register, group, replica)) return
     this.once(`report ${replica}`, async () => {
       const { metaReplica } = await this.execute<UnfitAnswer>('META.UNFIT', { group, replica })
-      this.options.log.info('asked for another replica', { group, unfit: replica })
-      // The register comes by way of the very replica that is lost.
+      this.options.log.info('requested a replacement replica', { group, unfit: replica })
+      // The lost replica was the source of the metadata, so its replacement must be created here.
       if (group === metaGroup && metaReplica !== null) await this.options.host.create(metaGroup, metaReplica)
     })
   }
 
-  /** Runs `work` unless the same is under way. A failure is logged; the next round retries. */
+  /** Runs `work` unless work of that name is in progress. A failure is logged, and the next round retries. */
   private once(name: string, work: () => Promise<void>): void {
     if (this.busy.has(name)) return
     this.busy.add(name)
@@ -251,7 +253,7 @@ export class Controller {
       this.reportForced(record, replica)
       return
     }
-    // An older target than the last that made a step here: this node's copy of the register is behind.
+    // The group has already taken a step of a newer operation, so the local metadata is stale.
     if (operation.id < replica.configuration.operation) return
     const isCaughtUp = (id: number) => id === replica.id || replica.isCaughtUp(id, lagEntriesMax)
     const step = nextStep(operation, replica.configuration, replica.id, isCaughtUp, this.options.isDown)
@@ -278,7 +280,7 @@ export class Controller {
         this.once(`close ${operation.id}`, async () => {
           await this.execute('META.CLOSE', request)
           const nodes = request.voters.map(member => member.node)
-          this.options.log.info('operation done', { group, operation: operation.id, voters: nodes })
+          this.options.log.info('operation completed', { group, operation: operation.id, voters: nodes })
         })
         return
       }
@@ -302,7 +304,7 @@ export class Controller {
 
   private async lead(register: Register): Promise<void> {
     const nowMs = this.options.clock.now()
-    // A plan that hangs (its commands wait for a quorum that is gone) must not be the last one.
+    // A round that hangs, because its commands wait for a lost quorum, must not block all later rounds.
     if (nowMs - this.planningSinceMs < planningMsMax) return
     this.planningSinceMs = nowMs
     try {
@@ -315,15 +317,15 @@ export class Controller {
     } finally {
       this.planningSinceMs = Number.NEGATIVE_INFINITY
     }
-    // What was opened meanwhile may already be done.
-    if (this.known !== register) this.options.clock.after(1, () => this.look())
+    // The operations that this round opened may already be complete.
+    if (this.known !== register) this.options.clock.after(1, () => this.runRound())
   }
 
   private async admit(register: Register): Promise<void> {
     const meta = register.shards.get(metaGroup)
     if (meta === undefined) return
     const replica = this.options.host.group(metaGroup)
-    // A node that follows the register can do its part: that is what joining means.
+    // A node has joined once it replicates the metadata, because it can then carry out its part.
     const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
     for (const { nodeId, state, metaReplica } of register.nodes) {
       if (state === 'joining' && follows(metaReplica)) {
@@ -337,7 +339,7 @@ export class Controller {
     }
   }
 
-  /** When every member runs a release that supports more, more may be written from now on. */
+  /** Raises the feature level once every member supports a higher one. */
   private async raiseLevel(register: Register): Promise<void> {
     const level = commonLevel(register.nodes)
     if (level <= register.level) return
@@ -363,7 +365,7 @@ export class Controller {
     await Promise.all(plan.operations.map(request => this.execute('META.OPEN', request)))
   }
 
-  /** Leaders go where the ring would have them, a few at a time, and only while no replicas move. */
+  /** Moves leaders to the nodes that the placement prefers, a few at a time. It skips shards with an open operation. */
   private spreadLeaders(register: Register): void {
     const { hash64, clock, leaderOf, isDown, isLost, peers, addressOf, nodeId } = this.options
     if (register.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
@@ -371,8 +373,8 @@ export class Controller {
     const { shardCount } = register.settings
     const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard))
     const target = targetPlacement(register, isLost, hash64, leaders)
-    let asked = 0
-    for (let i = 0; i < shardCount && asked < transfersMax; i++) {
+    let requested = 0
+    for (let i = 0; i < shardCount && requested < transfersMax; i++) {
       const shard = this.nextTransfer % shardCount
       this.nextTransfer = shard + 1
       const record = register.shards.get(shard)
@@ -380,7 +382,7 @@ export class Controller {
       if (record === undefined || record.operation !== null || from === null || to === null || from === to)
         continue
       if (isDown(to) || !this.mayLead(to) || !record.voters.some(member => member.node === to)) continue
-      asked++
+      requested++
       if (from === nodeId) this.transfer(shard, to)
       else {
         const address = addressOf(from)
@@ -396,7 +398,7 @@ export class Controller {
     }
   }
 
-  /** Hands the leadership of a group to that node's replica, if it is a voter that has caught up. */
+  /** Transfers the leadership of a group to the replica on node `to`, if that replica is a voter and has caught up. */
   transfer(group: number, to: string): void {
     const replica = this.options.host.group(group)
     if (replica === undefined || !replica.isLeader) return
@@ -409,8 +411,8 @@ export class Controller {
   }
 
   /**
-   * Hands over all that this node leads, where somebody can take it. Says how many groups are worth waiting for: somebody
-   * could take them yet, or callers wait for what was proposed here.
+   * Transfers every leadership that another node can take. Returns the number of groups that are worth waiting for,
+   * because they still have a possible successor or callers are waiting for proposals made here.
    */
   handOver(): number {
     const { isDown } = this.options
@@ -419,12 +421,12 @@ export class Controller {
       const { voters } = replica.configuration.confState
       if (voters.length < 2) continue
       const others = replica.isLeader ? voters.filter(id => id !== replica.id) : []
-      const able = others.filter(id => {
+      const usable = others.filter(id => {
         const node = replica.nodeOf(id) ?? ''
         return this.mayLead(node) && !isDown(node)
       })
-      if (able.length > 0 || replica.owesAnswers) left++
-      const successor = able.find(id => replica.isCaughtUp(id, lagEntriesMax))
+      if (usable.length > 0 || replica.owesAnswers) left++
+      const successor = usable.find(id => replica.isCaughtUp(id, lagEntriesMax))
       if (successor === undefined) continue
       replica.raft.transferLeader(successor)
       this.options.host.touch(replica)
@@ -432,9 +434,9 @@ export class Controller {
     return left
   }
 
-  // --- The way to the meta shard ------------------------------------------------------------------------------------
+  // --- Metadata commands ---------------------------------------------------------------------------------------------
 
-  /** Runs a command of the meta shard, wherever it is led. Rejects with the command's refusal or NO_META_LEADER. */
+  /** Runs a metadata command on the meta leader. Rejects with the command's error or with NO_META_LEADER. */
   async execute<Answer>(command: string, request: unknown, hops = 0): Promise<Answer> {
     const { host, peers } = this.options
     const replica = host.group(metaGroup)
@@ -444,7 +446,7 @@ export class Controller {
         try {
           return (await callPeer(peers, address, 'meta', { command, request }, metaTimeoutMs)) as Answer
         } catch (error) {
-          if (!mayAskAnother(error)) throw error
+          if (!mayTryAnother(error)) throw error
         }
       }
     }
@@ -452,14 +454,14 @@ export class Controller {
   }
 
   /**
-   * Where the meta shard may be led: the leader that this node's replica follows, or, without one, all members. A node that
-   * restarted with a new address gets no messages of the leader, which uses the old one, and must be able to announce it.
+   * The addresses at which to look for the meta leader: the known leader's, or else those of all members. A node that
+   * restarts at a new address receives nothing from the leader, and must still be able to announce that address.
    */
   private metaAddresses(replica: Replica | undefined): string[] {
     const { nodeId, addressOf } = this.options
     const leader = replica?.leaderNode ?? null
-    const asked = leader === null ? this.options.members().filter(node => node !== nodeId) : [leader]
-    return asked.map(addressOf).filter(address => address !== null)
+    const targets = leader === null ? this.options.members().filter(node => node !== nodeId) : [leader]
+    return targets.map(addressOf).filter(address => address !== null)
   }
 
   private executeHere<Answer>(replica: Replica, command: string, request: unknown): Promise<Answer> {
@@ -491,7 +493,7 @@ function currentConfiguration({ group, configuration }: Replica): Omit<CloseRequ
   return { group, voters: named(confState.voters), learners: named(confState.learners), index }
 }
 
-/** Nothing was done where it was asked: another member may lead the meta shard. */
-function mayAskAnother(error: unknown): boolean {
+/** Whether the node did not execute the request, so that another member may be tried. */
+function mayTryAnother(error: unknown): boolean {
   return hasCode(error) && error.kind === 'unavailable'
 }

@@ -11,8 +11,8 @@ import type { NodeTable } from './node-table.ts'
 import type { ProcessGuard } from './process-guard.ts'
 import type { ClusterView } from './status.ts'
 
-/** Addresses asked in one round of gossip for a node that is missing. */
-const addressesAskedMax = 4
+/** The maximum number of addresses to try per gossip round while a member is missing. */
+const searchAddressesMax = 4
 
 interface HeartbeatsOptions {
   readonly node: NodeOptions
@@ -27,20 +27,21 @@ interface HeartbeatsOptions {
 }
 
 /**
- * Heartbeats between nodes. Each carries the sender's view of all members (gossip) and its clocks, and is answered with the
- * receiver's. While a member is missing, heartbeats also go to addresses where it may be now.
+ * Heartbeats between nodes. A heartbeat carries the sender's view of all members (gossip) and its clocks, and the
+ * response carries the receiver's. While a member is missing, heartbeats also go to addresses to which it may have
+ * moved.
  */
 export class Heartbeats {
   private readonly options: HeartbeatsOptions
   private isSearching = false
-  /** As it was logged last. */
+  /** The state that was last logged. */
   private isCutOff = false
 
   constructor(options: HeartbeatsOptions) {
     this.options = options
   }
 
-  /** One round of gossip. */
+  /** Runs one round of gossip. */
   tick(): void {
     const { node, detector, nodes, membership, view } = this.options
     const disk = nodes.diskOf(node.nodeId)
@@ -62,13 +63,14 @@ export class Heartbeats {
     const isCutOff = !view.hasAnyQuorum()
     if (isCutOff === this.isCutOff) return
     this.isCutOff = isCutOff
-    if (isCutOff) node.log.warn('cut off: this node reaches no quorum of any shard')
-    else node.log.info('reaches a quorum again')
+    if (isCutOff) node.log.warn('cut off: this node cannot reach a quorum of any shard')
+    else node.log.info('this node can reach a quorum again')
   }
 
   /**
-   * A member that does not answer may have a new address, or this node has one that the others don't know. So heartbeats go
-   * to the seeds and to the addresses behind the cluster's DNS name: each that answers names itself and its address.
+   * Looks for missing members. A silent member may have a new address, or may not know this node's new one. Heartbeats
+   * therefore go to the seeds and to the addresses behind the cluster's DNS name, and each response identifies its
+   * sender.
    */
   async search(): Promise<void> {
     const { node, controller, detector, nodes, membership } = this.options
@@ -76,16 +78,16 @@ export class Heartbeats {
     this.isSearching = true
     const addresses = new Set(await membership.findSeeds())
     this.isSearching = false
-    // Nodes may have exchanged addresses: another one may answer at the missing node's.
+    // Nodes may have swapped addresses, so another member may respond at the missing node's address.
     for (const { peerAddress } of controller.register?.nodes ?? []) addresses.add(peerAddress)
     for (const { nodeId, state } of detector.view.otherMembers())
       if (!isSuspected(state)) addresses.delete(nodes.addressOf(nodeId) ?? '')
     addresses.delete(node.peerAddress)
     const left = [...addresses]
-    for (let asked = 0; asked < addressesAskedMax && left.length > 0; asked++) {
+    for (let tried = 0; tried < searchAddressesMax && left.length > 0; tried++) {
       const [address] = left.splice(node.random.below(left.length), 1)
       this.exchange(address!).then(
-        answer => this.receive(answer),
+        response => this.receive(response),
         () => {},
       )
     }
@@ -99,12 +101,13 @@ export class Heartbeats {
   private send(nodeId: string, address: string): void {
     const { detector } = this.options
     this.exchange(address).then(
-      answer => {
-        // Another node may have this address now, or one of this name that has lost its directory: the member is gone.
-        const [sender] = answer.view
+      response => {
+        // The response may come from another node at this address, or from the member with a new directory. Neither is a
+        // sign that the member is alive.
+        const [sender] = response.view
         const { storeId } = detector.view.member(nodeId) ?? {}
         detector.noteCall(nodeId, sender?.nodeId === nodeId && sender.storeId === storeId)
-        this.receive(answer)
+        this.receive(response)
       },
       () => detector.noteCall(nodeId, false),
     )
@@ -118,7 +121,7 @@ export class Heartbeats {
     }
   }
 
-  /** Tells all nodes that this one stops. The next round of gossip would come too late for some. */
+  /** Notifies all nodes that this one is stopping. The next gossip round would be too late for some of them. */
   announceStop(): void {
     const { detector, nodes } = this.options
     nodes.logChanges(detector.update({ isStopping: true }))
@@ -146,17 +149,17 @@ export class Heartbeats {
       clusterClock.receive(sender.nodeId, wallMs, clusterMs)
     const changes = detector.receive(view, node.clock.now())
     nodes.logChanges(changes)
-    // Without a current register the sender is the way to one.
+    // If the local metadata is stale, the sender's address may be the only way to update it.
     if (this.isRegisterStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
     for (const change of changes) {
       const isMoved = change.kind === 'address' && change.nodeId !== node.nodeId
       const address = isMoved ? nodes.addressOf(change.nodeId) : null
-      // It may not know this node's address, nor the cluster's time.
+      // The node that moved may know neither this node's address nor the cluster time.
       if (address !== null) this.send(change.nodeId, address)
     }
   }
 
-  /** Whether this node's copy of the register may lack members: it knows no leader of the meta shard, or one that the copy lacks. */
+  /** Whether the local metadata may lack members, because the meta leader is unknown or is not listed in it. */
   isRegisterStale(): boolean {
     const { controller, host } = this.options
     const { register } = controller

@@ -10,14 +10,14 @@ import { callPeer } from '../peer-methods.ts'
 import type { Controller } from './controller.ts'
 
 /**
- * How a node comes into a cluster: it founds one, joins one, or is a member already; and how it learns of its removal. Which
- * cluster a directory belongs to is decided once and noted durably before anything is promised in it.
+ * How a node enters a cluster (it bootstraps one, joins one, or is already a member) and how it learns of its removal.
+ * A directory's cluster is chosen once and recorded durably before the node votes or acknowledges anything in it.
  */
 
-/** A member asks now and then whether it was removed while it was down; a leaving one with every heartbeat. */
+/** How often a member checks whether it was removed while it was down. A leaving node checks with every heartbeat. */
 const heartbeatsBetweenRemovalChecks = 10
 const joinPauseMs = 300
-const askTimeoutMs = 3_000
+const requestTimeoutMs = 3_000
 const firstMetaReplica = 1
 const firstShardReplica = 2
 
@@ -28,9 +28,9 @@ export interface MembershipOptions {
   readonly isStopping: () => boolean
   /** False while another process may be running with a copy of this data directory. */
   readonly mayAnnounce: () => boolean
-  /** Of nodes that this one has heard of. */
+  /** The addresses of the nodes that this one knows. */
   readonly addresses: () => readonly string[]
-  /** Who the members are and where: until the register is here, these are the ways to the others. */
+  /** Receives the members and their addresses, which are needed until the metadata arrives. */
   readonly onMembers: (nodes: readonly RegisteredNode[]) => void
   readonly onLeft: () => void
   readonly onFatal: (error: Error) => void
@@ -38,16 +38,16 @@ export interface MembershipOptions {
 
 export class Membership {
   clusterId: string | null
-  /** Another node has said so since this one was started. Its own copy of the register may be an old one. */
+  /** Whether another node has confirmed the membership since this one started. The local metadata may be stale. */
   wasMember = false
   private readonly options: NodeOptions
   private readonly host: Host
   private readonly controller: Controller
   private readonly parent: MembershipOptions
   private isAnnouncing = false
-  /** Addresses that the cluster's DNS name had when it last resolved. */
+  /** The addresses from the last successful lookup of the cluster's DNS name. */
   private resolved: readonly string[] = []
-  private looks = 0
+  private lookups = 0
   /** A lower bound of the cluster's feature level, learned from rejected registrations. */
   private levelReached = 1
 
@@ -61,107 +61,109 @@ export class Membership {
 
   async enter(): Promise<void> {
     const { log } = this.options
-    if (this.clusterId === null && this.options.isBootstrap && (await this.mayFound())) {
-      await this.found()
+    if (this.clusterId === null && this.options.isBootstrap && (await this.mayBootstrap())) {
+      await this.bootstrap()
       return
     }
     const hadCluster = this.clusterId !== null
-    // What an unfinished founding left leads nothing in the cluster that is joined now.
+    // Replicas from an unfinished bootstrap have no place in the cluster that this node is about to join.
     if (!hadCluster) for (const replica of [...this.host.all()]) await this.host.destroy(replica.id)
     const node = await this.join()
     if (node === null) return
     const metaReplica =
-      hadCluster && node.state !== 'joining' ? await this.anotherMetaReplica(node) : node.metaReplica
+      hadCluster && node.state !== 'joining' ? await this.usableMetaReplica(node) : node.metaReplica
     await this.host.create(metaGroup, metaReplica)
     log.info('joined', { cluster: this.clusterId, metaReplica })
   }
 
   /**
-   * A start that takes long without having seen the register. After a crash in the middle of joining it knows no other node:
-   * the node that is asked again names the addresses. And the replica of the meta shard may have been found damaged only after it
-   * was brought back: without the register nothing else would ask for another one.
+   * Joins again when a start has not seen the metadata for a long time. After a crash during a join, the node knows no
+   * other members, and the response supplies their addresses. The meta replica may also have turned out to be corrupt
+   * after it was opened, and without metadata nothing else would request a replacement.
    */
   async enterAgain(): Promise<void> {
     const node = await this.join()
     if (node === null || this.host.group(metaGroup)?.halted == null) return
-    await this.host.create(metaGroup, await this.anotherMetaReplica(node))
+    await this.host.create(metaGroup, await this.usableMetaReplica(node))
   }
 
   /**
-   * The seeds of a member must belong to its cluster; otherwise the data directory is another cluster's. A seed that does not
-   * answer is ignored, and so is a foreign one beside one of this cluster: addresses are reused.
+   * Stops the node if all of its seeds belong to another cluster, which means that it has the wrong data directory. One
+   * foreign seed is not enough if another is silent or belongs to this cluster, because addresses are reused.
    */
   async checkSeeds(): Promise<void> {
-    const asked = this.seeds().map(seed => callPeer(this.options.peers, seed, 'cluster', {}, askTimeoutMs))
-    const answers = await Promise.allSettled(asked)
+    const requests = this.seeds().map(seed =>
+      callPeer(this.options.peers, seed, 'cluster', {}, requestTimeoutMs),
+    )
+    const responses = await Promise.allSettled(requests)
     const ours = this.clusterId
-    let stranger: string | null = null
-    for (const answer of answers) {
-      if (answer.status === 'rejected') return
-      const theirs = answer.value.clusterId
+    let foreign: string | null = null
+    for (const response of responses) {
+      if (response.status === 'rejected') return
+      const theirs = response.value.clusterId
       if (theirs === ours) return
-      stranger ??= theirs
+      foreign ??= theirs
     }
-    if (ours !== null && stranger !== null)
-      this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs: stranger }))
+    if (ours !== null && foreign !== null)
+      this.parent.onFatal(new RoundhouseError('WRONG_CLUSTER', { ours, theirs: foreign }))
   }
 
-  /** The seeds, and the addresses behind the cluster's DNS name now: members may be there. */
+  /** The seeds and the current addresses behind the cluster's DNS name. */
   async findSeeds(): Promise<readonly string[]> {
-    await this.resolveName(this.looks++)
+    await this.resolveName(this.lookups++)
     return this.seeds()
   }
 
-  /** A member comes in without its replica of the meta shard: it is damaged, and the cluster gives it another. */
-  private async anotherMetaReplica({ nodeId, metaReplica }: RegisteredNode): Promise<number> {
+  /** Returns the ID of the meta replica for a member that could not open its own. A corrupt one is replaced. */
+  private async usableMetaReplica({ nodeId, metaReplica }: RegisteredNode): Promise<number> {
     const unfit = this.host.quarantined
-    // Where its configuration is lost as well, the group is unknown and only the id tells.
-    const isDamaged = unfit.has(metaReplica) || [...unfit.values()].some(({ group }) => group === metaGroup)
-    // Its files could not be read at the start and are tried again: nothing is lost yet.
-    if (!isDamaged && this.host.knows(metaReplica)) return metaReplica
-    // No trace of it: the journal is lost, and with it votes and acknowledged entries.
-    if (!isDamaged) {
-      const why = `its replica of the meta shard is gone; to rebuild the node from the others run "roundhouse replace ${nodeId} ${nodeId}", then start it with an empty directory`
+    // If the configuration is lost too, the group is unknown and only the ID identifies the replica.
+    const isCorrupt = unfit.has(metaReplica) || [...unfit.values()].some(({ group }) => group === metaGroup)
+    // Its files were unreadable at startup and will be retried, so nothing is lost yet.
+    if (!isCorrupt && this.host.knows(metaReplica)) return metaReplica
+    // There is no trace of the replica. The journal is lost, along with votes and acknowledged entries.
+    if (!isCorrupt) {
+      const why = `the replica of the meta shard is missing; to rebuild this node from the others, run "roundhouse replace ${nodeId} ${nodeId}", then start it with an empty directory`
       throw new RoundhouseError('STORAGE_FAILED', { what: 'journal', why })
     }
-    // An earlier start has asked for the new replica, and ended before it was created.
+    // An earlier process requested the replacement and exited before it created it.
     if (!this.host.knows(metaReplica)) return metaReplica
     const request = { group: metaGroup, replica: metaReplica }
-    const answer = await this.retry(() => this.controller.execute<UnfitAnswer>('META.UNFIT', request))
-    return answer?.metaReplica ?? metaReplica
+    const response = await this.retry(() => this.controller.execute<UnfitAnswer>('META.UNFIT', request))
+    return response?.metaReplica ?? metaReplica
   }
 
   /**
-   * A cluster is founded only after every seed said that it knows of none. Without an answer the node waits: the seed may be
-   * a member of the cluster that this node belonged to before it lost its volume.
+   * Returns true once every seed has reported that it belongs to no cluster. The node waits for a silent seed, which
+   * may be a member of the cluster that this node belonged to before it lost its volume.
    */
-  private async mayFound(): Promise<boolean> {
-    const knowNone = new Set<string>()
+  private async mayBootstrap(): Promise<boolean> {
+    const withoutCluster = new Set<string>()
     for (let round = 0; !this.parent.isStopping(); round++) {
       const isResolved = await this.resolveName(round)
       const seeds = this.seeds()
       for (const seed of seeds) {
-        if (knowNone.has(seed)) continue
+        if (withoutCluster.has(seed)) continue
         try {
-          const { clusterId } = await callPeer(this.options.peers, seed, 'cluster', {}, askTimeoutMs)
+          const { clusterId } = await callPeer(this.options.peers, seed, 'cluster', {}, requestTimeoutMs)
           if (clusterId !== null) return false
-          knowNone.add(seed)
+          withoutCluster.add(seed)
         } catch (error) {
           if (round % 20 === 0)
-            this.options.log.info('waiting for a seed before founding a cluster', {
+            this.options.log.info('waiting for a seed before bootstrapping a cluster', {
               seed,
               why: (error as Error).message,
             })
         }
       }
-      // A name without addresses is no answer either.
-      if (isResolved && seeds.every(seed => knowNone.has(seed))) return true
+      // A DNS name without addresses counts as a silent seed.
+      if (isResolved && seeds.every(seed => withoutCluster.has(seed))) return true
       await sleep(this.options.clock, joinPauseMs)
     }
     return true
   }
 
-  /** Resolves the cluster's DNS name. False when it has no addresses now; then those it had last still count. */
+  /** Resolves the cluster's DNS name. Returns false if it has no addresses. A failed lookup keeps the previous ones. */
   private async resolveName(round: number): Promise<boolean> {
     const { discoverSeeds, log } = this.options
     if (discoverSeeds === undefined) return true
@@ -169,7 +171,8 @@ export class Membership {
       this.resolved = await discoverSeeds()
       return this.resolved.length > 0
     } catch (error) {
-      if (round % 20 === 0) log.info('waiting for the name of the cluster', { why: (error as Error).message })
+      if (round % 20 === 0)
+        log.info('waiting for the DNS name of the cluster to resolve', { why: (error as Error).message })
       return false
     }
   }
@@ -179,7 +182,7 @@ export class Membership {
     return [...new Set([...seeds, ...this.resolved])].filter(seed => seed !== peerAddress)
   }
 
-  private async found(): Promise<void> {
+  private async bootstrap(): Promise<void> {
     const { options, host } = this
     const clusterId = hex(options.random.bytes(16))
     const { shardCount } = options.cluster
@@ -190,7 +193,7 @@ export class Membership {
         replica: firstShardReplica + shard,
       })),
     ]
-    // A crash on the way leaves replicas without a cluster id; the next start goes on where this one was.
+    // A crash at this point leaves replicas without a cluster ID, and the next start resumes from there.
     await Promise.all(
       groups
         .filter(({ replica }) => host.replica(replica) === undefined)
@@ -205,18 +208,18 @@ export class Membership {
     await this.retry(() => this.controller.execute('META.FOUND', request))
     while (this.controller.register === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
     this.setCluster(this.controller.register?.clusterId ?? clusterId)
-    options.log.info('founded a cluster', { cluster: this.clusterId, shards: shardCount })
+    options.log.info('bootstrapped a cluster', { cluster: this.clusterId, shards: shardCount })
   }
 
   private async join(): Promise<RegisteredNode | null> {
     const { options } = this
-    if (this.clusterId === null && this.ways().length === 0 && options.discoverSeeds === undefined)
+    if (this.clusterId === null && this.contacts().length === 0 && options.discoverSeeds === undefined)
       throw new RoundhouseError('NOT_READY', {
-        why: 'this directory belongs to no cluster: start with --bootstrap to found one, or with --seed HOST:PORT to join one',
+        why: 'this directory belongs to no cluster: start with --bootstrap to create one, or with --seed HOST:PORT to join one',
       })
     for (let round = 0; !this.parent.isStopping(); round++) {
       await this.resolveName(round)
-      for (const seed of this.ways()) {
+      for (const seed of this.contacts()) {
         const request = this.joinRequest()
         try {
           const { clusterId, node, nodes } = await callPeer(
@@ -224,7 +227,7 @@ export class Membership {
             seed,
             'join',
             request,
-            askTimeoutMs,
+            requestTimeoutMs,
           )
           if (this.clusterId !== null && this.clusterId !== clusterId)
             throw new RoundhouseError('WRONG_CLUSTER', { ours: this.clusterId, theirs: clusterId })
@@ -242,10 +245,10 @@ export class Membership {
     return null
   }
 
-  /** Whom to ask: the seeds, and who has sent a heartbeat. */
-  private ways(): string[] {
-    const heardOf = this.parent.addresses().filter(address => address !== this.options.peerAddress)
-    return [...new Set([...this.seeds(), ...heardOf])]
+  /** The addresses to contact: the seeds and the nodes that have sent a heartbeat. */
+  private contacts(): string[] {
+    const known = this.parent.addresses().filter(address => address !== this.options.peerAddress)
+    return [...new Set([...this.seeds(), ...known])]
   }
 
   private joinRequest(): JoinRequest {
@@ -288,7 +291,10 @@ export class Membership {
     return (this.options.release ?? thisRelease).level
   }
 
-  /** The others may have written what this release can't read: replicas that meet it stop, and so does the node. */
+  /**
+   * Throws if the cluster's feature level is above this release's, because the log may hold entries that it cannot
+   * read.
+   */
   refuseOlderRelease(): void {
     const { register } = this.controller
     if (register === null || register.level <= this.level) return
@@ -297,8 +303,8 @@ export class Membership {
   }
 
   /**
-   * A member that is started with other settings than its cluster has is refused as a joiner is: what a person wrote would
-   * silently not be so, and on all nodes after a rolling restart.
+   * Throws if a member was given settings that differ from the cluster's, as a join would. Otherwise the operator's
+   * settings would be ignored silently, and after a rolling restart on every node.
    */
   refuseOtherSettings(): void {
     const { register } = this.controller
@@ -313,8 +319,8 @@ export class Membership {
   }
 
   /**
-   * Tells the register when this node's addresses, or what its release supports, are not what it holds; at each change of
-   * it, for this node's copy may have been an old one at the start.
+   * Updates the metadata if it has outdated addresses, zone or feature level for this node. This runs after every
+   * metadata change, because the local copy may have been stale at startup.
    */
   async announce(): Promise<void> {
     try {
@@ -336,7 +342,7 @@ export class Membership {
     try {
       await this.retry(() => this.controller.execute('META.JOIN', request))
     } catch (error) {
-      // It was let go while it was down, and its copy of the register is older than that.
+      // The node was removed while it was down, and its local metadata predates that.
       if (hasCode(error, 'NOT_MEMBER')) this.parent.onLeft()
       else if (!this.relaxHold(error, request)) this.parent.onFatal(error as Error)
     } finally {
@@ -344,7 +350,7 @@ export class Membership {
     }
   }
 
-  private async retry<Answer>(work: () => Promise<Answer>): Promise<Answer | null> {
+  private async retry<Result>(work: () => Promise<Result>): Promise<Result | null> {
     while (!this.parent.isStopping()) {
       try {
         return await work()
@@ -356,17 +362,17 @@ export class Membership {
     return null
   }
 
-  /** A node may never receive the entry that removes it, since it has left the meta shard by then. So it asks. */
+  /** Polls for this node's removal. The node leaves the meta shard first, so it may never receive that entry. */
   checkRemoval(address: string, heartbeat: number): void {
     const own = this.controller.register?.nodes.find(node => node.nodeId === this.options.nodeId)
     if (own?.state !== 'leaving' && heartbeat % heartbeatsBetweenRemovalChecks !== 1) return
-    callPeer(this.options.peers, address, 'cluster', {}, askTimeoutMs).then(
-      answer => {
-        if (answer.hasLeft) this.parent.onLeft()
+    callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs).then(
+      response => {
+        if (response.hasLeft) this.parent.onLeft()
         else this.wasMember = true
       },
       () => {
-        // The next heartbeat asks somebody else.
+        // A later heartbeat tries another node.
       },
     )
   }

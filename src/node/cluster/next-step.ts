@@ -3,14 +3,14 @@ import type { ConfChangeSingle } from '../../raft/types.ts'
 import { type Configuration, isJoint, type Member } from '../../shard/configuration.ts'
 
 /**
- * The next step from a group's configuration towards the members that an operation asks for: pure, and decided anew each time from what the
- * configuration is, so it does not matter which leader took the step before.
+ * The next step from a group's configuration toward the members that an operation requests. It is computed from the
+ * current configuration alone, so it does not matter which leader took the previous step.
  *
- *   learners in, one after another → all future voters caught up → ONE joint change (new voters in, old ones to learners)
- *   → those not requested out → closed
+ *   add learners one at a time → wait until all future voters have caught up
+ *   → one joint change (promote new voters, demote old ones) → remove unwanted learners → close
  *
- * Nobody votes who has not caught up: a joint change with an empty voter could leave the group without a quorum that has
- * the log.
+ * Only a replica that has caught up is promoted. A joint change with an empty voter could leave the group without a
+ * quorum that has the log.
  */
 export type Step =
   | {
@@ -19,7 +19,7 @@ export type Step =
       readonly added: readonly Member[]
     }
   | { readonly kind: 'wait'; readonly for: string }
-  /** The leader itself is to stop voting: it hands over first, to one of these. */
+  /** The leader itself will be demoted, so it first transfers its leadership to one of these replicas. */
   | { readonly kind: 'transfer'; readonly to: readonly number[] }
   | { readonly kind: 'close' }
 
@@ -46,9 +46,9 @@ export function nextStep(
   const demoted = confState.voters.filter(replica => !targetVoters.has(replica))
   if (promoted.length > 0 || demoted.length > 0) {
     if (demoted.includes(leader)) {
-      const heirs = operation.voters.map(({ replica }) => replica).filter(replica => voters.has(replica))
-      // The only voter hands over when the new ones vote beside it: until then it stays in.
-      if (heirs.length > 0) return { kind: 'transfer', to: heirs }
+      const successors = operation.voters.map(({ replica }) => replica).filter(replica => voters.has(replica))
+      // No current voter remains to take over, so the leader keeps its vote until the new voters are promoted.
+      if (successors.length > 0) return { kind: 'transfer', to: successors }
       return change(
         promoted,
         demoted.filter(replica => replica !== leader),
@@ -60,9 +60,9 @@ export function nextStep(
   if (unwanted !== undefined) {
     return { kind: 'change', changes: [{ kind: 'removeNode', replica: unwanted }], added: [] }
   }
-  // A learner whose node is down catches up when it comes back; waiting for it would hold up all that comes after.
+  // A learner on a node that is down catches up when the node returns. Waiting for it would block later operations.
   const waiting = operation.learners.find(({ node, replica }) => !isDown(node) && !isCaughtUp(replica))
-  // Before it closes, an operation has taken a step of its own: after that no older one can, by whatever leader.
+  // An operation takes at least one step before it closes. That step fences off older operations under any leader.
   if (waiting === undefined && configuration.operation < operation.id) {
     return { kind: 'change', changes: [{ kind: 'updateNode', replica: leader }], added: [] }
   }

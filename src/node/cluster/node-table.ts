@@ -5,15 +5,15 @@ import { type Register, type RegisteredNode, storeExpected } from '../../metadat
 import type { NodeOptions } from '../node-options.ts'
 
 /**
- * What this node knows of the cluster's nodes: their addresses, whether they run, and how their disks are. Two sources: the
- * register (who is a member) and gossip (what a member says of itself, which is newer).
+ * What this node knows about the cluster's nodes: their addresses, liveness and disk states. The cluster metadata
+ * defines the membership, and gossip supplies each member's more recent reports about itself.
  */
 export class NodeTable {
   private readonly options: NodeOptions
   private readonly detector: Detector
   private readonly register: () => Register | null
   private readonly isDiskHung: () => boolean
-  /** From the register, or from a heartbeat while there is no current register. */
+  /** Addresses from the metadata, or from heartbeats while the metadata is stale. */
   private readonly addresses = new Map<string, { readonly peer: string; readonly client: string }>()
 
   constructor(
@@ -28,7 +28,7 @@ export class NodeTable {
     this.isDiskHung = isDiskHung
   }
 
-  /** Nodes with a known address. */
+  /** The nodes whose addresses are known. */
   get known(): readonly string[] {
     return [...this.addresses.keys()]
   }
@@ -42,7 +42,7 @@ export class NodeTable {
       this.addresses.set(nodeId, { peer: peerAddress, client: clientAddress })
   }
 
-  /** Follows a change of the register. */
+  /** Applies a change of the cluster metadata. */
   update({ nodes }: Register): void {
     const { nodeId: self } = this.options
     const members = nodes.filter(node => node.state !== 'left')
@@ -69,8 +69,8 @@ export class NodeTable {
   }
 
   /**
-   * Where other nodes reach a node. What the node says of itself counts before what the register says: a new address gets
-   * into the register by a quorum, and a quorum is found by the new addresses.
+   * A node's peer address. Gossip takes precedence over the metadata, because recording a new address needs a quorum,
+   * and forming a quorum needs the new addresses.
    */
   addressOf(node: string): string | null {
     return this.detector.view.member(node)?.peerAddress ?? this.addresses.get(node)?.peer ?? null
@@ -85,14 +85,14 @@ export class NodeTable {
     return state === 'dead' || state === 'left' || this.isBeingReplaced(node)
   }
 
-  /** Down for longer than `node_down_after`: its replicas go to others. */
+  /** Whether the node has been down for longer than `node_down_after`, so that its replicas move to other nodes. */
   isLost(node: string): boolean {
     const { nodeDownAfterMs, clock } = this.options
     const since = this.detector.downSince(node)
     return nodeDownAfterMs > 0 && since !== null && clock.now() - since > nodeDownAfterMs
   }
 
-  /** Its data directory was given up, and it has not come back with an empty one yet. */
+  /** Whether the node's data directory was abandoned and the node has not yet returned with an empty one. */
   private isBeingReplaced(node: string): boolean {
     return this.register()?.nodes.find(each => each.nodeId === node)?.storeId === storeExpected
   }

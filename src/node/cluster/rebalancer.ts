@@ -6,48 +6,48 @@ import { votersAcrossZones } from '../../ring/zones.ts'
 import type { Member } from '../../shard/configuration.ts'
 
 /**
- * What should be done next, from the register alone: pure, decided anew each time, so that it does not matter which node
- * leads the meta shard. `place` says where replicas should be; this turns the difference into operations, a few at a time.
+ * The input of the rebalancing plan. The plan is a pure function of this input, so it does not matter which node leads
+ * the meta shard. `place` computes where replicas belong, and the plan turns the difference into a few operations at a
+ * time.
  */
 export interface RebalanceInput {
   readonly register: Register
-  /** Nodes that are not there to give or take data now. */
+  /** Whether the node is blocker to send or receive data now. */
   readonly isDown: (node: string) => boolean
-  /** Nodes that have been down for longer than anybody should wait. */
+  /** Whether the node has been down for too long to wait for it. */
   readonly isLost: (node: string) => boolean
-  /** Nodes that say that their disk is full, or nearly: they give data, and take none until there is room. */
+  /** Whether the node reports a full or nearly full disk. Such a node can send replicas but not receive them. */
   readonly isFull: (node: string) => boolean
   readonly hash64: Hash64
-  /** Operations open at a time. Each costs its nodes a snapshot's worth of I/O. */
+  /** The maximum number of open operations. Each one costs its nodes the I/O of a snapshot. */
   readonly movesMax: number
 }
 
 export interface RebalancePlan {
   readonly target: Placement
   readonly operations: readonly OpenRequest[]
-  /** Replicas that are still to be made, those under way included. */
+  /** The number of replicas that remain to be created, including those in progress. */
   readonly movesLeft: number
-  /** Why nothing can go on although something is to do; null when it can. */
+  /** Why the remaining work cannot proceed, or null if it can. */
   readonly blockedBy: string | null
 }
 
-/** Of these, how many one node may receive. */
+/** The maximum number of replicas that one node receives at a time. */
 const receivingMax = 12
-/** Voters of the meta shard. */
+/** The maximum number of voters in the meta shard. */
 const metaVotersMax = 5
 /** The fewest voters that survive the loss of a zone. */
 const metaVotersMin = 3
 
 /**
- * Nodes that are to hold data: members, without those that are lost where enough others are there. (One that joins or leaves
- * is on the way in or out.) Where no other node is left, a lost one keeps its place: fewer replicas of everything would be no
- * better.
+ * The nodes that should hold data: all members except the lost ones. Joining and leaving nodes are not included. A lost
+ * node keeps its replicas if no other node can take them, because dropping them would gain nothing.
  */
 function holders(register: Register, isLost: (node: string) => boolean): ReadonlySet<string> {
   const members = register.nodes.filter(node => node.state === 'member').map(node => node.nodeId)
-  const here = members.filter(node => !isLost(node))
-  const missing = Math.max(0, register.settings.replicationFactor - here.length)
-  return new Set([...here, ...members.filter(isLost).slice(0, missing)])
+  const remaining = members.filter(node => !isLost(node))
+  const missing = Math.max(0, register.settings.replicationFactor - remaining.length)
+  return new Set([...remaining, ...members.filter(isLost).slice(0, missing)])
 }
 
 export function currentPlacement(register: Register): ShardPlacement[] {
@@ -77,9 +77,9 @@ export function targetPlacement(
 
 export function planRebalance(input: RebalanceInput): RebalancePlan {
   const { register, isDown, isLost, isFull, hash64, movesMax } = input
-  /** Why a replica can't be made there now; null when it can. */
+  /** Why the node cannot receive a replica now, or null if it can. */
   const obstacleOf = (node: string) =>
-    isDown(node) ? 'which is down' : isFull(node) ? 'whose disk is full, or nearly' : null
+    isDown(node) ? 'which is down' : isFull(node) ? 'whose disk is full or nearly full' : null
   const held = holders(register, isLost)
   const target = targetPlacement(register, isLost, hash64)
   const operations: OpenRequest[] = []
@@ -97,8 +97,8 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
       if (known.has(member.replica)) continue
       movesLeft++
       receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
-      const trouble = obstacleOf(member.node)
-      if (trouble !== null) blocked.push(`shard ${group} waits for ${member.node}, ${trouble}`)
+      const obstacle = obstacleOf(member.node)
+      if (obstacle !== null) blocked.push(`shard ${group} is waiting for ${member.node}, ${obstacle}`)
     }
   }
   const { replicationFactor } = register.settings
@@ -112,19 +112,20 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
     if (request === null) continue
     const added = [...request.voters, ...request.learners].filter(member => member.replica === null)
     const current = record.operation
-    // One open a shard: what has become of the target meanwhile waits until it closes, unless it waits for a dead node.
+    // A shard has one open operation at a time. A new target waits for it to close, unless it is stuck on a dead node
+    // or an unfit replica.
     if (current !== null) {
       const stuck = [...current.voters, ...current.learners].some(
         member => isDown(member.node) || record.unfit.includes(member.replica),
       )
       if (!stuck || added.some(member => obstacleOf(member.node) !== null)) continue
     } else movesLeft += added.length
-    const unable = added.find(member => obstacleOf(member.node) !== null)
-    if (unable !== undefined) {
-      blocked.push(`shard ${shard} would go to ${unable.node}, ${obstacleOf(unable.node)}`)
+    const blocker = added.find(member => obstacleOf(member.node) !== null)
+    if (blocker !== undefined) {
+      blocked.push(`shard ${shard} must move to ${blocker.node}, ${obstacleOf(blocker.node)}`)
       continue
     }
-    // A replacement takes the place of the operation that it replaces.
+    // Replacing an operation does not increase the number of open ones.
     if (register.isPaused || (current === null && open >= movesMax)) continue
     if (added.some(member => (receiving.get(member.node) ?? 0) >= receivingMax)) continue
     for (const member of added) receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
@@ -139,7 +140,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
   }
 }
 
-/** The operation that takes a shard to its target; null where it is there. */
+/** The operation that moves a shard to its target, or null if none is needed. */
 function difference(
   shard: number,
   record: ShardRecord,
@@ -153,14 +154,14 @@ function difference(
     if (!byNode.has(member.node) && !record.unfit.includes(member.replica)) byNode.set(member.node, member)
   }
   const votes = new Set(record.voters.map(member => member.node))
-  // A voter stays one where it can: a promotion costs a joint change.
+  // Existing voters are preferred, because a promotion costs a joint change.
   const nodes = [...wanted.replicas].sort((a, b) => Number(votes.has(b)) - Number(votes.has(a)))
   const named = (node: string) => ({ node, replica: byNode.get(node)?.replica ?? null })
   const chosen =
     votersAcrossZones(nodes, node => zones.get(node) ?? '', voterCount) ?? nodes.slice(0, voterCount)
   const voters = chosen.map(named)
   const learners = nodes.filter(node => !chosen.includes(node)).map(named)
-  // What an open operation will make of it counts: back to what was there before takes another one.
+  // Compare with the outcome of the open operation. Returning to the previous members also takes an operation.
   const next = record.operation ?? record
   if (isSame(voters, next.voters) && isSame(learners, next.learners)) return null
   return { group: shard, replaces: record.operation?.id ?? 0, voters, learners }
@@ -177,7 +178,7 @@ function isSame(wanted: OpenRequest['voters'], now: readonly Member[]): boolean 
   return wanted.every(member => member.replica !== null && ids.has(member.replica))
 }
 
-/** The meta shard: every node has a replica, at most five of them vote. */
+/** Plans the meta shard. Every node has a replica of it, and at most five of them vote. */
 function planMeta(
   register: Register,
   held: ReadonlySet<string>,

@@ -7,28 +7,28 @@ import type { ReplicaDigest, VerifyResult } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 /**
- * Whether the replicas of a shard hold the same rows. The leader commits a VERIFY entry; each replica checkpoints exactly
- * there and notes the digest of its rows, which depends on the rows alone. So the same point of one history is compared,
- * while the shard keeps serving. A replica that differs from the majority is quarantined and replaced: applying is
- * deterministic, so it is damaged, or found a bug; which of several minorities is right can't be decided.
+ * Checks that the replicas of a shard hold the same rows. The leader commits a VERIFY entry, and each replica
+ * checkpoints exactly at that entry and records a digest of its rows. All digests thus describe the same point in the
+ * log, while the shard keeps serving. Applying entries is deterministic, so a replica that differs from the majority is
+ * corrupt or has hit a bug, and it is quarantined and replaced. Without a majority, nothing is changed.
  */
 export interface VerifierOptions extends NodeContext {
-  /** Between two verifications of a shard by itself, ms; 0: never. */
+  /** The interval between automatic verifications of a shard. 0 disables them. */
   readonly intervalMs: number
 }
 
-const askTimeoutMs = 2_000
+const requestTimeoutMs = 2_000
 const pollMs = 100
-/** A replica that is this late is left out. */
-const answerMsMax = 30_000
-/** So is one whose node answers nothing for so long. */
+/** A replica that has no digest after this time is left out. */
+const digestWaitMsMax = 30_000
+/** A replica whose node does not respond for this long is left out. */
 const silenceMs = 3_000
 /** How often a node checks whether a shard that it leads is due. */
-export const dueLookMs = 10_000
+export const dueCheckMs = 10_000
 
 export class Verifier {
   private readonly options: VerifierOptions
-  /** By group led here: when it is verified next. */
+  /** The time of the next verification for each group that this node leads. */
   private readonly due = new Map<number, number>()
   private isBusy = false
 
@@ -36,7 +36,7 @@ export class Verifier {
     this.options = options
   }
 
-  /** Verifies a shard (or the meta shard) wherever it is led. Rejects with NOT_LEADER and what asking rejects with. */
+  /** Verifies a shard, or the meta shard, on its leader. Rejects with NOT_LEADER or with the error of the peer call. */
   async verify(group: number, hops = 0): Promise<VerifyResult> {
     const { host, peers, leaderOf, addressOf, nodeId } = this.options
     const replica = host.group(group)
@@ -44,11 +44,11 @@ export class Verifier {
     const leader = leaderOf(group)
     const address = leader === null || leader === nodeId || hops > 0 ? null : addressOf(leader)
     if (address === null) throw new RoundhouseError('NOT_LEADER', { shard: group, leader, address: null })
-    return callPeer(peers, address, 'verify', { group }, 2 * answerMsMax)
+    return callPeer(peers, address, 'verify', { group }, 2 * digestWaitMsMax)
   }
 
-  /** One shard at a time, each at its own hour. */
-  lookForDue(): void {
+  /** Starts the verification of one shard that is due. Each shard has its own schedule. */
+  verifyDue(): void {
     const { intervalMs, clock, random, host, log } = this.options
     if (intervalMs === 0 || this.isBusy) return
     const now = clock.now()
@@ -58,13 +58,15 @@ export class Verifier {
         continue
       }
       const dueMs = this.due.get(replica.group)
-      // The time of the last verification is not kept: the first one is at a random moment of the interval.
+      // The time of the last verification is not stored, so the first one is at a random point in the interval.
       if (dueMs === undefined) this.due.set(replica.group, now + random.next() * intervalMs)
       else if (dueMs <= now) {
         this.due.set(replica.group, now + intervalMs)
         this.isBusy = true
         this.verifyHere(replica)
-          .catch((error: Error) => log.info('not verified', { group: replica.group, why: error.message }))
+          .catch((error: Error) =>
+            log.info('verification skipped', { group: replica.group, why: error.message }),
+          )
           .finally(() => {
             this.isBusy = false
           })
@@ -73,7 +75,7 @@ export class Verifier {
     }
   }
 
-  /** What this node's replica has to say about an entry. */
+  /** The local replica's digest at an entry, or the reason why there is none. */
   digestAt({ group, replica: id, index }: DigestRequest): DigestAnswer {
     const replica = this.options.host.replica(id)
     if (replica === undefined || replica.group !== group) return { state: 'unknown' }
@@ -89,16 +91,16 @@ export class Verifier {
     host.touch(replica)
     const { group, configuration } = replica
     if (index === null) throw replica.notLeader()
-    const untilMs = clock.now() + answerMsMax
+    const untilMs = clock.now() + digestWaitMsMax
     const replicas = await Promise.all(
       configuration.members.map(async ({ node, replica: id }): Promise<ReplicaDigest> => {
-        const answer = await this.digestOf(node, { group, replica: id, index }, untilMs)
-        return answer.state === 'given'
-          ? { node, replica: id, state: 'equal', digest: answer.digest }
-          : { node, replica: id, state: answer.state, digest: null }
+        const response = await this.digestOf(node, { group, replica: id, index }, untilMs)
+        return response.state === 'given'
+          ? { node, replica: id, state: 'equal', digest: response.digest }
+          : { node, replica: id, state: response.state, digest: null }
       }),
     )
-    const result = judge(group, index, replicas)
+    const result = compareDigests(group, index, replicas)
     if (result.verdict === 'differs') {
       log.error('replicas of a shard differ', { group, index, replicas: result.replicas })
       for (const odd of result.replicas.filter(each => each.state === 'odd'))
@@ -109,19 +111,20 @@ export class Verifier {
 
   private async digestOf(node: string, request: DigestRequest, untilMs: number): Promise<DigestAnswer> {
     const { nodeId, peers, clock, addressOf, isDown } = this.options
-    let heardMs = clock.now()
+    let respondedAtMs = clock.now()
     for (;;) {
-      let answer: DigestAnswer = { state: 'silent' }
-      if (node === nodeId) answer = this.digestAt(request)
+      let response: DigestAnswer = { state: 'silent' }
+      if (node === nodeId) response = this.digestAt(request)
       else {
         const address = addressOf(node)
-        if (address === null || isDown(node)) return answer
-        answer = await callPeer(peers, address, 'digest', request, askTimeoutMs).catch(() => answer)
+        if (address === null || isDown(node)) return response
+        response = await callPeer(peers, address, 'digest', request, requestTimeoutMs).catch(() => response)
       }
       const now = clock.now()
-      if (answer.state !== 'silent') heardMs = now
-      const isOver = answer.state === 'silent' ? now - heardMs >= silenceMs : answer.state !== 'waiting'
-      if (isOver || now >= untilMs) return answer
+      if (response.state !== 'silent') respondedAtMs = now
+      const isOver =
+        response.state === 'silent' ? now - respondedAtMs >= silenceMs : response.state !== 'waiting'
+      if (isOver || now >= untilMs) return response
       await sleep(clock, pollMs)
     }
   }
@@ -137,23 +140,23 @@ export class Verifier {
     }
     const address = addressOf(node)
     if (address === null) return
-    await callPeer(peers, address, 'odd', { group, replica, index }, askTimeoutMs).catch(() => {
-      // The next leader finds the same.
+    await callPeer(peers, address, 'odd', { group, replica, index }, requestTimeoutMs).catch(() => {
+      // The next verification will find the same difference.
     })
   }
 
-  /** This node's replica differed from the majority at that entry. */
+  /** Quarantines the local replica, which differed from the majority at that entry. */
   halt({ group, replica: id, index }: DigestRequest): void {
     const replica = this.options.host.replica(id)
-    // Only what this node has reported itself: its digest at that very entry.
+    // Act only on a digest that this node reported for exactly that entry.
     if (replica === undefined || replica.group !== group || replica.verified?.index !== index) return
     replica.halt(`its rows differ from those of the other replicas at entry ${index}`)
     this.options.host.touch(replica)
   }
 }
 
-/** The digest that more than half of those who gave one agree on is right. */
-function judge(group: number, index: number, replicas: readonly ReplicaDigest[]): VerifyResult {
+/** Compares the digests. One is considered correct if more than half of the responding replicas agree on it. */
+function compareDigests(group: number, index: number, replicas: readonly ReplicaDigest[]): VerifyResult {
   const given = replicas.filter(each => each.digest !== null)
   const votes = new Map<string, number>()
   for (const { digest } of given) votes.set(textOf(digest), (votes.get(textOf(digest)) ?? 0) + 1)
@@ -161,15 +164,15 @@ function judge(group: number, index: number, replicas: readonly ReplicaDigest[])
     const verdict = given.length === replicas.length ? 'equal' : 'incomplete'
     return { shard: group, index, verdict, replicas }
   }
-  const right = [...votes].find(([, count]) => count * 2 > given.length)?.[0] ?? null
+  const majority = [...votes].find(([, count]) => count * 2 > given.length)?.[0] ?? null
   return {
     shard: group,
     index,
     verdict: 'differs',
     replicas: replicas.map(each =>
-      each.digest !== null && right !== null && textOf(each.digest) !== right
+      each.digest !== null && majority !== null && textOf(each.digest) !== majority
         ? { ...each, state: 'odd' }
-        : each.digest !== null && right === null
+        : each.digest !== null && majority === null
           ? { ...each, state: 'disputed' }
           : each,
     ),

@@ -68,7 +68,7 @@ class Machines {
   pass(ms: number): void {
     for (let leftMs = ms; leftMs >= 0; leftMs -= 1_000) {
       this.greet()
-      for (const { clock, isUp } of this.all) if (isUp) clock.look()
+      for (const { clock, isUp } of this.all) if (isUp) clock.tick()
       if (leftMs === 0) return
       this.passedMs += Math.min(1_000, leftMs)
     }
@@ -256,7 +256,7 @@ describe("the cluster's time", () => {
     // As after a pause of the machine: its monotonic clock has missed what the others' show.
     for (const node of ['node2', 'node3'])
       clock.receive(node, machines.trueMs + hourMs, machines.trueMs + hourMs)
-    clock.look()
+    clock.tick()
     assert.equal(machines.aheadMs(0), hourMs)
   })
 
@@ -268,7 +268,7 @@ describe("the cluster's time", () => {
     const old = machines.trueMs
     machines.passedMs += minuteMs
     for (const node of ['node2', 'node3']) clock.receive(node, old - 2 * hourMs, old)
-    clock.look()
+    clock.tick()
     machines.pass(minuteMs)
     assert.equal(machines.aheadMs(0), 0)
   })

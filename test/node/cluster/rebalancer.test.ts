@@ -152,11 +152,11 @@ describe('the plan of a cluster', () => {
     assert.deepEqual(plan(cluster(4).register, { down: ['node2'] }).operations, [])
   })
 
-  it('says what holds it up when a shard would go to a node that is down', () => {
+  it('says what holds it up when a shard must move to a node that is down', () => {
     const result = plan(cluster(3).admit('node4').register, { down: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, 6)
-    assert.match(result.blockedBy ?? '', /^shard \d+ would go to node4, which is down$/)
+    assert.match(result.blockedBy ?? '', /^shard \d+ must move to node4, which is down$/)
   })
 
   it('opens nothing while it is paused, but still knows what is left', () => {
@@ -210,7 +210,7 @@ describe('operations under way', () => {
     const meta = cluster(3).admit('node4')
     for (const request of plan(meta.register).operations) meta.open(request)
     const { blockedBy } = plan(meta.register, { down: ['node4'] })
-    assert.match(blockedBy ?? '', /^shard \d+ waits for node4, which is down$/)
+    assert.match(blockedBy ?? '', /^shard \d+ is waiting for node4, which is down$/)
   })
 
   it('that wait for a node which left are replaced, however many are open', () => {
@@ -375,7 +375,7 @@ describe('a node whose disk is full', () => {
     const result = plan(meta.register, { full: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, (settings.shardCount * 3) / 4)
-    assert.match(result.blockedBy!, /^shard \d+ would go to node4, whose disk is full, or nearly$/)
+    assert.match(result.blockedBy!, /^shard \d+ must move to node4, whose disk is full or nearly full$/)
     // What it is asked to follow is small, and without it it is no member.
     meta.join('node5')
     assert.notEqual(metaOf(plan(meta.register, { full: ['node5'] })), undefined)
@@ -410,7 +410,7 @@ describe('a node whose disk is full', () => {
     for (const request of plan(meta.register).operations) meta.open(request)
     const { operations, blockedBy } = plan(meta.register, { full: ['node4'] })
     assert.deepEqual(operations, [])
-    assert.match(blockedBy!, /^shard \d+ waits for node4, whose disk is full, or nearly$/)
+    assert.match(blockedBy!, /^shard \d+ is waiting for node4, whose disk is full or nearly full$/)
   })
 })
 
