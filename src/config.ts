@@ -1,10 +1,9 @@
 /**
- * Where the settings of a node come from. The table of them is `config/table.ts`; the shell builds its flags from it,
- * `readSettings` reads by it, and the table in docs/reference/configuration.md is printed from it, so the three can't drift apart.
+ * Resolves a node's settings. The flags, `readSettings` and the table in docs/reference/configuration.md are all
+ * derived from `config/table.ts`, so they cannot diverge.
  *
- * A setting comes from its flag, else from its variable, else from `.env` in the working directory (which is variables
- * that the process does not have), else from the configuration file, else from its default. All mistakes are found
- * before any is reported: a person mends a configuration once.
+ * The order of precedence is: flag, environment variable, `.env` in the working directory, configuration file, default.
+ * All errors are collected and reported together, so that the operator can fix them in one pass.
  */
 import { networkInterfaces } from 'node:os'
 import { isAbsolute, join } from 'node:path'
@@ -28,38 +27,38 @@ import { RoundhouseError } from './errors.ts'
 import { halfOf } from './net/tls/certificates.ts'
 import { loadNodeCertificates, type NodeCertificateFiles } from './net/tls/node-certificates.ts'
 
-// --- For the shell --------------------------------------------------------------------------------------------------
+// --- Flags ----------------------------------------------------------------------------------------------------------
 
 export interface FlagDescription {
   readonly flag: string
   readonly describe: string
   readonly isBoolean: boolean
-  /** Another name of a flag, which stands beside it in the help. */
+  /** True for an alternative name, which the help lists with the main flag. */
   readonly isAlias: boolean
 }
 
-/** What `serve --help` shows. Values stay texts: their forms are checked by `readSettings`, all together. */
+/** The flags of `serve --help`. Their values stay strings until `readSettings` validates them all together. */
 export function settingFlags(): FlagDescription[] {
   return entries.flatMap(([, setting]) => {
     const [main, ...aliases] = flagsOf(setting)
     const isBoolean = setting.form.name === 'boolean'
-    const also = aliases.length === 0 ? '' : ` Also ${aliases.map(each => `--${each}`).join(', ')}.`
+    const also = aliases.length === 0 ? '' : ` Alias: ${aliases.map(each => `--${each}`).join(', ')}.`
     const fallback = setting.isRequired ? '[required]' : `[default: ${fallbackText(setting)}]`
     const describe = `${setting.meaning}${also} ${fallback} [${variablesOf(setting).join(', ')}]`
     return [
       { flag: main!, describe, isBoolean, isAlias: false },
-      ...aliases.map(flag => ({ flag, describe: `The same as --${main}.`, isBoolean, isAlias: true })),
+      ...aliases.map(flag => ({ flag, describe: `Alias of --${main}.`, isBoolean, isAlias: true })),
     ]
   })
 }
 
 // --- Reading --------------------------------------------------------------------------------------------------------
 
-/** Files of settings that a start reads. */
+/** The settings files that are read at startup. */
 export interface Files {
-  /** `.env` in the working directory; null: there is none. */
+  /** `.env` in the working directory, or null if there is none. */
   readonly dotenv: SettingsFile | null
-  /** What --config-file or CONFIG_FILE names; null: nothing. */
+  /** The file named by --config-file or CONFIG_FILE, or null if neither is set. */
   readonly config: SettingsFile | null
 }
 
@@ -68,7 +67,7 @@ const noFiles: Files = { dotenv: null, config: null }
 type Flags = Readonly<Record<string, unknown>>
 type Env = Readonly<Record<string, string | undefined>>
 
-/** Reads the files; mistakes in them are reported by `readSettings`, together with all others. */
+/** Reads the settings files. `readSettings` reports their errors together with all others. */
 export function readFiles(flags: Flags, env: Env, directory = '.'): Files {
   const dotenv = readSettingsFile(join(directory, '.env'), true)
   const { configFile } = table
@@ -81,8 +80,8 @@ export function readFiles(flags: Flags, env: Env, directory = '.'): Files {
 }
 
 /**
- * Flags by their names (as the shell parsed them: text, boolean, or a list where one was repeated), variables and files.
- * `mistakes` are what the shell found wrong already, unknown options for instance. Throws CONFIG with all mistakes.
+ * Merges flags, environment variables and files. A flag's value is a string, a boolean, or an array if it was repeated.
+ * `mistakes` holds errors that the CLI parser already found, such as unknown options. Throws CONFIG with all errors.
  */
 export function readSettings(
   flags: Flags,
@@ -123,7 +122,9 @@ function find(
     const value = (isHidden(setting, env) ? undefined : dotenv.get(name)) ?? config.get(name)
     if (value !== undefined) found.set(name, value)
     else if (setting.isRequired)
-      missing.push(`--${flagOf(name)} (or ${variablesOf(setting)[0]}) is missing: ${setting.form.accepted}`)
+      missing.push(
+        `--${flagOf(name)} (or ${variablesOf(setting)[0]}) is missing: expected ${setting.form.accepted}`,
+      )
   }
   wrong.push(...inFiles)
   const settings = settle(found, wrong)
@@ -143,18 +144,18 @@ function fromFlags(setting: Setting<unknown>, flags: Flags, wrong: string[]): Gi
   const name = `--${main}`
   const isList = setting.form.name === 'list'
   if (others.length > 0 && !isList)
-    wrong.push(`--${others[0]}: the same setting as ${name}: one of them is accepted`)
-  else if (given.length > 1 && !isList) wrong.push(`${name} is given ${given.length} times: once is accepted`)
+    wrong.push(`--${others[0]} and ${name} are the same setting: use only one`)
+  else if (given.length > 1 && !isList) wrong.push(`${name} is given ${given.length} times: use it only once`)
   return { text: isList ? given.join(',') : String(given[0]), origin: { kind: 'flag', name } }
 }
 
-/** An empty variable is what compose files and charts write for "not set". */
+/** An empty variable counts as unset, which is how Compose files and Helm charts use it. */
 function fromVariables(setting: Setting<unknown>, env: Env): Given | undefined {
   const name = variablesOf(setting).find(each => (env[each] ?? '') !== '')
   return name === undefined ? undefined : { text: env[name]!, origin: { kind: 'variable', name } }
 }
 
-/** A variable that the process has, even an empty one, stands before the line of `.env`. */
+/** A variable in the process environment overrides `.env`, even if it is empty. */
 function isHidden(setting: Setting<unknown>, env: Env): boolean {
   return variablesOf(setting).some(each => env[each] !== undefined)
 }
@@ -173,16 +174,19 @@ export function checkFile(file: SettingsFile): {
   return { mistakes, notes: emptyNote(file), count: found.size, settings }
 }
 
-/** A certificate without its key, or a key alone. Whether they can be read is for the machine that starts a node. */
+/** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
 function halfTls(settings: Settings): string[] {
   const { server, peer } = tlsFilesOf(settings) ?? { server: null, peer: null }
   const halves = [server, peer].flatMap(files => (files === null ? [] : halfOf(files)))
   return [...new Set(halves)].map(each => `TLS: ${each}`)
 }
 
-// --- Putting together -----------------------------------------------------------------------------------------------
+// --- Merging --------------------------------------------------------------------------------------------------------
 
-/** Values or their defaults. `bind_addr` is host and port: whichever of it and them has the better place wins. */
+/**
+ * Applies the defaults. `bind_addr` also sets the host, unless `host` takes precedence, and the port, unless `port` is
+ * set.
+ */
 function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settings {
   const given = new Map<SettingName, Origin>()
   const values: Record<string, unknown> = {}
@@ -202,7 +206,7 @@ function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settin
     given.set('host', bind.origin)
   } else if (bind.rank === hostFound.rank && host !== parts.host) {
     wrong.push(
-      `${originText(bind.origin)} says another host (${parts.host}) than ${originText(hostFound.origin)} (${host})`,
+      `${originText(bind.origin)} (${parts.host}) and ${originText(hostFound.origin)} (${host}) specify different hosts`,
     )
   }
   if (parts.port !== undefined && portFound === undefined) {
@@ -213,7 +217,7 @@ function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settin
   return { ...settings, host, port, secondPort }
 }
 
-/** What no setting says by itself. */
+/** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
   const wrong = timingMistakes(settings)
   const tls = tlsFilesOf(settings)
@@ -227,12 +231,12 @@ function contradictions(settings: Settings): string[] {
 function timingMistakes({ raftElectionTicks, raftHeartbeatTicks }: Settings): string[] {
   if (raftElectionTicks > raftHeartbeatTicks) return []
   return [
-    `${table.raftElectionTicks.key} (${raftElectionTicks}) must be more than ` +
-      `${table.raftHeartbeatTicks.key} (${raftHeartbeatTicks}), or every heartbeat comes too late`,
+    `${table.raftElectionTicks.key} (${raftElectionTicks}) must be greater than ` +
+      `${table.raftHeartbeatTicks.key} (${raftHeartbeatTicks}), or followers time out between heartbeats`,
   ]
 }
 
-/** The files of TLS; null: it is off. */
+/** The TLS files, or null if TLS is disabled. */
 export function tlsFilesOf(settings: Settings): NodeCertificateFiles | null {
   const { nodeId, tlsCertPath, tlsKeyPath, tlsCaPath } = settings
   const server = {
@@ -240,7 +244,7 @@ export function tlsFilesOf(settings: Settings): NodeCertificateFiles | null {
     key: settings.serverTlsKeyFile || tlsKeyPath,
     ca: settings.serverTlsCaFile || tlsCaPath,
   }
-  // Peers are on the same port: TLS for callers is TLS for them.
+  // Peers and clients share a port, so enabling TLS for clients enables it for peers too.
   const peer = {
     cert: settings.peerTlsCertFile || tlsCertPath || server.cert,
     key: settings.peerTlsKeyFile || tlsKeyPath || server.key,
@@ -250,7 +254,7 @@ export function tlsFilesOf(settings: Settings): NodeCertificateFiles | null {
   return isOn ? { nodeId, server, peer } : null
 }
 
-/** Fills in what follows from other settings: ports of bare hosts, the advertised addresses, the data directory. */
+/** Fills in derived values: the ports of bare hosts, the advertised addresses and the data directory. */
 function complete(settings: Settings): Settings {
   const withPort = (value: string) => {
     const parts = splitAddress(value)!
@@ -268,7 +272,7 @@ function complete(settings: Settings): Settings {
   }
 }
 
-/** This machine's first address that others may reach, else the loopback. */
+/** This machine's first external IPv4 address, or the loopback address if it has none. */
 function firstAddress(): string {
   const found = Object.values(networkInterfaces())
     .flatMap(each => each ?? [])
@@ -276,19 +280,19 @@ function firstAddress(): string {
   return found?.address ?? '127.0.0.1'
 }
 
-// --- For showing ----------------------------------------------------------------------------------------------------
+// --- Display --------------------------------------------------------------------------------------------------------
 
 export interface SettingRow {
   /** The key in a file. */
   readonly key: string
-  /** As a person would write it; '' where there is none. */
+  /** The value in configuration syntax, or '' if it is empty. */
   readonly text: string
   readonly value: unknown
-  /** null: nobody gave it. */
+  /** Null if the setting has its default value. */
   readonly origin: Origin | null
 }
 
-/** Every setting as a start would take it. Throws CONFIG with all mistakes; a missing node id is none. */
+/** The effective value of every setting. Throws CONFIG with all errors, except that the node ID may be missing. */
 export function settingRows(
   flags: Flags,
   env: Env,

@@ -1,7 +1,7 @@
 /**
- * Every error that Roundhouse expects, in one table: code → its kind and how its facts become a sentence. A wire maps
- * the *kind* to its own status; nobody matches on message text. A missing key is a reply, not an error; a broken
- * invariant is `assert`, not an error.
+ * The table of all expected errors. Each code has a kind and a function that builds the message from the error's facts.
+ * Every protocol maps the kind to its own status codes, and no code matches on message text. A missing key is a reply,
+ * not an error, and a broken invariant is an assertion failure.
  */
 export type ErrorKind =
   | 'invalid'
@@ -21,7 +21,7 @@ interface Definition<Facts> {
 
 const define = <Facts>(kind: ErrorKind, text: (facts: Facts) => string): Definition<Facts> => ({ kind, text })
 
-/** Redis's words come first where Redis has them, then ": " and the facts. */
+/** Where Redis has the same error, the message starts with Redis's exact text, followed by ": " and the details. */
 const definitions = {
   UNKNOWN_COMMAND: define<{ command: string; meant?: string }>(
     'invalid',
@@ -31,7 +31,7 @@ const definitions = {
     'invalid',
     f => `ERR wrong number of arguments for '${f.command.toLowerCase()}' command: usage ${f.usage}`,
   ),
-  /** `words`: those that Redis has for this mistake alone. */
+  /** `words` is the exact text of a more specific Redis error. */
   SYNTAX: define<{ detail: string } | { words: string }>('invalid', f =>
     'words' in f ? `ERR ${f.words}` : `ERR syntax error: ${f.detail}`,
   ),
@@ -55,11 +55,12 @@ const definitions = {
   ),
   NOT_SCORE_BOUND: define<{ what: string }>(
     'invalid',
-    f => `ERR min or max is not a float: ${f.what} is no score, nor ( and a score`,
+    f => `ERR min or max is not a float: ${f.what} must be a score, optionally prefixed with (`,
   ),
   NOT_MEMBER_BOUND: define<{ what: string }>(
     'invalid',
-    f => `ERR min or max not valid string range item: ${f.what} is not - or +, nor [ or ( and a member`,
+    f =>
+      `ERR min or max not valid string range item: ${f.what} must be -, +, or a member prefixed with [ or (`,
   ),
   NOT_A_NUMBER: define<{ what: string }>(
     'precondition',
@@ -79,22 +80,22 @@ const definitions = {
     f =>
       `ERR offset out of range: ${f.offset}; ${f.what} ` +
       (f.start === f.end
-        ? `holds nothing, its next record gets ${f.end}`
-        : `holds ${f.start} to ${f.end - 1}, its next record gets ${f.end}`),
+        ? `is empty, and its next offset is ${f.end}`
+        : `holds ${f.start} to ${f.end - 1}, and its next offset is ${f.end}`),
   ),
   NOT_COMPACTED: define<{ what: string; to: number }>(
     'precondition',
-    f => `ERR records from ${f.to} on of ${f.what} must be compacted before others can follow with a gap`,
+    f => `ERR records of ${f.what} from offset ${f.to} must be compacted before an append can leave a gap`,
   ),
   COMPACTED: define<{ shard: number; after: number; start: number; cursor: string }>(
     'out_of_range',
     f =>
-      `COMPACTED changes after entry ${f.after} of shard ${f.shard} are not kept any more, only those after ${f.start}: ` +
-      'read the keys anew, and watch on from the cursor that comes with this',
+      `COMPACTED changes after entry ${f.after} of shard ${f.shard} are no longer retained, only those after ${f.start}: ` +
+      'read the keys again, then resume the watch from the cursor in this error',
   ),
   CONDITION_NOT_MET: define<{ operation: number; command: string }>(
     'precondition',
-    f => `ERR condition not met: command ${f.operation}, ${f.command}; none was applied`,
+    f => `ERR condition not met: command ${f.operation}, ${f.command}; no command was applied`,
   ),
   OVERFLOW: define<{ what: string; words?: string }>(
     'precondition',
@@ -106,26 +107,26 @@ const definitions = {
   ),
   TOO_LARGE: define<{ what: string; bytes: number; max: number }>(
     'invalid',
-    f => `ERR ${f.what} too large: ${f.bytes} bytes, at most ${f.max} are accepted`,
+    f => `ERR ${f.what} too large: ${f.bytes} bytes, the limit is ${f.max}`,
   ),
   EMPTY_KEY: define<{ command: string }>('invalid', f => `ERR empty key: '${f.command}' needs a key`),
   MIRROR: define<{ partition: string; why: string }>(
     'precondition',
-    f => `ERR ${f.partition} is not mirrored: ${f.why}`,
+    f => `ERR ${f.partition} cannot be mirrored: ${f.why}`,
   ),
   IMPORT: define<{ source: string; why: string }>('precondition', f => `ERR ${f.source}: ${f.why}`),
   BACKUP: define<{ directory: string; why: string }>('precondition', f => `ERR ${f.directory}: ${f.why}`),
   BENCH: define<{ phase: string; why: string }>(
     'unavailable',
-    f => `the bench got stuck (${f.phase}): ${f.why}`,
+    f => `the benchmark stalled (${f.phase}): ${f.why}`,
   ),
   INVALID_ARGUMENT: define<{ what: string; accepted: string }>(
     'invalid',
-    f => `ERR invalid ${f.what}: accepted is ${f.accepted}`,
+    f => `ERR invalid ${f.what}: expected ${f.accepted}`,
   ),
   REPLY_TOO_LARGE: define<{ max: number; hint: string }>(
     'exhausted',
-    f => `ERR reply too large: ${f.hint} (a reply has at most ${f.max} bytes)`,
+    f => `ERR reply too large: ${f.hint} (the limit is ${f.max} bytes)`,
   ),
   NOT_LEADER: define<{ shard: number; leader: string | null; address: string | null }>(
     'unavailable',
@@ -133,15 +134,15 @@ const definitions = {
       `NOT_LEADER this node does not lead shard ${f.shard}: ` +
       (f.leader === null
         ? 'no leader is known'
-        : `${f.leader} does${f.address === null ? '' : `, at ${f.address}`}`),
+        : `the leader is ${f.leader}${f.address === null ? '' : ` at ${f.address}`}`),
   ),
-  /** Without `waitedMs`: the node reaches too few voters, so waiting here is pointless. */
+  /** `waitedMs` is absent if the node did not wait, because it cannot reach enough voters. */
   NO_LEADER: define<{ shard: number; waitedMs?: number }>(
     'unavailable',
     f =>
       `CLUSTERDOWN shard ${f.shard} has no leader` +
       (f.waitedMs === undefined
-        ? ' that this node can reach: most of its voters are down or cut off from here; ask another node'
+        ? ' that this node can reach: most of its voters are down or unreachable; try another node'
         : `: waited ${f.waitedMs} ms, try again`),
   ),
   NO_META_LEADER: define<{ waitedMs: number }>(
@@ -151,7 +152,7 @@ const definitions = {
   NOT_READY: define<{ why: string }>('unavailable', f => `LOADING this node is not ready: ${f.why}`),
   RESTORING: define<Record<string, never>>(
     'unavailable',
-    () => 'LOADING a backup is being restored: clients are served when "roundhouse restore" has ended',
+    () => 'LOADING a backup is being restored: clients will be served once "roundhouse restore" finishes',
   ),
   UNREACHABLE: define<{ address: string; why: string }>(
     'unavailable',
@@ -164,16 +165,16 @@ const definitions = {
   ),
   DEADLINE: define<{ afterMs: number; what: string }>(
     'outcome_unknown',
-    f => `deadline passed after ${f.afterMs} ms: ${f.what}`,
+    f => `deadline exceeded after ${f.afterMs} ms: ${f.what}`,
   ),
   SESSION_STALE: define<{ sequence: number; ackedBelow: number }>(
     'precondition',
     f =>
-      `SESSION_STALE sequence ${f.sequence} is below ${f.ackedBelow}, the mark up to which this session acknowledged`,
+      `SESSION_STALE sequence ${f.sequence} was already acknowledged: this session's acked_below is ${f.ackedBelow}`,
   ),
   SESSION_FULL: define<{ what: string; max: number }>(
     'exhausted',
-    f => `SESSION_FULL ${f.what}: at most ${f.max} are kept; acknowledge with acked_below or wait`,
+    f => `SESSION_FULL ${f.what}: the limit is ${f.max}; acknowledge with acked_below or wait`,
   ),
   OVERLOADED: define<{ what: string; max: number }>(
     'exhausted',
@@ -186,25 +187,26 @@ const definitions = {
   ),
   DISK_FULL: define<{ shard: number }>(
     'exhausted',
-    f => `DISK_FULL a quorum of shard ${f.shard} is nearly full: user writes wait until space is freed`,
+    f =>
+      `DISK_FULL a quorum of shard ${f.shard} is low on disk space: writes are rejected until space is freed`,
   ),
   NO_SPACE: define<{ what: string; why: string }>(
     'exhausted',
-    f => `no space for ${f.what}: ${f.why}; it is tried again when there is some`,
+    f => `no space for ${f.what}: ${f.why}; the operation is retried when space is available`,
   ),
   NO_SUCH_STREAM: define<{ stream: string }>('precondition', f => `ERR no such stream: ${f.stream}`),
   NO_SUCH_PARTITION: define<{ stream: string; partition: number; partitions: number }>(
     'invalid',
-    f => `ERR no such partition: ${f.partition}; ${f.stream} has 0 to ${f.partitions - 1}`,
+    f => `ERR no such partition: ${f.partition}; ${f.stream} has partitions 0 to ${f.partitions - 1}`,
   ),
   STREAM_REMADE: define<{ stream: string; asked: number; id: number }>(
     'precondition',
     f =>
-      `ERR stream was made anew: ${f.stream} is ${f.id} now, ${f.asked} was read before; its offsets begin anew, too`,
+      `ERR stream was re-created: the ID of ${f.stream} changed from ${f.asked} to ${f.id}, and its offsets restarted`,
   ),
   STREAM_EXISTS: define<{ stream: string }>(
     'precondition',
-    f => `ERR stream exists: ${f.stream}; delete it first, or produce to it as it is`,
+    f => `ERR stream exists: ${f.stream}; delete it first, or use the existing stream`,
   ),
   STREAM_IN_USE: define<{ stream: string; fence: string }>(
     'precondition',
@@ -212,13 +214,13 @@ const definitions = {
   ),
   FENCE_EXISTS: define<{ fence: string }>(
     'precondition',
-    f => `ERR fence exists: ${f.fence} has another area, stream or events; delete it first`,
+    f => `ERR fence exists: ${f.fence} has a different area, stream or event list; delete it first`,
   ),
-  /** It is done, but not in all shards yet. */
+  /** The change is committed, but some shards have not applied it yet. */
   NOT_EVERYWHERE: define<{ what: string; shards: string; why: string }>(
     'unavailable',
     f =>
-      `${f.what} is not known in shard ${f.shards} yet: ${f.why}. It will be, once the shard has a leader; repeat the call to wait for it`,
+      `${f.what} has not reached shard ${f.shards} yet: ${f.why}. It is applied once the shard has a leader; repeat the call to wait for that`,
   ),
   CROSS_SHARD: define<{ first: string; firstSlot: number; other: string; otherSlot: number }>(
     'invalid',
@@ -227,7 +229,7 @@ const definitions = {
   ),
   UNSUPPORTED_ENTRY: define<{ what: string }>(
     'data_loss',
-    f => `entry not understood: ${f.what}; upgrade this node`,
+    f => `unsupported log entry: ${f.what}; upgrade this node`,
   ),
   CORRUPT: define<{ where: string; what: string }>('data_loss', f => `corrupt data in ${f.where}: ${f.what}`),
   QUARANTINED: define<{ shard: number; why: string }>(
@@ -236,13 +238,13 @@ const definitions = {
   ),
   WRONG_CLUSTER: define<{ theirs: string; ours: string }>(
     'precondition',
-    f => `wrong cluster: this node belongs to ${f.ours}, the other to ${f.theirs}`,
+    f => `wrong cluster: this node belongs to ${f.ours}, but the other node belongs to ${f.theirs}`,
   ),
   STORE_MISMATCH: define<{ node: string; registered: string; offered: string }>(
     'precondition',
     f =>
       `node ${f.node} is registered with store ${f.registered}, not ${f.offered}: its volume was lost or swapped; ` +
-      `to rebuild it from the others: roundhouse replace ${f.node} ${f.node}, then start it again with an empty directory`,
+      `to rebuild it from the other nodes, run "roundhouse replace ${f.node} ${f.node}", then restart it with an empty data directory`,
   ),
   DUPLICATE_NODE: define<{ node: string; address: string }>(
     'precondition',
@@ -252,16 +254,16 @@ const definitions = {
   ),
   UNKNOWN_NODE: define<{ node: string; known: string }>(
     'precondition',
-    f => `node ${f.node} is not a member: members are ${f.known}`,
+    f => `node ${f.node} is not a member: the members are ${f.known}`,
   ),
   NOT_MEMBER: define<{ node: string }>('precondition', f => `node ${f.node} is not a member of this cluster`),
   REPLACE_REFUSED: define<{ node: string; why: string }>(
     'precondition',
-    f => `node ${f.node} can't be replaced: ${f.why}`,
+    f => `node ${f.node} cannot be replaced: ${f.why}`,
   ),
   LEAVE_REFUSED: define<{ node: string; why: string }>(
     'precondition',
-    f => `node ${f.node} can't leave: ${f.why}`,
+    f => `node ${f.node} cannot leave: ${f.why}`,
   ),
   UNAUTHENTICATED: define<{ why: string }>(
     'unauthenticated',
@@ -274,14 +276,17 @@ const definitions = {
   NOT_A_PEER: define<{ who: string; what: string }>(
     'denied',
     f =>
-      `NOPERM ${f.who} may not ${f.what}: this cluster has rules for users, and its nodes prove themselves by a certificate or --peer-secret-file and have the rules too`,
+      `NOPERM ${f.who} may not ${f.what}: this cluster uses access control, so every node must enable it and authenticate with a certificate or --peer-secret-file`,
   ),
   WRONG_IDENTITY: define<{ certificate: string; claimed: string }>(
     'denied',
     f =>
-      `NOPERM wrong identity: the caller says it is node ${f.claimed}, its certificate is that of ${f.certificate}`,
+      `NOPERM wrong identity: the caller claims to be node ${f.claimed}, but its certificate belongs to ${f.certificate}`,
   ),
-  TLS: define<{ address: string; why: string }>('precondition', f => `no TLS with ${f.address}: ${f.why}`),
+  TLS: define<{ address: string; why: string }>(
+    'precondition',
+    f => `TLS connection to ${f.address} failed: ${f.why}`,
+  ),
   SETTINGS_DIFFER: define<{ differences: string }>(
     'precondition',
     f => `settings differ from the cluster's: ${f.differences}`,
@@ -289,21 +294,21 @@ const definitions = {
   LEVEL_TOO_LOW: define<{ command: string; needed: number; level: number; behind: string }>(
     'precondition',
     f =>
-      `ERR ${f.command} needs feature level ${f.needed}, this cluster is at ${f.level}: ` +
+      `ERR ${f.command} needs feature level ${f.needed}, but this cluster is at ${f.level}: ` +
       (f.behind === ''
-        ? 'all nodes support it, it rises in a moment'
+        ? 'all nodes support it, so the level will rise shortly'
         : `upgrade ${f.behind}, or remove feature_level_max there`),
   ),
   RELEASE_TOO_OLD: define<{ node: string; supported: number; level: number }>(
     'precondition',
     f =>
-      `the release of node ${f.node} supports feature level ${f.supported}, this cluster is at ${f.level}: ` +
-      'start it with the release of the others',
+      `the release of node ${f.node} supports feature level ${f.supported}, but this cluster is at ${f.level}: ` +
+      'upgrade it to the release that the other nodes run',
   ),
   NO_SUCH_TRANSFER: define<{ id: string }>('precondition', f => `no such transfer: ${f.id}`),
   HOP_LIMIT: define<{ shard: number }>(
     'unavailable',
-    f => `NOT_LEADER a forwarded request met a node that does not lead shard ${f.shard}`,
+    f => `NOT_LEADER a forwarded request reached a node that does not lead shard ${f.shard}`,
   ),
   CONFIG: define<{ mistakes: readonly string[] }>(
     'invalid',
@@ -317,7 +322,7 @@ const definitions = {
   NO_SUCH_GROUP: define<{ group: string }>('precondition', f => `no such consumer group: ${f.group}`),
   NO_SUCH_MEMBER: define<{ group: string; member: string }>(
     'precondition',
-    f => `${f.member} is not, or not any more, a member of group ${f.group}: join again`,
+    f => `${f.member} is not a current member of group ${f.group}: join again`,
   ),
   STALE_GENERATION: define<{
     group: string
@@ -328,24 +333,25 @@ const definitions = {
   }>(
     'precondition',
     f =>
-      `STALE_GENERATION generation ${f.generation} of member ${f.member} is not current in group ${f.group}, ${f.current} is: ${f.why}`,
+      `STALE_GENERATION member ${f.member} sent generation ${f.generation}, but group ${f.group} is at generation ${f.current}: ${f.why}`,
   ),
   GROUP_STRATEGY: define<{ group: string; asked: string; strategy: string }>(
     'precondition',
-    f => `group ${f.group} assigns by ${f.strategy}, not by ${f.asked}, while it has members`,
+    f =>
+      `group ${f.group} uses the ${f.strategy} strategy and cannot switch to ${f.asked} while it has members`,
   ),
   GROUP_ACTIVE: define<{ group: string; members: number }>(
     'precondition',
-    f => `group ${f.group} has active members (${f.members}): stop them first, or force it`,
+    f => `group ${f.group} has active members (${f.members}): stop them first, or use the force option`,
   ),
   GROUP_FULL: define<{ what: string; max: number }>(
     'exhausted',
-    f => `GROUP_FULL ${f.what}: at most ${f.max} are kept`,
+    f => `GROUP_FULL ${f.what}: the limit is ${f.max}`,
   ),
   STORAGE_FAILED: define<{ what: string; why: string }>(
     'unavailable',
     f =>
-      `storage failed: ${f.what}: ${f.why}; this node stops serving, the write's outcome is decided by the others`,
+      `storage failed: ${f.what}: ${f.why}; this node is stopping, and the other replicas decide the outcome of the write`,
   ),
 } as const
 
@@ -353,7 +359,7 @@ export type ErrorCode = keyof typeof definitions
 export type FactsOf<Code extends ErrorCode> =
   (typeof definitions)[Code] extends Definition<infer Facts> ? Facts : never
 
-/** Trouble that was expected. Throw it as `new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })`. */
+/** An expected failure, such as `new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })`. */
 export class RoundhouseError<Code extends ErrorCode = ErrorCode> extends Error {
   override readonly name = 'RoundhouseError'
   readonly code: Code
@@ -369,12 +375,12 @@ export class RoundhouseError<Code extends ErrorCode = ErrorCode> extends Error {
   }
 }
 
-/** Narrows `error` to an expected one, of the code where given. */
+/** Narrows `error` to a RoundhouseError, optionally with a specific code. */
 export function isError<Code extends ErrorCode>(error: unknown, code?: Code): error is RoundhouseError<Code> {
   return error instanceof RoundhouseError && (code === undefined || error.code === code)
 }
 
-/** The kind of each code: what a wire needs to rebuild an error that another node sent by code and text. */
+/** Returns the kind of a code. It is needed to rebuild an error that another node sent as a code and a message. */
 export function kindOf(code: ErrorCode): ErrorKind {
   return definitions[code].kind
 }
@@ -393,7 +399,7 @@ export function isTransient(error: unknown): boolean {
   return code === 'OVERLOADED' || kindOf(code) === 'unavailable' || kindOf(code) === 'outcome_unknown'
 }
 
-/** An error that arrived over a wire: its code and text survive, its facts don't. */
+/** An error received from another node. It has the original code and message, but no facts. */
 export class RemoteError extends Error {
   override readonly name = 'RemoteError'
   readonly code: ErrorCode
@@ -408,7 +414,7 @@ export class RemoteError extends Error {
   }
 }
 
-/** Narrows `error` to an expected one, thrown here or by another node, and of one of the codes where any are given. */
+/** Narrows `error` to an expected error, local or remote. If codes are given, it must have one of them. */
 export function hasCode(
   error: unknown,
   ...codes: readonly ErrorCode[]

@@ -1,7 +1,7 @@
 #!/usr/bin/env -S node --max-semi-space-size=64
 /**
- * The bin: the one file that names concrete adapters. It gives the verbs their process (streams, signals, exit) and
- * `serve` its node.
+ * The executable's entry point. It chooses the concrete adapters and connects the subcommands to the process: standard
+ * streams, signals and exit status.
  *
  * The first line raises V8's young generation from 16 to 64 MiB, so that the objects of calls in flight survive fewer
  * collections. At 16 MiB, collections took a quarter of a loaded leader's time. A size of 2 MiB fits the CPU cache but makes
@@ -19,10 +19,10 @@ import { whenNpxEnds } from './cli/core/npx.ts'
 import { Interrupted, type Output, type Shell } from './cli/core/shell.ts'
 import { type Parts, verbsFor } from './cli/core/subcommands.ts'
 
-// From Node 22.1 on what is loaded from here on is compiled once, not at each start.
+// Node.js 22.1 and later cache the compiled code of modules loaded after this call.
 ;(module as { enableCompileCache?: () => unknown }).enableCompileCache?.()
 
-/** Below it, V8 grows a heap more carefully, and should. */
+/** With a smaller heap limit, V8 is right to grow the heap more cautiously. */
 const roomyHeapBytes = 1024 ** 3
 if (getHeapStatistics().heap_size_limit >= roomyHeapBytes) setFlagsFromString('--heap-growing-percent=300')
 
@@ -31,7 +31,7 @@ const parts: Parts = {
   openSurvivors: async (...open) => (await import('./server/recover-node.ts')).openSurvivors(...open),
   openCopies: async directory => {
     const { LmdbStateStore } = await import('./storage/lmdb-state.ts')
-    // Nodes on the same machine go first.
+    // Lowers this process's priority in favor of nodes on the same machine.
     ;(await import('./storage/throttle.ts')).stepBack()
     return new LmdbStateStore({ directory, isTemporary: true })
   },
@@ -50,7 +50,7 @@ function outputOf(stream: NodeJS.WriteStream & { readonly fd: number }): Output 
     },
     drained: () =>
       new Promise(resolve => {
-        // One whose reader is gone never drains.
+        // A stream whose reader has exited never emits 'drain'.
         const done = () => {
           stream.off('drain', done).off('close', done)
           resolve()
@@ -61,7 +61,7 @@ function outputOf(stream: NodeJS.WriteStream & { readonly fd: number }): Output 
   }
 }
 
-/** Not /dev/null, nor what is closed. */
+/** True if stdin is a pipe, socket or file, as opposed to a terminal, /dev/null or a closed descriptor. */
 function isPiped(): boolean {
   try {
     const found = fstatSync(0)
@@ -71,7 +71,7 @@ function isPiped(): boolean {
   }
 }
 
-/** Every byte written before is handed to the system; a pipe may take its time. */
+/** Resolves once all buffered output has been passed to the operating system. Writes to a pipe can be asynchronous. */
 function drained(stream: NodeJS.WriteStream): Promise<void> {
   return new Promise(resolve => {
     if (stream.writable && stream.writableLength > 0) stream.write('', () => resolve())
@@ -81,7 +81,7 @@ function drained(stream: NodeJS.WriteStream): Promise<void> {
 
 const sighup = 1
 const sigterm = 15
-/** A first signal asks the verb to end, a second one ends the process. */
+/** The first signal asks the subcommand to stop, and a second one exits at once. Signals this close count as one. */
 const sameSignalMsMax = 1_000
 
 function endingSignal(): AbortSignal {
@@ -89,7 +89,8 @@ function endingSignal(): AbortSignal {
   let endingSinceMs = 0
   const end = (name: 'SIGINT' | 'SIGTERM' | 'SIGHUP', number: number) => {
     process.on(name, () => {
-      // One Ctrl-C comes twice under npm: the terminal signals everybody in the foreground, and npm passes its own on.
+      // Under npm, one Ctrl-C arrives twice: the terminal signals the whole foreground group, and npm forwards its
+      // copy.
       const isSecond = controller.signal.aborted && performance.now() - endingSinceMs > sameSignalMsMax
       if (isSecond) process.exit(128 + number)
       if (!controller.signal.aborted) endingSinceMs = performance.now()
@@ -100,7 +101,7 @@ function endingSignal(): AbortSignal {
   end('SIGINT', 2)
   end('SIGTERM', sigterm)
   if (process.env.ROUNDHOUSE_SUPERVISED === '1') {
-    // The parent process holds the other end: when it dies, however it dies, the pipe closes.
+    // The parent holds the other end of the pipe, so the pipe closes however the parent dies.
     const abort = () => controller.abort(new Interrupted(sighup))
     process.stdin.on('end', abort).on('close', abort).on('error', abort).resume()
   }
@@ -122,7 +123,7 @@ process.on('uncaughtException', error => {
     process.exit(1)
   }
 })
-// `roundhouse status | head -1`: the reader has what it wanted.
+// A closed stdout is not a failure, as in `roundhouse status | head -1`.
 let onReaderGone = (): void => process.exit(0)
 process.stdout.on('error', (error: NodeJS.ErrnoException) =>
   error.code === 'EPIPE' ? onReaderGone() : process.exit(1),
@@ -132,7 +133,7 @@ const shell: Shell = {
   stdin: {
     isTerminal: isatty(0),
     isPiped: isPiped(),
-    // Opened only when it is read: the getter of `process` opens it.
+    // Lazy, because accessing `process.stdin` opens it.
     get stream() {
       return process.stdin
     },
@@ -155,5 +156,5 @@ const shell: Shell = {
 const args = process.argv.slice(2)
 const code = await runCli(args, shell, await verbsFor(args[0], parts))
 await Promise.all([drained(process.stdout), drained(process.stderr)])
-// Not left to the event loop: an open socket must not keep a finished command alive.
+// Exit explicitly, so that an open socket cannot keep a finished command alive.
 process.exit(code)

@@ -83,7 +83,7 @@ describe('settings', () => {
     const both = read({ 'advertise-addr': 'node1', 'advertise-client-addr': '127.0.0.1:8081' })
     assert.deepEqual([both.advertiseAddr, both.advertiseClientAddr], ['node1:8080', '127.0.0.1:8081'])
     assert.equal(read({ 'advertise-addr': 'node1:1' }).advertiseClientAddr, 'node1:1')
-    assert.match(mistakesOf(() => read({ 'advertise-addr': '0.0.0.0:1' }))[0]!, /never 0\.0\.0\.0/)
+    assert.match(mistakesOf(() => read({ 'advertise-addr': '0.0.0.0:1' }))[0]!, /0\.0\.0\.0 is not allowed/)
   })
 
   it('report every mistake at once, each with its place and what is accepted', () => {
@@ -103,11 +103,11 @@ describe('settings', () => {
     )
     assert.deepEqual(mistakes, [
       'unknown option --prot: did you mean --port?',
-      '--node-id (or NODE_ID) is missing: 1 to 64 letters, digits, dots, dashes or underscores',
+      '--node-id (or NODE_ID) is missing: expected 1 to 64 letters, digits, dots, dashes or underscores',
       '--port: "http" is not an integer from 1 to 65535',
-      'BOOTSTRAP: "perhaps" is not true or false, or the id of the one node that makes the cluster, with a digit in it',
-      '--seed: "a:b" is not addresses with commas between them, such as node1:8080,node2:8080',
-      '--zone is given 2 times: once is accepted',
+      'BOOTSTRAP: "perhaps" is not true, false, or the ID of the node that bootstraps the cluster (it must contain a digit)',
+      '--seed: "a:b" is not a comma-separated list of addresses, such as node1:8080,node2:8080',
+      '--zone is given 2 times: use it only once',
       '--shard-count: "48" is not a power of two from 1 to 4096',
       'HEARTBEAT_INTERVAL: "1d" is not a duration from 50ms to 1m, such as 250ms, 10s or 1h30m',
       '--raft-tick: "50" is not a duration from 5ms to 5s, such as 250ms, 10s or 1h30m',
@@ -117,7 +117,7 @@ describe('settings', () => {
   })
 
   it('refuse an election timeout within a heartbeat', () => {
-    assert.match(mistakesOf(() => read({ 'raft-heartbeat-interval': '20' }))[0]!, /must be more than/)
+    assert.match(mistakesOf(() => read({ 'raft-heartbeat-interval': '20' }))[0]!, /must be greater than/)
   })
 
   it('have one flag each', () => {
@@ -206,11 +206,11 @@ describe('settings from files', () => {
         'n.json:3: port: "http" is not an integer from 1 to 65535',
         'n.json:4: unknown setting gosip_peer_count: did you mean gossip_peer_count?',
         'n.json:5: v-node-count: a list is not an integer from 1 to 4096',
-        'n.json:6: bootstrap: the number 1 is not true or false, or the id of the one node that makes the cluster, with a digit in it',
+        'n.json:6: bootstrap: the number 1 is not true, false, or the ID of the node that bootstraps the cluster (it must contain a digit)',
         'n.json:7: zone: the boolean true, without quotes, is not at most 64 letters, digits, dots, dashes or underscores',
-        'n.json:8: seed: a table is not addresses with commas between them, such as node1:8080,node2:8080',
-        "n.json:9: config_file: a file of settings can't name another one",
-        'n.json:10: node_name: the same setting as node_id: one of them is accepted',
+        'n.json:8: seed: a table is not a comma-separated list of addresses, such as node1:8080,node2:8080',
+        'n.json:9: config_file: a configuration file cannot include another one',
+        'n.json:10: node_name and node_id are the same setting: use only one',
       ],
     )
   })
@@ -224,7 +224,7 @@ describe('settings from files', () => {
     const dotenv = file('.env', 'PORT1=1\nNODE_IMAGE=x\nGOSIP_PEER_COUNT=3\nSEED_NODE_ID=n\n')
     assert.equal(readSettings({ 'node-id': 'n1' }, {}, [], { dotenv, config: null }).port, 8080)
     assert.deepEqual(notesOn(dotenv), [
-      '.env:3: GOSIP_PEER_COUNT is no setting: did you mean GOSSIP_PEER_COUNT?',
+      '.env:3: GOSIP_PEER_COUNT is not a setting: did you mean GOSSIP_PEER_COUNT?',
     ])
     assert.deepEqual(checkFile(file('prod.env', 'PORT1=1\n')).mistakes, [
       'prod.env:1: unknown setting PORT1: did you mean PORT?',
@@ -238,8 +238,8 @@ describe('settings from files', () => {
     const settings = readSettings({ 'node-id': 'n1', host: 'h' }, {}, [], { dotenv, config: null })
     assert.deepEqual([settings.logLevel, settings.heartbeatIntervalMs, settings.port], ['info', 1_000, 1])
     assert.deepEqual(notesOn(dotenv), [
-      '.env:1: LOG_LEVEL: "verbose" is not one of debug, info, warn, error, silent: left out, the default is info',
-      '.env:2: HEARTBEAT_INTERVAL: "30" is not a duration from 50ms to 1m, such as 250ms, 10s or 1h30m: left out, the default is 1s',
+      '.env:1: LOG_LEVEL: "verbose" is not one of debug, info, warn, error, silent; using the default, info',
+      '.env:2: HEARTBEAT_INTERVAL: "30" is not a duration from 50ms to 1m, such as 250ms, 10s or 1h30m; using the default, 1s',
     ])
   })
 
@@ -278,7 +278,7 @@ describe('settings from files', () => {
     }
     assert.match(
       checkFile(file('n.yaml', 'port: 1\nPORT: 2\n')).mistakes[0]!,
-      /2: PORT: the same setting as port/,
+      /2: PORT and port are the same setting/,
     )
   })
 
@@ -286,10 +286,10 @@ describe('settings from files', () => {
     for (const text of ['', '\ufeff', '# port: 1\n', 'port:\n'])
       assert.deepEqual(checkFile(file('n.yaml', text)), {
         mistakes: [],
-        notes: ['n.yaml: there is no setting in it'],
+        notes: ['n.yaml: the file contains no settings'],
         count: 0,
       })
-    assert.deepEqual(checkFile(file('n.json', '')).notes, ['n.json: there is no setting in it'])
+    assert.deepEqual(checkFile(file('n.json', '')).notes, ['n.json: the file contains no settings'])
     assert.deepEqual(checkFile(file('.env', 'X=1\n')).notes, [])
   })
 
@@ -313,7 +313,10 @@ describe('settings from files', () => {
     assert.deepEqual(checkFile(file('n.yaml', 'port: 1\nhost: h\n')), {
       ...{ mistakes: [], notes: [], count: 2 },
     })
-    assert.match(checkFile(file('n.yaml', 'raft_heartbeat_interval: 20\n')).mistakes[0]!, /must be more than/)
+    assert.match(
+      checkFile(file('n.yaml', 'raft_heartbeat_interval: 20\n')).mistakes[0]!,
+      /must be greater than/,
+    )
   })
 
   it('are what was rendered, whatever the settings and the format', () => {
@@ -409,14 +412,14 @@ describe('the names that other systems have', () => {
     assert.equal(read({ host: '10.0.0.1' }, { BIND_ADDR: '10.0.0.2' }).host, '10.0.0.1')
     assert.deepEqual(
       mistakesOf(() => read({ host: '10.0.0.1', 'bind-addr': '10.0.0.2:1' })),
-      ['flag --bind-addr says another host (10.0.0.2) than flag --host (10.0.0.1)'],
+      ['flag --bind-addr (10.0.0.2) and flag --host (10.0.0.1) specify different hosts'],
     )
   })
 
   it('are refused beside their twins', () => {
     assert.deepEqual(
       mistakesOf(() => read({ port: '1', 'rpc-port': '2' })),
-      ['--rpc-port: the same setting as --port: one of them is accepted'],
+      ['--rpc-port and --port are the same setting: use only one'],
     )
     assert.deepEqual(read({ seed: 'a:1', 'start-join-addrs': 'b:2' }).seed, ['a:1', 'b:2'])
   })

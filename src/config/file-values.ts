@@ -1,4 +1,4 @@
-/** What a file gives to which setting, and what is wrong with it. */
+/** Maps the entries of a settings file to settings, and reports errors and warnings. */
 import { basename } from 'node:path'
 import { nearest } from '../lib/nearest.ts'
 import { type FileValue, placeOf, printable, type SettingsFile } from './file.ts'
@@ -14,7 +14,7 @@ import {
   variablesOf,
 } from './table.ts'
 
-/** A value with the place that gave it; places of a lower rank win. `value` undefined: it was not accepted. */
+/** A value and its origin. The lower rank takes precedence. `value` is undefined if it was invalid. */
 export interface Found {
   readonly value: unknown
   readonly origin: Origin
@@ -25,12 +25,12 @@ const byKey = new Map(entries.flatMap(([name, setting]) => keysOf(setting).map(k
 const byVariable = new Map(
   entries.flatMap(([name, setting]) => variablesOf(setting).map(variable => [variable, name] as const)),
 )
-/** Said by the systems that Roundhouse replaces, and not needed. */
+/** Variables of the systems that Roundhouse replaces. They are accepted and ignored. */
 const idleVariables = ['SEED_NODE_ID']
 
 /**
- * A `.env` is everybody's: compose files and other programs keep their variables there. What is no setting in it is not
- * refused, as a variable is not. Any other file is for this program alone.
+ * A `.env` file is shared with Compose and other programs, so unknown names in it are ignored, as they are in the
+ * environment. Any other file belongs to Roundhouse alone.
  */
 const isShared = (file: SettingsFile) => basename(file.path) === '.env'
 
@@ -40,8 +40,8 @@ function nameOf(file: SettingsFile, key: string): SettingName | undefined {
 }
 
 /**
- * What the file gives. All that is wrong with it goes to `wrong`: also what flags or variables stand before (`isHidden`),
- * unless the file is everybody's.
+ * Returns the settings in a file and appends its errors to `wrong`. An invalid value is an error even if a flag or
+ * variable overrides it (`isHidden`), unless the file is shared.
  */
 export function valuesIn(
   file: SettingsFile | null,
@@ -63,15 +63,16 @@ export function valuesIn(
     }
     if (value.kind === 'nothing') continue
     if (name === 'configFile' && !isShared(file)) {
-      wrong.push(`${place}: ${key}: a file of settings can't name another one`)
+      wrong.push(`${place}: ${key}: a configuration file cannot include another one`)
       continue
     }
     const before = found.get(name)
     if (before !== undefined) {
       const first = before.origin.name
-      // A file that has two names for one thing is wrong; variables have an order. Duplicate keys are reported already.
+      // Two aliases of a setting in one file are an error, but variables have a precedence. The parser reports
+      // duplicate keys.
       if (!isEnv && first !== key)
-        wrong.push(`${place}: ${key}: the same setting as ${first}: one of them is accepted`)
+        wrong.push(`${place}: ${key} and ${first} are the same setting: use only one`)
       const variables = variablesOf(table[name])
       const placeOfVariable = (each: string) => variables.indexOf(each.toUpperCase())
       if (!isEnv || placeOfVariable(first) < placeOfVariable(key)) continue
@@ -79,14 +80,14 @@ export function valuesIn(
     const parsed = parse(name, value)
     if (parsed === undefined) {
       if (isShared(file) && (table[name].isSafeByDefault === true || isHidden(name))) continue
-      wrong.push(`${place}: ${refusal(name, key, value)}`)
+      wrong.push(`${place}: ${invalidValueText(name, key, value)}`)
     }
     found.set(name, { value: parsed, origin, rank })
   }
   return found
 }
 
-/** A line that can't be read is another program's where it has no word of ours. */
+/** An unparsable line is assumed to belong to another program if it mentions none of our variables. */
 function isForeignLine(file: SettingsFile, mistake: string): boolean {
   const line = file.unreadLines.get(mistake)
   return (
@@ -100,12 +101,12 @@ function parse(name: SettingName, value: FileValue): unknown {
   return text === undefined ? undefined : form.parse(text)
 }
 
-function refusal(name: SettingName, key: string, value: FileValue): string {
+function invalidValueText(name: SettingName, key: string, value: FileValue): string {
   const { form } = table[name] as Setting<unknown>
   return `${key}: ${describe(value, form)} is not ${form.accepted}`
 }
 
-/** What a form is to parse; undefined where the value is of a kind that can't be meant. */
+/** The string for the form to parse, or undefined if the value has the wrong type. */
 function textOf(value: FileValue, form: Form<unknown>): string | undefined {
   switch (value.kind) {
     case 'text':
@@ -131,7 +132,7 @@ function describe(value: FileValue, form: Form<unknown>): string {
     case 'list':
       return 'a list'
     default:
-      return value.kind === 'other' ? value.what : 'nothing'
+      return value.kind === 'other' ? value.what : 'an empty value'
   }
 }
 
@@ -142,17 +143,17 @@ function unknownText(key: string, isEnv: boolean): string {
   return `unknown setting ${printable(key, 64)}${meant === null ? '' : `: did you mean ${meant}?`}`
 }
 
-/** A file that was emptied by mistake, or saved too early, is told from one that is right. */
+/** Warns about a file without settings, which may have been emptied by accident or saved too early. */
 export function emptyNote(file: SettingsFile | null): string[] {
   if (file === null || isShared(file) || file.mistakes.length > 0) return []
   return file.entries.some(({ value }) => value.kind !== 'nothing')
     ? []
-    : [`${file.path}: there is no setting in it`]
+    : [`${file.path}: the file contains no settings`]
 }
 
 /**
- * Lines of a shared `.env` that the start goes on without: they look like misspelt settings, or their value is another
- * program's.
+ * Warnings for lines of a shared `.env` that startup ignores: probable misspellings, and values meant for another
+ * program.
  */
 export function notesOn(file: SettingsFile | null): string[] {
   if (file === null || !isShared(file)) return []
@@ -164,11 +165,11 @@ export function notesOn(file: SettingsFile | null): string[] {
       const isLeftOut =
         setting.isSafeByDefault === true && value.kind !== 'nothing' && parse(name, value) === undefined
       return isLeftOut
-        ? [`${place}: ${refusal(name, key, value)}: left out, the default is ${fallbackText(setting)}`]
+        ? [`${place}: ${invalidValueText(name, key, value)}; using the default, ${fallbackText(setting)}`]
         : []
     }
     const isForeignLine = byVariable.has(key.replace(/_?[0-9]+$/, '')) || idleVariables.includes(key)
     const meant = isForeignLine ? null : nearest(key.toUpperCase(), [...byVariable.keys()])
-    return meant === null ? [] : [`${place}: ${key} is no setting: did you mean ${meant}?`]
+    return meant === null ? [] : [`${place}: ${key} is not a setting: did you mean ${meant}?`]
   })
 }

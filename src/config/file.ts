@@ -1,10 +1,9 @@
 /**
- * A file of settings, as YAML, TOML, JSON or `.env`: from its bytes to a list of keys, values and lines. Which keys there
- * are is not known here. Whatever the bytes are, the answer is entries or mistakes that name file and line, never a throw.
+ * Parses a YAML, TOML, JSON or `.env` settings file into keys, values and line numbers. It does not know which keys are
+ * valid. It never throws: any input yields entries, or errors that name the file and line.
  *
- * Settings are flat, so the file is: a key has a scalar or a list of scalars. That is also what keeps the parsers safe.
- * yaml descends the stack with each level of nesting and a few thousand levels end the process, so files that are large
- * or nested are refused before they are parsed.
+ * Settings are flat, so each key has a scalar or a list of scalars. The yaml package recurses for each level of
+ * nesting, and a few thousand levels crash the process, so large or deeply nested files are rejected before parsing.
  */
 import { readFileSync, statSync } from 'node:fs'
 import { basename } from 'node:path'
@@ -16,8 +15,8 @@ import { textOf, UnreadableText } from '../lib/saved-text.ts'
 export type FileFormat = 'env' | 'yaml' | 'toml' | 'json'
 
 /**
- * `text` may stand for anything that a text can be parsed to: in YAML and .env the difference between `7` and `"7"` is
- * not the writer's. `nothing` is a key that is there with an empty value: not set.
+ * A `text` value may be parsed as any type, because YAML and .env files do not distinguish `7` from `"7"` here.
+ * `nothing` is a key with an empty value, which counts as unset.
  */
 export type FileValue =
   | { readonly kind: 'text' | 'number' | 'boolean'; readonly text: string }
@@ -26,10 +25,10 @@ export type FileValue =
   | { readonly kind: 'other'; readonly what: string }
 
 export interface FileEntry {
-  /** As it is written in the file. */
+  /** The key as spelled in the file. */
   readonly key: string
   readonly value: FileValue
-  /** From 1; null where the parser does not tell. */
+  /** One-based, or null if the parser does not report it. */
   readonly line: number | null
 }
 
@@ -37,16 +36,16 @@ export interface SettingsFile {
   readonly path: string
   readonly format: FileFormat
   readonly entries: readonly FileEntry[]
-  /** What keeps the file from being read, each with its place. */
+  /** Read and syntax errors, each with its location. */
   readonly mistakes: readonly string[]
-  /** Of a `.env`: the lines behind those mistakes that are of one line alone. */
+  /** For a `.env` file, maps each single-line error to the text of that line. */
   readonly unreadLines: ReadonlyMap<string, string>
 }
 
 const fileBytesMax = 32 * 1024
-/** Of `[` and `{` in a file: lists of IPv6 addresses have some. */
+/** Limit on `[` and `{` characters per file. Lists of IPv6 addresses need some. */
 const bracketsMax = 200
-/** Of `- `, `? ` and `: ` in a line, each of which can open a level. */
+/** Limit on `- `, `? ` and `: ` sequences per line, each of which can open a nesting level. */
 const levelsPerLineMax = 8
 const tomlDepthMax = 16
 
@@ -65,12 +64,12 @@ export function formatOf(path: string): FileFormat | null {
   return endings[/\.([a-z]+)$/.exec(name)?.[1] ?? ''] ?? null
 }
 
-/** `conf.yaml:3`, or `conf.yaml` where the line is not known. */
+/** `conf.yaml:3`, or `conf.yaml` if the line is unknown. */
 export function placeOf(path: string, line: number | null): string {
   return line === null ? path : `${path}:${line}`
 }
 
-/** Reads the file; null when there is none and there need not be one. */
+/** Reads and parses a file. Returns null if it is optional and does not exist. */
 export function readSettingsFile(path: string, isOptional = false): SettingsFile | null {
   try {
     const { size } = statSync(path)
@@ -78,9 +77,9 @@ export function readSettingsFile(path: string, isOptional = false): SettingsFile
     return parseSettingsFile(path, readFileSync(path))
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException
-    // Python keeps its environments in a directory of this name.
+    // Python virtual environments are often directories named `.env`.
     if (isOptional && (code === 'ENOENT' || code === 'EISDIR')) return null
-    return broken(path, reasons[code ?? ''] ?? `can't be read: ${(error as Error).message}`)
+    return broken(path, reasons[code ?? ''] ?? `cannot be read: ${(error as Error).message}`)
   }
 }
 
@@ -89,21 +88,20 @@ function broken(path: string, why: string): SettingsFile {
   return { path, format: formatOf(path) ?? 'env', entries: [], mistakes, unreadLines: new Map() }
 }
 
-const tooLarge = `larger than ${fileBytesMax / 1024} KiB: not a file of settings`
+const tooLarge = `larger than ${fileBytesMax / 1024} KiB, the limit for a configuration file`
 const reasons: Readonly<Record<string, string>> = {
   ENOENT: 'no such file',
   EISDIR: 'a directory, not a file',
-  EACCES: 'may not be read by this user',
+  EACCES: 'permission denied',
 }
 
 export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile {
   const format = formatOf(path)
-  if (format === null)
-    return broken(path, `its ending does not tell what it is: accepted are ${acceptedEndings}`)
+  if (format === null) return broken(path, `unknown file extension: expected ${acceptedEndings}`)
   if (bytes.length > fileBytesMax) return broken(path, tooLarge)
   let text: string
   try {
-    // Here a line may end in CR where others end in LF: no value has one.
+    // Accept CR line endings. No value contains a CR.
     text = textOf(bytes).replaceAll('\r', '\n')
   } catch (error) {
     if (error instanceof UnreadableText) return broken(path, error.message)
@@ -111,18 +109,24 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
   }
   const zero = text.indexOf('\0')
   if (zero !== -1)
-    return broken(path, `line ${text.slice(0, zero).split('\n').length} has a zero byte: not text`)
+    return broken(
+      path,
+      `line ${text.slice(0, zero).split('\n').length} contains a NUL byte: expected a text file`,
+    )
   if (format !== 'env' && isNested(text))
-    return broken(path, 'nested too deep: settings are keys with values')
+    return broken(path, 'nested too deeply: expected flat key-value pairs')
   const { entries, mistakes: found } = parsers[format](text)
   const space = text.indexOf('\u00a0')
-  // It looks like a space, comes with text from web pages, and parsers complain of something else.
+  // A no-break space, often pasted from a web page, looks like a space and causes misleading parser errors.
   const mistakes =
     found.length === 0 || space === -1
       ? found
       : [
           ...found,
-          { line: text.slice(0, space).split('\n').length, why: 'a no-break space (U+00A0) is here' },
+          {
+            line: text.slice(0, space).split('\n').length,
+            why: 'this line contains a no-break space (U+00A0)',
+          },
         ]
   const textOfMistake = ({ line, why }: Mistake) => `${placeOf(path, line)}: ${printable(why)}`
   const unread = mistakes.flatMap(each =>
@@ -131,7 +135,7 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
   return { path, format, entries, mistakes: mistakes.map(textOfMistake), unreadLines: new Map(unread) }
 }
 
-/** For messages: what a file holds must not steer a terminal. */
+/** Sanitizes file content for messages, so that it cannot send control sequences to a terminal. */
 export function printable(text: string, charsMax = 200): string {
   const clean = text.replace(/[\p{Cc}\p{Cf}\u2028\u2029]+/gu, ' ')
   return clean.length > charsMax ? `${clean.slice(0, charsMax)}…` : clean
@@ -148,7 +152,7 @@ interface Mistake {
   readonly line: number | null
   readonly why: string
   readonly isDuplicate?: boolean
-  /** The line, where it is of no other's concern. */
+  /** The text of the line, if the error affects no other line. */
   readonly written?: string
 }
 
@@ -169,8 +173,8 @@ const parsers: Readonly<Record<FileFormat, (text: string) => Parsed>> = {
 const assignment = /^[ \t]*(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.-]*)[ \t]*=[ \t]*(.*)$/
 
 /**
- * Node's own parser says what a value is. It is given one assignment at a time: a line that is none would take the rest
- * of the file with it, silently.
+ * Values are parsed by Node.js's `parseEnv`, one assignment at a time, because a malformed line would make it silently
+ * drop the rest of the file.
  */
 function parseDotenv(text: string): Parsed {
   const lines = text.split('\n')
@@ -189,7 +193,7 @@ function parseDotenv(text: string): Parsed {
     const quote = /^["'`]/.exec(value)?.[0]
     let assigned = `${key}=${value}`
     if (quote !== undefined && !value.slice(1).includes(quote)) {
-      // The value goes on to the line that has the closing quote.
+      // The value continues to the line with the closing quote.
       const end = lines.findIndex((each, place) => place > at && each.includes(quote))
       if (end === -1) {
         mistakes.push({ line, why: `${key}: the quote ${quote} is not closed`, written })
@@ -199,7 +203,7 @@ function parseDotenv(text: string): Parsed {
       at = end
     }
     const parsed = parseEnv(assigned)[key] ?? ''
-    // As in a shell, the last assignment counts.
+    // As in a shell, the last assignment wins.
     entries.set(key, { key, line, value: textValue(parsed) })
   }
   return { entries: [...entries.values()], mistakes }
@@ -209,7 +213,7 @@ const textValue = (text: string): FileValue => (text === '' ? { kind: 'nothing' 
 
 // --- YAML -----------------------------------------------------------------------------------------------------------
 
-/** Scalars stay as they are written: `zone: 1.10` is not 1.1, and `node_id: no` is not false. */
+/** Scalars are read as strings, so `zone: 1.10` is not 1.1 and `node_id: no` is not false. */
 function parseYaml(text: string): Parsed {
   const lineCounter = new LineCounter()
   const lineAt = (offset: number | undefined) =>
@@ -224,23 +228,23 @@ function parseYaml(text: string): Parsed {
     })
     const mistakes = document.errors.map(({ pos, message, code }) =>
       code === 'DUPLICATE_KEY'
-        ? { line: lineAt(pos[0]), why: 'this key is there already', isDuplicate: true }
-        : { line: lineAt(pos[0]), why: `not YAML: ${message}` },
+        ? { line: lineAt(pos[0]), why: 'duplicate key', isDuplicate: true }
+        : { line: lineAt(pos[0]), why: `invalid YAML: ${message}` },
     )
-    // What can't be parsed has no keys worth complaining about; a key that is there twice has.
+    // After a syntax error the keys are unreliable. After a duplicate key they can still be checked.
     if (document.errors.some(error => error.code !== 'DUPLICATE_KEY')) return { entries: [], mistakes }
     const { contents } = document
     if (contents === null || (isScalar(contents) && isNull(contents))) return { entries: [], mistakes }
     if (!isMap(contents)) {
       const line = lineAt(contents.range[0])
-      return { entries: [], mistakes: [...mistakes, { line, why: `not settings: ${shape}` }] }
+      return { entries: [], mistakes: [...mistakes, { line, why: shape }] }
     }
     const readNode = (node: unknown): FileValue => {
       if (isAlias(node)) return { kind: 'other', what: 'an alias' }
       if (isSeq(node)) return listOf(node.items.map(readNode))
       if (isMap(node)) return { kind: 'other', what: 'a table' }
       if (node === null || (isScalar(node) && isNull(node))) return { kind: 'nothing' }
-      return isScalar(node) ? textValue(String(node.value)) : { kind: 'other', what: 'not a scalar' }
+      return isScalar(node) ? textValue(String(node.value)) : { kind: 'other', what: 'a non-scalar value' }
     }
     const entries = contents.items.map(({ key, value }): FileEntry => {
       const line = isScalar(key) ? lineAt(key.range?.[0]) : null
@@ -248,11 +252,11 @@ function parseYaml(text: string): Parsed {
     })
     return { entries, mistakes }
   } catch (error) {
-    return { entries: [], mistakes: [{ line: null, why: `not YAML: ${(error as Error).message}` }] }
+    return { entries: [], mistakes: [{ line: null, why: `invalid YAML: ${(error as Error).message}` }] }
   }
 }
 
-const shape = 'the file must be keys with values'
+const shape = 'the file must contain key-value pairs'
 
 function isNull(scalar: { readonly value: unknown; readonly type?: string | undefined }): boolean {
   return (
@@ -265,7 +269,7 @@ function listOf(items: readonly FileValue[]): FileValue {
   const texts = items.map(item => (item.kind === 'text' ? item.text : null))
   return texts.every(each => each !== null)
     ? { kind: 'list', items: texts }
-    : { kind: 'other', what: 'a list of other things than texts' }
+    : { kind: 'other', what: 'a list with non-string items' }
 }
 
 // --- JSON and TOML --------------------------------------------------------------------------------------------------
@@ -279,11 +283,11 @@ function parseJson(text: string): Parsed {
     const { message } = error as Error
     const position = /position (\d+)/.exec(message)?.[1]
     const line = position === undefined ? null : text.slice(0, Number(position)).split('\n').length
-    return { entries: [], mistakes: [{ line, why: `not JSON: ${message}` }] }
+    return { entries: [], mistakes: [{ line, why: `invalid JSON: ${message}` }] }
   }
   if (typeof root !== 'object' || root === null || Array.isArray(root))
-    return { entries: [], mistakes: [{ line: null, why: `not settings: ${shape}` }] }
-  // JSON is YAML too, and the YAML parser tells lines, and keys that are there twice.
+    return { entries: [], mistakes: [{ line: null, why: shape }] }
+  // JSON is valid YAML, and the YAML parser reports line numbers and duplicate keys.
   const { entries, mistakes } = parseYaml(text)
   const lines = new Map(entries.map(({ key, line }) => [key, line]))
   return {
@@ -310,11 +314,11 @@ function parseTomlText(text: string): Parsed {
   } catch (error) {
     const why = (error as Error).message.split('\n')[0]!.replace(/^Invalid TOML document: /, '')
     const line = error instanceof TomlError ? error.line : null
-    return { entries: [], mistakes: [{ line, why: `not TOML: ${why}` }] }
+    return { entries: [], mistakes: [{ line, why: `invalid TOML: ${why}` }] }
   }
 }
 
-/** The parser does not tell where a key stood. A line that alone begins with it is where. */
+/** The TOML parser does not report the lines of keys. If exactly one line starts with the key, that line is used. */
 function tomlLineOf(text: string, key: string): number | null {
   const begins = (line: string) => {
     const match = /^\s*(?:\[+|(?=[^[]))\s*(?:"([^"]*)"|'([^']*)'|([A-Za-z0-9_-]+))\s*[=.\]]/.exec(line)

@@ -1,16 +1,16 @@
 /**
- * How the value of a setting is written, and what is accepted: names, numbers in bounds, durations (`10s`), sizes
- * (`64MiB`), addresses. A form reads a text and prints what it would read again.
+ * The value types of settings: names, bounded numbers, durations (`10s`), sizes (`64MiB`) and addresses. Each form
+ * parses a string and formats a value so that it parses again.
  */
 
 import { formatDuration, formatSize, parseDuration, parseSize } from '../lib/units.ts'
 
-/** How a value is written. `parse` answers undefined for what it does not accept; `accepted` completes "is not …". */
+/** The syntax of a value. `parse` returns undefined for invalid input. `accepted` completes the phrase "is not …". */
 export interface Form<T> {
   readonly name: 'string' | 'integer' | 'duration' | 'size' | 'list' | 'boolean' | 'address'
   readonly accepted: string
   parse(text: string): T | undefined
-  /** The inverse of `parse`, as a person would write it. */
+  /** The inverse of `parse`. */
   format(value: T): string
 }
 
@@ -23,7 +23,7 @@ export function text(accepted: string, pattern: RegExp): Form<string> {
   }
 }
 
-/** In lower case; people write INFO too. */
+/** Case-insensitive, so INFO works too. The values must be lowercase. */
 export function oneOf<T extends string>(...values: readonly T[]): Form<T> {
   return {
     name: 'string',
@@ -68,7 +68,7 @@ export function duration(min: string, max: string, zero?: string): Form<number> 
   }
 }
 
-/** The same, where a bare number is seconds. */
+/** Like `duration`, but a bare number means seconds. */
 export function secondsOrDuration(min: string, max: string): Form<number> {
   const form = duration(min, max)
   return {
@@ -99,18 +99,18 @@ export const boolean: Form<boolean> = {
 }
 
 /**
- * Whether this node makes the cluster, or which one does: then all nodes can have the same settings. A name has a digit in
- * it, as those of pods and numbered nodes do, so that a misspelt `true` is none.
+ * A boolean, or the ID of the node that bootstraps the cluster, which lets all nodes share the same settings. The ID
+ * must contain a digit, as pod names and numbered nodes do, so that a misspelled `true` is not taken for one.
  */
 export const founder: Form<boolean | string> = {
   name: 'boolean',
-  accepted: 'true or false, or the id of the one node that makes the cluster, with a digit in it',
+  accepted: 'true, false, or the ID of the node that bootstraps the cluster (it must contain a digit)',
   parse: value =>
     boolean.parse(value) ?? (/^(?=.*\d)[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/.test(value) ? value : undefined),
   format: String,
 }
 
-/** What can stand before the colon of an address: a DNS name, an IPv4 address, or an IPv6 address (without brackets). */
+/** The host part of an address: a DNS name, an IPv4 address, or an IPv6 address without brackets. */
 const hostPattern = /^([A-Za-z0-9]([A-Za-z0-9._-]{0,252})|[0-9A-Fa-f:]*:[0-9A-Fa-f:.]*)$/
 
 export const host: Form<string> = {
@@ -120,11 +120,11 @@ export const host: Form<string> = {
   format: value => value,
 }
 
-/** `host:port`, `host` alone (the port is then this node's own), `[::1]:8080`. Never the unspecified address. */
+/** `host:port`, `[::1]:8080`, or a bare host, which gets this node's port. The unspecified address is rejected. */
 export const address: Form<string> = {
   name: 'address',
   accepted:
-    'host:port where others can reach it, such as node1:8080, 10.0.0.7:8080 or [fd00::7]:8080; never 0.0.0.0',
+    'a reachable host:port, such as node1:8080, 10.0.0.7:8080 or [fd00::7]:8080 (0.0.0.0 is not allowed)',
   parse: value => {
     const parts = splitAddress(value)
     return parts === undefined || isUnspecified(parts.host) ? undefined : value
@@ -134,7 +134,7 @@ export const address: Form<string> = {
 
 export const addresses: Form<readonly string[]> = {
   name: 'list',
-  accepted: 'addresses with commas between them, such as node1:8080,node2:8080',
+  accepted: 'a comma-separated list of addresses, such as node1:8080,node2:8080',
   parse: value => {
     const items = value.split(',').map(item => item.trim())
     return items.every(item => address.parse(item) !== undefined) ? items : undefined
@@ -144,7 +144,8 @@ export const addresses: Form<readonly string[]> = {
 
 export const hostNames: Form<readonly string[]> = {
   name: 'list',
-  accepted: 'host names with commas between them, such as db.example.com,.corp.example for all under it',
+  accepted:
+    'a comma-separated list of host names, such as db.example.com,.corp.example (a leading dot matches subdomains)',
   parse: value => {
     const items = value.split(',').map(item => item.trim().toLowerCase())
     return items.every(item => hostPattern.test(item.replace(/^\./, ''))) ? items : undefined
@@ -152,7 +153,7 @@ export const hostNames: Form<readonly string[]> = {
   format: value => value.join(','),
 }
 
-/** Host and port of `host:port`, `host`, `[v6]:port` or `[v6]`; undefined when it is none of them. */
+/** Splits `host:port`, `host`, `[v6]:port` or `[v6]`. Returns undefined for anything else. */
 export function splitAddress(value: string): { host: string; port: number | undefined } | undefined {
   const match = /^(?:\[([0-9A-Fa-f.]*:[0-9A-Fa-f:.]*)\]|([^:[\]\s]+))(?::([0-9]{1,5}))?$/.exec(value)
   const name = match?.[1] ?? match?.[2]
@@ -162,11 +163,10 @@ export function splitAddress(value: string): { host: string; port: number | unde
   return port === undefined ? undefined : { host: name, port }
 }
 
-/** What to listen on: `host:port`, a host or a port alone; no host (`:8080`) is all addresses. */
+/** A listen address: `host:port`, `host` or `:port`. Without a host, it means all interfaces. */
 export const bindAddress: Form<string> = {
   name: 'address',
-  accepted:
-    'host:port, such as 127.0.0.1:8080 or 0.0.0.0:8080; one of them may be left out: 127.0.0.1 or :8080',
+  accepted: 'host:port, host or :port, such as 0.0.0.0:8080, 127.0.0.1 or :8080',
   parse: value => (splitBindAddress(value) === undefined ? undefined : value),
   format: value => value,
 }
@@ -179,7 +179,7 @@ export function joinAddress(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`
 }
 
-/** An address to listen on that nobody can dial. */
+/** True for a wildcard address, which can be listened on but not dialed. */
 export function isUnspecified(host: string): boolean {
   return host === '0.0.0.0' || /^[0:]+$/.test(host)
 }

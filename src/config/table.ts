@@ -1,4 +1,4 @@
-/** Which settings there are: names, forms, defaults, meanings. A new one is a row here and nothing else. */
+/** The table of settings, with their names, types, defaults and descriptions. Adding a setting takes one row. */
 import { placeOf } from './file.ts'
 import {
   address,
@@ -18,20 +18,23 @@ import {
 } from './forms.ts'
 
 export interface Setting<T> {
-  /** In a configuration file. The flag is this with dashes, the first variable this in capitals. */
+  /**
+   * The key in a configuration file. The flag is the key with dashes, and the main variable is the key in uppercase.
+   */
   readonly key: string
   readonly form: Form<T>
-  /** Where nothing is given; `required` settings have none that counts. */
+  /** The default value. It is unused for required settings. */
   readonly fallback: T
   readonly fallbackText?: string
   readonly isRequired?: boolean
-  /** More variables that name the same thing. */
+  /** Additional environment variables for this setting. */
   readonly variables?: readonly string[]
-  /** More keys, and flags, that name the same thing: what the systems call it that Roundhouse replaces. */
+  /** Additional keys and flags: the names that this setting has in the systems that Roundhouse replaces. */
   readonly aliases?: readonly string[]
   /**
-   * Its default is as safe as any other value, so a `.env` that is another program's does not stop the start with it. Never for
-   * what decides who is let in, where data lies, how many copies there are or what the cluster is.
+   * True if the default is as safe as any other value, so an invalid value in a `.env` shared with another program is
+   * ignored instead of preventing startup. Never set it for access control, data location, replication or cluster
+   * identity.
    */
   readonly isSafeByDefault?: boolean
   readonly meaning: string
@@ -48,7 +51,7 @@ const setting = <T>(
 const path = (key: string, meaning: string, more: Partial<Setting<string>> = {}) =>
   setting(key, text('a path', /^[^\0]+$/), '', meaning, more)
 
-/** A port beside the main one; 0: none. */
+/** An optional additional port. 0 disables it. */
 const extraPort = (key: string, meaning: string, more: Partial<Setting<number>> = {}) =>
   setting(key, integer(0, 65_535), 0, meaning, more)
 
@@ -57,7 +60,7 @@ export const table = {
     'node_id',
     text('1 to 64 letters, digits, dots, dashes or underscores', /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/),
     '',
-    'Name of this node. It never changes.',
+    'Unique name of this node. It cannot be changed later.',
     { isRequired: true, aliases: ['node_name'] },
   ),
   host: setting('host', host, '0.0.0.0', 'Address to listen on.'),
@@ -66,17 +69,17 @@ export const table = {
     'bind_addr',
     bindAddress,
     '',
-    'Host and port in one. If port is set to another one, the node listens on both.',
+    'Host and port to listen on. If port is set to a different value, the node listens on both ports.',
     { fallbackText: 'host and port' },
   ),
-  advertiseAddr: setting('advertise_addr', address, '', 'Address that peers dial.', {
-    fallbackText: 'host, or this machine’s first address, with port',
+  advertiseAddr: setting('advertise_addr', address, '', 'Address that other nodes use to reach this node.', {
+    fallbackText: 'host (or this machine’s first address) and port',
   }),
   advertiseClientAddr: setting(
     'advertise_client_addr',
     address,
     '',
-    'Address that clients outside the cluster’s network dial.',
+    'Address that clients outside the cluster’s network use to reach this node.',
     { fallbackText: 'advertise_addr' },
   ),
   dataDir: path('data_dir', 'Directory for all data of this node.', { fallbackText: './data/NODE_ID' }),
@@ -84,13 +87,13 @@ export const table = {
     'bootstrap',
     founder,
     false as boolean | string,
-    'Make a new cluster if the data directory is empty and no seed knows one. Otherwise it does nothing. With the id of a node, only that node does it.',
+    'Create a new cluster if the data directory is empty and no seed belongs to a cluster; otherwise this has no effect. If set to a node ID, only that node bootstraps.',
   ),
   seed: setting<readonly string[]>(
     'seed',
     addresses,
     [],
-    'Nodes through which to join the cluster. (SEED_NODE_ID is accepted and not needed.)',
+    'Addresses of nodes to contact to join the cluster. (SEED_NODE_ID is accepted but ignored.)',
     {
       aliases: ['start_join_addrs'],
       variables: ['SEED_NODE_ADDR', 'SEED_NODE', 'SEED_NODES'],
@@ -100,97 +103,97 @@ export const table = {
     'cluster_dns',
     address,
     '',
-    'A DNS name with the addresses of many nodes, as another way to find the cluster. It is looked up again and again.',
+    'DNS name that resolves to the nodes’ addresses, as an alternative to seeds. It is resolved repeatedly.',
   ),
   afterLeave: setting(
     'after_leave',
     oneOf('exit', 'stay'),
     'exit',
-    'What the process does when its node has left the cluster. exit: it ends with 0. stay: it stays up, not ready, and joins as a new node when it is started again; its old files are then in `DIR.left`, beside the data directory.',
+    'What the process does after its node leaves the cluster. exit: it exits with status 0. stay: it keeps running but is not ready, and joins as a new node after a restart, which moves its old files to `DIR.left` next to the data directory.',
   ),
   httpPort: extraPort(
     'http_port',
-    'One more port, for HTTP alone. The other ports answer HTTP as well. 0: none.',
+    'Additional port that serves only HTTP. The main ports also serve HTTP. 0 disables it.',
   ),
   redisPort: extraPort(
     'redis_port',
-    'One more port, for Redis clients alone. The other ports answer them as well. 0: none.',
+    'Additional port that serves only Redis clients. The main ports also serve them. 0 disables it.',
   ),
   redisClusterPort: extraPort(
     'redis_cluster_port',
-    'A port for clients of Redis Cluster, which are sent to the node of each key. 0: none.',
+    'Port for Redis Cluster clients, which are redirected to the node that serves each key. 0 disables it.',
   ),
   loggerheadReadPort: extraPort(
     'loggerhead_read_port',
-    'Port for programs that read from Loggerhead, which has it at 19998. 0: none.',
+    'Port for Loggerhead read queries (19998 in Loggerhead). 0 disables it.',
     { aliases: ['read_port'], variables: ['READ_PORT'], isSafeByDefault: true },
   ),
   loggerheadWritePort: extraPort(
     'loggerhead_write_port',
-    'Port for programs that write to Loggerhead, which has it at 19999. 0: none.',
+    'Port for Loggerhead write queries (19999 in Loggerhead). 0 disables it.',
     { aliases: ['write_port'], variables: ['WRITE_PORT'], isSafeByDefault: true },
   ),
   loggerheadSubPort: extraPort(
     'loggerhead_sub_port',
-    'One more port for reading and subscribing, as Loggerhead programs may expect it. 0: none.',
+    'Additional port for Loggerhead reads and subscriptions, for clients that expect one. 0 disables it.',
     { aliases: ['sub_port'], variables: ['SUB_PORT'], isSafeByDefault: true },
   ),
   loggerheadConnectionsMax: setting(
     'loggerhead_max_connections',
     integer(1, 10_000),
     1_000,
-    'Connections that Loggerhead’s ports accept at one time: those for reading together, and the one for writing.',
+    'Maximum number of concurrent Loggerhead connections. The read ports share one limit, and the write port has its own.',
     { aliases: ['max_connections'], variables: ['MAX_CONNECTIONS'], isSafeByDefault: true },
   ),
   loggerheadEofWaitMs: setting(
     'loggerhead_max_eof_wait',
     secondsOrDuration('1s', '1h'),
     30_000,
-    'How long a client of these ports that has ended its input may leave its answers unread.',
+    'How long a Loggerhead client may leave responses unread after it closes its sending side.',
     { aliases: ['max_eof_wait'], variables: ['MAX_EOF_WAIT'], isSafeByDefault: true },
   ),
   httpAllowedHost: setting(
     'http_allowed_host',
     hostNames,
     [] as readonly string[],
-    'Names by which browsers may call this node, beside those that the cluster advertises.',
+    'Host names that browsers may use for this node, in addition to those that the cluster advertises.',
   ),
   zone: setting(
     'zone',
     text('at most 64 letters, digits, dots, dashes or underscores', /^[A-Za-z0-9._-]{0,64}$/),
     '',
-    'Nodes of one zone may fail together, such as those of one machine. Replicas of a shard go to different zones if there are enough.',
+    'Failure domain of this node, such as its machine or availability zone. Replicas of a shard are placed in different zones if there are enough.',
   ),
   shardCount: setting(
     'shard_count',
     powerOfTwo(1, 4096),
     64,
-    'Number of shards. Fixed when the cluster is made.',
+    'Number of shards. Fixed when the cluster is created.',
   ),
   replicationFactor: setting(
     'replication_factor',
     integer(1, 7),
     3,
-    'Replicas of each shard. The largest odd number of them that there are nodes for are voters. Fixed when the cluster is made.',
+    'Number of replicas per shard. The number of voters is the largest odd number that this value and the node count allow. Fixed when the cluster is created.',
   ),
   vNodeCount: setting(
     'v_node_count',
     integer(1, 4096),
     128,
-    'Tokens of a node on the hash ring. Fixed when the cluster is made.',
+    'Number of tokens per node on the hash ring. Fixed when the cluster is created.',
   ),
   heartbeatIntervalMs: setting(
     'heartbeat_interval',
     duration('50ms', '1m'),
     1_000,
-    'Time between two rounds of gossip.',
+    'Interval between gossip rounds.',
     { isSafeByDefault: true },
   ),
   gossipPeerCount: setting(
     'gossip_peer_count',
     integer(1, 16),
     2,
-    'Peers that are asked in each round of gossip.',
+    'Number of peers contacted in each gossip round.',
     { isSafeByDefault: true },
   ),
   messageTimeoutMs: setting(
@@ -204,64 +207,64 @@ export const table = {
     'cleanup_interval',
     duration('100ms', '1h'),
     10_000,
-    'Time between two sweeps that delete expired keys.',
+    'Interval between sweeps that delete expired keys.',
     { isSafeByDefault: true },
   ),
   raftTickMs: setting(
     'raft_tick',
     duration('5ms', '5s'),
     50,
-    'Length of a tick, the unit of Raft’s timeouts.',
+    'Duration of a tick, the unit of Raft timeouts.',
   ),
   raftHeartbeatTicks: setting(
     'raft_heartbeat_interval',
     integer(1, 100),
     5,
-    'Ticks between a leader’s heartbeats.',
+    'Number of ticks between a leader’s heartbeats.',
   ),
   raftElectionTicks: setting(
     'raft_election_timeout',
     integer(3, 1_000),
     20,
-    'Ticks without a leader before a follower stands for election. Each draws a number from this to almost twice as many.',
+    'Number of ticks without a leader before a follower starts an election. The actual timeout is randomized between this value and just under twice this value.',
   ),
   journalBudgetBytes: setting(
     'journal_budget',
     size('64MiB', '1024GiB'),
     512 * 2 ** 20,
-    'Size of the journal that is kept for followers that are behind. Beyond it they get a snapshot. Unapplied entries are always kept.',
+    'Amount of journal retained for lagging followers. A follower that is further behind receives a snapshot. Unapplied entries are always retained.',
   ),
   diskReserveBytes: setting(
     'disk_reserve',
     size('0B', '64GiB'),
     64 * 2 ** 20,
-    'Disk space that is reserved for votes and compaction. With less than this free beside it, the disk counts as nearly full, and writes are refused while a quorum of their shard is. 0: none.',
+    'Disk space reserved for votes and compaction. A disk is nearly full when its remaining free space falls below this amount, and a shard rejects writes while a quorum of its replicas is nearly full. 0 disables the reserve.',
   ),
   scrubIntervalMs: setting(
     'scrub_interval',
     duration('1m', '8760h', 'never'),
     24 * 3_600_000,
-    'Time between two scrubs, which read everything on disk to find corruption early. After an unclean stop one begins at once.',
+    'Interval between scrubs, which read all data on disk to detect corruption early. A scrub also starts immediately after an unclean shutdown.',
   ),
   scrubBytesPerSecond: setting(
     'scrub_rate',
     size('64KiB', '64GiB'),
     16 * 2 ** 20,
-    'Bytes a second that a scrub reads on average. After an unclean stop it has no limit.',
+    'Average read rate of a scrub, in bytes per second. A scrub after an unclean shutdown is not limited.',
     { isSafeByDefault: true },
   ),
   rebalanceMovesMax: setting(
     'rebalance_moves',
     integer(1, 256),
     24,
-    'Shards whose replicas move at the same time.',
+    'Maximum number of shards whose replicas move at the same time.',
     { isSafeByDefault: true },
   ),
   nodeDownAfterMs: setting(
     'node_down_after',
     duration('1m', '168h', 'never'),
     15 * 60_000,
-    'The replicas of a node that is dead for longer are rebuilt on other nodes, if there are enough.',
+    'How long a node may be down before its replicas are rebuilt on other nodes, if there are enough nodes.',
   ),
   featureLevelMax: setting(
     'feature_level_max',
@@ -274,28 +277,32 @@ export const table = {
     'verify_interval',
     duration('1m', '720h', 'never'),
     24 * 3_600_000,
-    'Time between two comparisons of all replicas of a shard.',
+    'Interval between consistency checks, which compare all replicas of a shard.',
   ),
   rebalanceBytesPerSecond: setting(
     'rebalance_bandwidth',
     size('64KiB', '64GiB'),
     64 * 2 ** 20,
-    'Bytes a second at which this node receives replicas that move to it.',
+    'Maximum rate, in bytes per second, at which this node receives replicas during rebalancing.',
     { isSafeByDefault: true },
   ),
   tlsCertPath: path(
     'tls_cert_path',
-    'Certificate of this node in PEM, with any intermediate certificates. Together with the key, it turns on TLS for everything.',
+    'PEM certificate of this node, including any intermediate certificates. Setting it and the key enables TLS for all connections.',
   ),
-  tlsKeyPath: path('tls_key_path', 'The certificate’s private key in PEM.'),
+  tlsKeyPath: path('tls_key_path', 'PEM private key for the certificate.'),
   tlsCaPath: path(
     'tls_ca_path',
-    'One or more CAs in PEM. Callers must present a certificate that they signed. Without it, callers are not authenticated.',
+    'One or more PEM CA certificates. If set, callers must present a certificate signed by one of them. Otherwise, client certificates are not checked.',
   ),
-  serverTlsCertFile: path('server_tls_cert_file', 'Certificate that the port presents.', {
-    fallbackText: 'tls_cert_path',
-  }),
-  serverTlsKeyFile: path('server_tls_key_file', 'Private key of that certificate.', {
+  serverTlsCertFile: path(
+    'server_tls_cert_file',
+    'Certificate that this node presents on incoming connections.',
+    {
+      fallbackText: 'tls_cert_path',
+    },
+  ),
+  serverTlsKeyFile: path('server_tls_key_file', 'Private key for server_tls_cert_file.', {
     fallbackText: 'tls_key_path',
   }),
   serverTlsCaFile: path('server_tls_ca_file', 'CA that signs the certificates of callers.', {
@@ -304,7 +311,7 @@ export const table = {
   peerTlsCertFile: path('peer_tls_cert_file', 'Certificate that this node presents to its peers.', {
     fallbackText: 'tls_cert_path',
   }),
-  peerTlsKeyFile: path('peer_tls_key_file', 'Private key of that certificate.', {
+  peerTlsKeyFile: path('peer_tls_key_file', 'Private key for peer_tls_cert_file.', {
     fallbackText: 'tls_key_path',
   }),
   peerTlsCaFile: path('peer_tls_ca_file', 'CA that signs the certificates of peers.', {
@@ -312,54 +319,54 @@ export const table = {
   }),
   usersFile: path(
     'users_file',
-    'Users with their passwords, as `roundhouse user add` writes them. Callers without a name are refused then.',
+    'File of users and their passwords, as written by `roundhouse user add`. If set, anonymous callers are rejected.',
   ),
   aclPolicyFile: path(
     'acl_policy_file',
-    'Who may do what, as a policy of Casbin: a line `p, USER, OBJECT, ACTION` for each right.',
+    'Casbin policy file, with one line `p, USER, OBJECT, ACTION` per permission.',
   ),
   aclModelFile: path(
     'acl_model_file',
-    'A Casbin model of your own for that policy. Ours has roles, and `*` in objects.',
-    { fallbackText: 'ours' },
+    'Custom Casbin model for the policy. The built-in model supports roles and `*` in objects.',
+    { fallbackText: 'built-in' },
   ),
   peerSecretFile: path(
     'peer_secret_file',
-    'A secret by which nodes know each other, the same for all of them. Users and rules need it where nodes have no certificates.',
+    'File with the shared secret that nodes use to authenticate each other. Access control requires it unless the nodes have certificates.',
   ),
   auditStream: setting(
     'audit_stream',
     text('a stream', /^\P{Cc}{1,250}$/u),
     '',
-    'A stream that nodes write to: who logged in, what was refused, what administrators did, how the rules changed.',
+    'Stream that receives audit events: logins, denied requests, administrative actions and access rule changes.',
     { fallbackText: 'none' },
   ),
   backupDir: path(
     'backup_dir',
-    'Backups are made here, by whichever node leads the cluster then: it should be storage that all nodes see. A relative path is one below the working directory.',
-    { fallbackText: 'none are made' },
+    'Directory for scheduled backups. The current cluster leader writes them, so use storage that all nodes share. A relative path is resolved against the working directory.',
+    { fallbackText: 'no scheduled backups' },
   ),
   backupIntervalMs: setting(
     'backup_interval',
     duration('1m', '720h'),
     24 * 3_600_000,
-    'Time from the beginning of one backup to the next.',
+    'Interval between the starts of scheduled backups.',
   ),
   backupKeep: setting(
     'backup_keep',
     integer(1, 1_000),
     7,
-    'So many complete backups stay; older ones are deleted after a new one is complete.',
+    'Number of complete backups to retain. Older ones are deleted after a new backup completes.',
   ),
   configFile: path(
     'config_file',
-    'A file with settings: .yaml, .toml, .json or .env. Its keys are the names of the flags, with _ or -.',
+    'Configuration file: .yaml, .toml, .json or .env. Its keys are the flag names, written with _ or -.',
   ),
   logLevel: setting(
     'log_level',
     oneOf('debug', 'info', 'warn', 'error', 'silent'),
     'info',
-    'Lowest level that is logged.',
+    'Minimum severity of log messages.',
     { isSafeByDefault: true },
   ),
 } as const
@@ -368,15 +375,19 @@ type Table = typeof table
 export type SettingName = keyof Table
 type ValueOf<S> = S extends Setting<infer T> ? T : never
 
-/** Settings by their names in the code: durations are milliseconds (…Ms), sizes bytes (…Bytes), Raft's times ticks. */
+/**
+ * Settings by their names in the code. Durations are in milliseconds (…Ms), sizes in bytes and Raft timeouts in ticks.
+ */
 export type Settings = { readonly [Name in SettingName]: ValueOf<Table[Name]> } & {
-  /** Another port to listen on, which `bind_addr` names; null: there is none. */
+  /** A second listening port from `bind_addr`, or null. */
   readonly secondPort: number | null
-  /** What was given by a person, and where: only these may differ from the cluster's and be refused for it. */
+  /**
+   * The explicitly configured settings and their origins. Only these cause an error if they differ from the cluster's.
+   */
   readonly given: ReadonlyMap<SettingName, Origin>
 }
 
-/** Where a value came from; `name` is as it is written there. */
+/** Where a value came from. `name` has the spelling used there. */
 export type Origin =
   | { readonly kind: 'flag' | 'variable'; readonly name: string }
   | { readonly kind: 'file'; readonly path: string; readonly line: number | null; readonly name: string }

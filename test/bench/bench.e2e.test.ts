@@ -247,7 +247,7 @@ describe('the bench', () => {
         assert.match(shell.stdout.text(), /\nset +unary /)
         assert.equal(
           shell.stderr.text(),
-          'keys not deleted: the bench got stuck (clean-up): CANCELLED: Call cancelled\n',
+          'keys not deleted: the benchmark stalled (clean-up): CANCELLED: Call cancelled\n',
         )
       } finally {
         node.close()
@@ -283,7 +283,7 @@ describe('the bench', () => {
       const { out } = await bench(nodes[0], ['set'])
       assert.match(
         out,
-        /^300 keys of 16 B, values of 128 B; 1 client, to the leader, no sessions; the next when/,
+        /^300 keys of 16 B, values of 128 B; 1 client, to the leader, no sessions; closed loop/,
       )
       assert.match(
         out,

@@ -106,7 +106,7 @@ describe('produce', () => {
     const { out } = await bench(['produce', 'end-to-end', '--batch', '2'], requests(100))
     assert.match(
       out,
-      /^records of 128 B, 2 a request, 1 partition, end-to-end 500 requests\/s, counted from .*; 1 client/,
+      /^records of 128 B, 2 per request, 1 partition, end-to-end 500 requests\/s, open loop; 1 client/,
     )
     assert.match(out, /IN FLIGHT +OPS\/S +RECORDS\/S +MB\/S +P50 MS .*\nproduce +unary +64 +[\d,]+ +[\d,]+ /)
   })

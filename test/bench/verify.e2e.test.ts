@@ -164,7 +164,7 @@ describe('bench --verify', () => {
       async () => runVerify,
     )
     assert.equal(await runCli(['bench', '--verify', '--timeout', '1s'], shell, [verb]), 75)
-    assert.match(shell.stderr.text(), /no node answers at 127\.0\.0\.1:1/)
+    assert.match(shell.stderr.text(), /no response from 127\.0\.0\.1:1/)
   })
 
   for (const [verdict, expected, text] of [

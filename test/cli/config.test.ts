@@ -88,9 +88,12 @@ describe('config show', () => {
 
   it('says how many connections a node here takes, and why', async () => {
     const { out } = await run(['config', 'show'], {})
-    assert.match(out, /takes [1-9]\d* connections\.\n$/)
-    assert.match(connectionsNote(1_024), /with 1024 open files \(ulimit -Hn\), takes 512 connections/)
-    assert.match(connectionsNote(null), /without a limit of open files, takes 10000 connections/)
+    assert.match(out, /accepts up to [1-9]\d* connections\.\n$/)
+    assert.match(
+      connectionsNote(1_024),
+      /with a limit of 1024 open files \(ulimit -Hn\), accepts up to 512 connections/,
+    )
+    assert.match(connectionsNote(null), /with no limit on open files, accepts up to 10000 connections/)
   })
 
   it('answers tools with -o json', async () => {
@@ -159,6 +162,8 @@ describe('serve', () => {
     assert.equal(await runCli(['serve'], { ...fakeShell(), env: {}, directory }, [serve]), 0)
     rmSync(path)
     assert.deepEqual([given?.nodeId, given?.port, given?.messageTimeoutMs], ['n1', 9000, 2_000])
-    assert.deepEqual(warnings, [`${path}:2: GOSIP_PEER_COUNT is no setting: did you mean GOSSIP_PEER_COUNT?`])
+    assert.deepEqual(warnings, [
+      `${path}:2: GOSIP_PEER_COUNT is not a setting: did you mean GOSSIP_PEER_COUNT?`,
+    ])
   })
 })

@@ -108,7 +108,10 @@ describe('a development cluster', () => {
 
     const second = run('start', '--data', data, '--base-port', base)
     assert.equal(await endOf(second), 1)
-    assert.match(second.shell.stderr.text(), new RegExp(`process ${process.pid} runs its nodes already`))
+    assert.match(
+      second.shell.stderr.text(),
+      new RegExp(`process ${process.pid} is already running a cluster`),
+    )
 
     const added = run('add-node', '--data', data, '-o', 'json')
     assert.equal(await endOf(added), 0)
@@ -122,7 +125,7 @@ describe('a development cluster', () => {
     assert.match(
       first.shell.stdout.text(),
       new RegExp(
-        `the others go on[^\\n]*\\n +npx roundhouse serve --node-id node2 .*--port ${port(1)} .*--seed 127`,
+        `the other nodes keep running[^\\n]*\\n +npx roundhouse serve --node-id node2 .*--port ${port(1)} .*--seed 127`,
       ),
     )
 
@@ -137,7 +140,7 @@ describe('a development cluster', () => {
 
     first.shell.controller.abort()
     assert.equal(await endOf(first), 0)
-    assert.match(first.shell.stdout.text(), /node2 goes on where it was started by hand/)
+    assert.match(first.shell.stdout.text(), /still running \(started manually\): node2/)
     byHand.close()
     assert.ok(!existsSync(join(data, 'node1', 'address')))
     assert.ok(!existsSync(socketPath(data)))
@@ -146,12 +149,12 @@ describe('a development cluster', () => {
     writeFileSync(socketPath(data), '')
     const again = run('start', '--data', data, '--base-port', base)
     await until('the second table', () => again.shell.stdout.text().includes('Ctrl-C stops'))
-    assert.match(again.shell.stdout.text(), /2 nodes start/)
+    assert.match(again.shell.stdout.text(), /starting 2 nodes/)
     assert.ok(argumentsOf(data, 'node1').includes('--seed'))
     const grown = run('add-node', '--data', data)
     assert.equal(await endOf(grown), 0)
     const reach = `rebalance --watch --node 127.0.0.1:${base}"`
-    assert.match(grown.shell.stdout.text(), /node4 is a member/)
+    assert.match(grown.shell.stdout.text(), /node4 joined/)
     assert.ok(grown.shell.stdout.text().includes(reach))
     again.shell.controller.abort()
     assert.equal(await endOf(again), 0)
@@ -162,7 +165,7 @@ describe('a development cluster', () => {
     writeFileSync(join(directory, '.env'), 'TLS_CERT_PATH=app.crt\nTLS_KEY_PATH=app.key\n')
     const shell = { ...fakeShell(), directory }
     assert.equal(await runCli(['dev', 'start', '--data', folder()], shell, [devStartVerb]), 2)
-    assert.match(shell.stderr.text(), /TLS_CERT_PATH or TLS_KEY_PATH is set and TLS_CA_PATH is not/)
+    assert.match(shell.stderr.text(), /TLS_CERT_PATH or TLS_KEY_PATH is set without TLS_CA_PATH/)
   })
 
   it('starts nothing where a port is taken, and names the port', async () => {
@@ -208,13 +211,13 @@ describe('a development cluster', () => {
     } finally {
       assert.equal(await cluster.stop(), false)
     }
-    assert.match(shell.stdout.text(), /node1 does not stop: killed/)
+    assert.match(shell.stdout.text(), /node1 did not stop in time and was killed/)
   })
 
   it('is told apart from none by add-node', async () => {
     const { shell, ended } = run('add-node', '--data', folder())
     assert.equal(await endOf({ ended }), 75)
-    assert.match(shell.stderr.text(), /no "npm start" runs on that directory/)
+    assert.match(shell.stderr.text(), /"npm start" is not running on that directory/)
   })
 
   it('checks its options', async () => {

@@ -80,7 +80,10 @@ describe('a consumer whose stream is deleted and made anew while its node is awa
         await first!.close()
         assert.equal(await ended, 1)
         assert.equal(shell.stdout.text(), before)
-        assert.match(shell.stderr.text(), /^error: ERR stream was made anew: s is 2 now, 1 was read before/)
+        assert.match(
+          shell.stderr.text(),
+          /^error: ERR stream was re-created: the ID of s changed from 1 to 2/,
+        )
       } finally {
         await both.close()
       }

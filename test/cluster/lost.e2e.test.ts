@@ -36,7 +36,7 @@ describe('of three nodes', () => {
       const [one, two] = [cluster.node(1), cluster.node(2)]
       const early = await cli('replace', two.id, two.id, '--node', one.address)
       assert.equal(early.code, 1, early.text)
-      assert.match(early.text, /node2 can't be replaced: it is not dead/)
+      assert.match(early.text, /node2 cannot be replaced: it is not dead/)
       await two.kill()
       rmSync(two.dataDir, { recursive: true })
       await eventually('node2 is dead', patienceMs, async () => {

@@ -94,14 +94,19 @@ describe('three nodes with TLS', () => {
       assert.match(err, pattern)
     }
     const { ca } = home.of('root')
-    await refused({}, /no TLS with .*: it speaks TLS and no certificates are given; TLS_CA_PATH/, 'get', 'a')
+    await refused(
+      {},
+      /TLS connection to .* failed: it speaks TLS and no certificates are given; TLS_CA_PATH/,
+      'get',
+      'a',
+    )
     await refused({ TLS_CA_PATH: ca }, /NOAUTH .*presents no certificate;.*TLS_CERT_PATH/, 'get', 'a')
     await refused(variables('root'), /NOPERM client root may not call .*Status.*OU=admin/, 'status')
     const abroad = new CertificateDirectory('client:root')
     const theirs = abroad.of('root')
     await refused(
       { TLS_CA_PATH: theirs.ca },
-      /no TLS with .*: the handshake failed: .* \((UNABLE_TO|SELF_SIGNED)/,
+      /TLS connection to .* failed: the handshake failed: .* \((UNABLE_TO|SELF_SIGNED)/,
       ...['get', 'a'],
     )
     await refused(
@@ -167,7 +172,7 @@ describe('a node without TLS', () => {
       assert.equal(found.code, 1)
       assert.match(
         found.err,
-        /no TLS with 127\.0\.0\.1:\d+: it speaks no TLS and certificates are given; without TLS_CA_PATH/,
+        /TLS connection to 127\.0\.0\.1:\d+ failed: it speaks no TLS and certificates are given; without TLS_CA_PATH/,
       )
     } finally {
       await node.kill()

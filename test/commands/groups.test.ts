@@ -218,7 +218,7 @@ describe('a member of a consumer group', () => {
     shard.join('a')
     assert.throws(() => shard.beat('a', 2), {
       ...refusal('STALE_GENERATION'),
-      message: /generation 2 of member "a" is not current in group "billing", 1 is: it never was/,
+      message: /member "a" sent generation 2, but group "billing" is at generation 1: it never was/,
     })
     assert.throws(() => shard.commit('a', 2, 0, 1), refusal('STALE_GENERATION'))
   })
@@ -269,7 +269,7 @@ describe('a commit', () => {
     shard.join('b')
     assert.throws(() => shard.commit('a', 1, 0, 1), {
       ...refusal('NO_SUCH_MEMBER'),
-      message: '"a" is not, or not any more, a member of group "billing": join again',
+      message: '"a" is not a current member of group "billing": join again',
     })
   })
 })

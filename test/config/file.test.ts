@@ -29,7 +29,7 @@ describe('a file of settings', () => {
     ]
     assert.deepEqual(paths.map(formatOf), ['yaml', 'yaml', 'toml', 'json', 'env', 'env', 'env', null, null])
     assert.deepEqual(parse('d.conf', 'port=1').mistakes, [
-      'd.conf: its ending does not tell what it is: accepted are .yaml, .yml, .toml, .json or .env',
+      'd.conf: unknown file extension: expected .yaml, .yml, .toml, .json or .env',
     ])
   })
 
@@ -78,16 +78,16 @@ describe('a file of settings', () => {
         'A=1\nwhat is this\nB="open\n',
         /^a\.env:2: "what is this" is not NAME=value\na\.env:3: B: the quote " is not closed$/,
       ],
-      ['a.yaml', 'a: 1\nb: [1\nc: 2\n', /^a\.yaml:\d: not YAML: /],
-      ['a.yaml', 'a: 1\na: 2\n', /^a\.yaml:2: this key is there already$/],
-      ['a.yaml', 'a: 1\n---\nb: 2\n', /^a\.yaml:2: not YAML: .*multiple documents/],
-      ['a.yaml', '- a\n- b\n', /^a\.yaml:1: not settings: the file must be keys with values$/],
-      ['a.json', '{"a": 1,\n "a": 2}', /^a\.json:2: this key is there already$/],
-      ['a.json', '{"a": 1,\n}', /^a\.json:2: not JSON: /],
-      ['a.json', '[1]', /^a\.json: not settings: /],
-      ['a.yaml', 'a: 1\nb:\u00a02\nc: 3\n', /^a\.yaml:2: a no-break space \(U\+00A0\) is here$/m],
-      ['a.toml', 'a = 1\nb = = 2\n', /^a\.toml:2: not TOML: /],
-      ['a.toml', 'a = 1\na = 2\n', /^a\.toml:2: not TOML: /],
+      ['a.yaml', 'a: 1\nb: [1\nc: 2\n', /^a\.yaml:\d: invalid YAML: /],
+      ['a.yaml', 'a: 1\na: 2\n', /^a\.yaml:2: duplicate key$/],
+      ['a.yaml', 'a: 1\n---\nb: 2\n', /^a\.yaml:2: invalid YAML: .*multiple documents/],
+      ['a.yaml', '- a\n- b\n', /^a\.yaml:1: the file must contain key-value pairs$/],
+      ['a.json', '{"a": 1,\n "a": 2}', /^a\.json:2: duplicate key$/],
+      ['a.json', '{"a": 1,\n}', /^a\.json:2: invalid JSON: /],
+      ['a.json', '[1]', /^a\.json: the file must contain key-value pairs/],
+      ['a.yaml', 'a: 1\nb:\u00a02\nc: 3\n', /^a\.yaml:2: this line contains a no-break space \(U\+00A0\)$/m],
+      ['a.toml', 'a = 1\nb = = 2\n', /^a\.toml:2: invalid TOML: /],
+      ['a.toml', 'a = 1\na = 2\n', /^a\.toml:2: invalid TOML: /],
     ]
     for (const [path, text, expected] of cases)
       assert.match(parse(path, text).mistakes.join('\n'), expected, text)
@@ -113,7 +113,7 @@ describe('a file of settings', () => {
       // One editor after another.
       assert.deepEqual(parse(path, text.replace('\n', '\r')), expected)
       assert.deepEqual(parse(path, `${text}\0`).mistakes, [
-        `${path}: line ${text.split('\n').length} has a zero byte: not text`,
+        `${path}: line ${text.split('\n').length} contains a NUL byte: expected a text file`,
       ])
     }
   })

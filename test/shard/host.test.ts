@@ -352,7 +352,7 @@ describe('a replica that meets what it can not apply', () => {
   it('falls silent, refuses callers, and shows nothing', async () => {
     const lone = await met()
     const replica = lone.host.replica(7)!
-    assert.match(replica.halted ?? '', /^entry not understood/)
+    assert.match(replica.halted ?? '', /^unsupported log entry/)
     assert.equal(replica.isLeader, false)
     const [refused] = lone.propose(7, 'SET', 'k', 'w')
     assert.ok(refused !== undefined && !refused.ok && refused.isDefinite)

@@ -218,7 +218,7 @@ export class Invariants extends Books {
 
   /** What a member does not understand is not written: that is what the feature level is for. */
   private lookAtHalted(node: string, why: string, ledger: ReplicaLedger): void {
-    if (!why.startsWith('entry not understood') || ledger.hasMisread) return
+    if (!why.startsWith('unsupported log entry') || ledger.hasMisread) return
     ledger.hasMisread = true
     if (/envelope version/.test(why)) this.sightings.see('versionNotUnderstood')
     if (!this.mayMisread(node))

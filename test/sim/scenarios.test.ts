@@ -81,7 +81,7 @@ describe('a rolling upgrade', () => {
     const early = await outcome(world, write(third))
     assert.ok(
       String(early?.message).includes(
-        `feature level ${next}, this cluster is at ${now}: upgrade node1 (${now})`,
+        `feature level ${next}, but this cluster is at ${now}: upgrade node1 (${now})`,
       ),
       early?.message,
     )
@@ -100,7 +100,7 @@ describe('a rolling upgrade', () => {
       return why ?? machine.ended!
     }
     const joiner = cluster.add()
-    const isTooOld = `supports feature level ${now}, this cluster is at ${next}`
+    const isTooOld = `supports feature level ${now}, but this cluster is at ${next}`
     assert.ok((await ended(joiner)).includes(`the release of node node4 ${isTooOld}`))
     joiner.crash()
     first.crash()

@@ -42,16 +42,16 @@ describe('npm start with TLS', () => {
     const { TLS_CERT_PATH, TLS_KEY_PATH } = env('root')
     assert.match(
       mistakesOf(() => devTlsOf({ TLS_CERT_PATH, TLS_KEY_PATH })),
-      /TLS_CA_PATH is not/,
+      /is set without TLS_CA_PATH/,
     )
     const missing = mistakesOf(() => checkCertificates(devTlsOf(env('root')), ['node1', 'node3', 'node4']))
-    assert.match(missing, /node3\.crt: can't be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3 makes/)
+    assert.match(missing, /node3\.crt: can't be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3" to create/)
     assert.match(missing, /\.\/certs\.sh node4 makes/)
     assert.doesNotMatch(missing, /node1/)
     rmSync(home.file('admin.key'))
     assert.match(
       mistakesOf(() => devTlsOf(env('root'))),
-      /admin\.key: can't be read.*\n.*an admin’s certificate: \.\/certs\.sh/,
+      /admin\.key: can't be read.*\n.*an admin certificate.*\.\/certs\.sh/,
     )
   })
 })

@@ -222,7 +222,7 @@ describe('a port with TLS and a CA', () => {
     assert.equal(other.code, 'WRONG_IDENTITY')
     assert.equal(
       other.text,
-      'NOPERM wrong identity: the caller says it is node node1, its certificate is that of node node2',
+      'NOPERM wrong identity: the caller claims to be node node1, but its certificate belongs to node node2',
     )
     assert.match(
       (await errorOf('nobody', '/roundhouse.v1.Admin/Leave')).text,

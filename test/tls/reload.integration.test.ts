@@ -214,7 +214,7 @@ describe('links between nodes with TLS', () => {
     const liar = makePeers('node3')
     liar.send('node1', 'control', [{ group: 1, message: draft('MsgHeartbeat', 1, 2, 3) }])
     await until('the refusal', () => lost.length > 0)
-    assert.match(lost[0]!, /^node1: NOPERM wrong identity: the caller says it is node node3/)
+    assert.match(lost[0]!, /^node1: NOPERM wrong identity: the caller claims to be node node3/)
     await until('it has tried again', () => Number(liar.stats().connects) > 2)
     assert.equal(lost.length, 1)
     await assert.rejects(liar.ask(server.address, 'cluster', '{}', 2_000), { code: 'WRONG_IDENTITY' })

@@ -1,4 +1,4 @@
-/** `bench --against etcd`: its plan from flags, both sides beside each other for people and for tools. */
+/** `bench --against etcd`: builds the plan from flags and reports both systems side by side, as text or JSON. */
 
 import { snakeJson } from '../../api/json/snake.ts'
 import type {
@@ -26,36 +26,37 @@ const defaults = {
 } as const
 const nodes = 3
 const keyBytesMin = 16
-/** Flags of the measuring bench and of --verify that mean nothing here. */
+/** Flags of the plain benchmark and of --verify that do not apply here. */
 const foreign = ['calls', 'clients', 'route', 'rate', 'batch', 'partitions', 'sessions', 'keep', 'history']
 
 export const againstOptions: Readonly<Record<string, OptionSpec>> = {
   against: {
     kind: 'text',
-    describe: 'Measure beside another store on this machine, in turn, with ratios (see below)',
+    describe: 'Compare with another store on this machine, in alternating runs (see below)',
     choices: ['etcd'],
   },
   rounds: {
     kind: 'text',
-    describe: `With --against: how often each side is measured [default: ${defaults.rounds}]`,
+    describe: `With --against: number of runs per system [default: ${defaults.rounds}]`,
   },
   kills: {
     kind: 'text',
-    describe: `With --against, of failover: leaders killed on each side [default: ${defaults.kills}]`,
+    describe: `With failover: number of leaders to kill per system [default: ${defaults.kills}]`,
   },
   'shard-count': {
     kind: 'text',
-    describe: `With --against: shards of the cluster that is started for it [default: ${defaults.shards}]`,
+    describe: `With --against: number of shards in the temporary cluster [default: ${defaults.shards}]`,
   },
 }
 
 export const againstNotes =
-  '--against etcd starts three nodes of etcd (from PATH) and, unless --node names a cluster, three of ours, with defaults, ' +
-  'on free ports and in temporary directories, and takes all of it away again. Durable writes and linearizable reads (set, ' +
-  'get) are measured A B A B, unary, each sent to the leader; where h2load is in PATH, with it as well, so that the cost ' +
-  'of the own client hides less. Unless told otherwise with 1, 64 and 256 in flight, 10,000 keys, 5 s a run. failover kills leaders, also in turn, and measures how long nobody could write.'
+  '--against etcd starts a three-node etcd cluster (from PATH) and, unless --node is given, a three-node Roundhouse cluster. ' +
+  'Both use default settings, free ports and temporary directories, and are removed afterward. Durable writes (set) and ' +
+  'linearizable reads (get) are measured in alternating runs, as unary calls to the leader. If h2load is in PATH, they are ' +
+  'also measured with it, to reduce the effect of client overhead. The defaults are 1, 64 and 256 requests in flight, 10,000 ' +
+  'keys and 5 s per run. The failover workload kills leaders on each side in turn and measures how long writes are unavailable.'
 
-/** Answers the exit code. */
+/** Returns the exit status. */
 export async function benchAgainst(
   input: Input,
   shell: Shell,
@@ -91,18 +92,18 @@ export async function benchAgainst(
   }
 }
 
-/** Throws UsageError with everything that is wrong. */
+/** Throws UsageError with all errors. */
 export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   const flags = new BenchFlags()
   const { mistakes } = flags
   const textOf = (name: string, fallback: string) => String(options[name] ?? fallback)
   for (const name of foreign)
     if (options[name] !== undefined)
-      mistakes.push(`--${name}: not with --against, which is unary and to the leader`)
-  if (options.verify === true) mistakes.push('--verify, --against: one of them')
+      mistakes.push(`--${name} cannot be used with --against, which sends unary calls to the leader`)
+  if (options.verify === true) mistakes.push('--verify and --against cannot be used together')
   const strange = positionals.filter(each => !['set', 'get', 'failover'].includes(each))
   if (strange.length > 0)
-    mistakes.push(`${strange.join(', ')}: with --against there are set, get and failover`)
+    mistakes.push(`${strange.join(', ')}: --against supports only set, get and failover`)
   const calls = (['set', 'get'] as const).filter(
     each => positionals.length === 0 || positionals.includes(each),
   )
@@ -111,7 +112,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   const keys = integer('keys', defaults.keys, 1, 1_000_000)
   const least = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const shardCount = integer('shard-count', defaults.shards, 1, 4_096)
-  if (!Number.isInteger(Math.log2(shardCount))) mistakes.push('--shard-count: a power of two')
+  if (!Number.isInteger(Math.log2(shardCount))) mistakes.push('--shard-count: expected a power of two')
   const hasKills = positionals.length === 0 ? options.kills !== undefined : positionals.includes('failover')
   const plan: AgainstPlan = {
     ...{ calls, keys, nodes, shardCount, mayUseH2load: true },
@@ -129,12 +130,12 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   return plan
 }
 
-// --- For people -----------------------------------------------------------------------------------------------------
+// --- Text output ----------------------------------------------------------------------------------------------------
 
 export function againstText(colors: Colors, plan: AgainstPlan, result: AgainstResult): string {
   const parts = [
     `${sidesText(result)}; ${plan.keys} keys of ${bytesText(plan.keyBytes)}, values of ${bytesText(plan.valueBytes)}; ` +
-      `unary, to the leader; ${plan.durationMs / 1_000} s a run, ${plan.rounds} of each side, in turn`,
+      `unary, to the leader; ${plan.durationMs / 1_000} s per run, ${plan.rounds} per system, alternating`,
     ...(result.cases.length > 0
       ? [ratioTable(colors, result.cases), runTable(colors, result.cases), costTable(colors, result.cases)]
       : []),
@@ -158,7 +159,7 @@ function ratioText(ratio: Ratio | null): string {
   return `${ratio.ratio.toFixed(2)} (${ratio.min.toFixed(2)}–${ratio.max.toFixed(2)})`
 }
 
-/** Medians. */
+/** Tabulates the medians. */
 function ratioTable(colors: Colors, cases: readonly AgainstCase[]): string {
   const head = [
     ...['CALL', 'BY', 'IN FLIGHT', 'OURS/S', 'ETCD/S', 'RATIO (OF PAIRS)'],
@@ -199,7 +200,7 @@ function runTable(colors: Colors, cases: readonly AgainstCase[]): string {
   return table(colors, head, rows)
 }
 
-/** Of each node in turn; the other side's is what it took meanwhile though nobody asked it anything. */
+/** The cost on each node. The last column is the CPU that the other system used while it was idle. */
 function costTable(colors: Colors, cases: readonly AgainstCase[]): string {
   const head = [
     ...['PER OPERATION', 'BY', 'IN FLIGHT', 'SIDE', 'CPU µs OF EACH NODE', 'ALL', 'CLIENT µs', 'FSYNCS'],
@@ -230,8 +231,8 @@ function failoverText(colors: Colors, { kills, one, all }: FailoverResult): stri
   return (
     `${table(colors, head, [
       row('p50 without writes, one key', one),
-      row('p50 without writes, until all keys that were tried', all),
-    ])}\n` + `each kill, ms for each key: ${each.join(', ')}`
+      row('p50 without writes, until all probed keys recover', all),
+    ])}\n` + `ms per key for each kill: ${each.join(', ')}`
   )
 }
 
@@ -244,7 +245,7 @@ function failuresOf(colors: Colors, cases: readonly AgainstCase[]): string[] {
   )
 }
 
-// --- For tools ------------------------------------------------------------------------------------------------------
+// --- JSON output ----------------------------------------------------------------------------------------------------
 
 const ratioJson = (ratio: Ratio | null) =>
   ratio === null

@@ -1,4 +1,4 @@
-/** What the bench is doing, on standard error, so that a report can be piped; nothing where nobody looks. */
+/** The benchmark's progress bar. It goes to stderr so that the report can be piped, and appears only in a terminal. */
 import { SingleBar } from 'cli-progress'
 import type { BenchProgress } from '../../bench/ports.ts'
 import type { Shell } from '../core/shell.ts'

@@ -1,6 +1,6 @@
 /**
- * The bench as a verb: its plan from flags, a bar while it runs, tables or JSON of what it found. The load itself is
- * made in src/bench, which `main.ts` hands in.
+ * The `bench` subcommand: builds a plan from flags, shows progress, and prints the results as tables or JSON. The load
+ * generator is in src/bench, and `main.ts` supplies it.
  */
 import type { BenchCluster, RunBench, RunVerify } from '../../bench/ports.ts'
 import { ShardsClient } from '../../gen/roundhouse/v1/shards.ts'
@@ -22,14 +22,14 @@ export function benchVerb(loadBench: () => Promise<RunBench>, loadVerify: () => 
   return {
     path: ['bench'],
     group: 'tools',
-    summary: 'Measure a cluster: operations a second, latencies, costs; or judge it: --verify',
+    summary: 'Measure throughput, latency and cost, or check linearizability with --verify',
     positionals: [
       {
         name: 'workload',
         kind: 'many',
         describe:
-          'set, get, stale-get, mixed (90 % get), mset; of streams: produce, consume (from the start), end-to-end ' +
-          '(from the producer to a follower); with --against: set, get, failover; without any: set and get',
+          'For keys: set, get, stale-get, mixed (90% get), mset. For streams: produce, consume (from the start), end-to-end ' +
+          '(from producer to consumer). With --against: set, get, failover. Default: set and get',
         choices: [...workloads, 'failover'],
       },
     ],
@@ -41,21 +41,28 @@ export function benchVerb(loadBench: () => Promise<RunBench>, loadVerify: () => 
       ...connectionOptions,
     },
     examples: [
-      ['bench', 'SET and GET, 64 in flight'],
-      ['bench set get --calls unary,pipelined --in-flight 1,64,256', 'twelve cases'],
-      ['bench produce --calls pipelined --batch 100 --partitions 8', 'records, a hundred a request'],
-      ['bench mixed --rate 2000 --in-flight 256 -d 30s', 'latencies at 2,000 a second'],
-      ['bench -o json > run.json', 'the bar is on standard error'],
-      ['bench --against etcd', 'SET and GET beside three nodes of etcd, A B A B, with ratios'],
-      ['bench failover --against etcd', 'leaders of both killed, ten each: how long nobody could write'],
-      ['bench --verify -d 1m', 'a minute of recorded reads and writes; then: were they linearizable?'],
+      ['bench', 'measures SET and GET with 64 requests in flight'],
+      ['bench set get --calls unary,pipelined --in-flight 1,64,256', 'measures all twelve combinations'],
+      ['bench produce --calls pipelined --batch 100 --partitions 8', 'produces 100 records per request'],
+      ['bench mixed --rate 2000 --in-flight 256 -d 30s', 'measures latency at 2,000 requests per second'],
+      ['bench -o json > run.json', 'saves the results; progress goes to standard error'],
+      ['bench --against etcd', 'compares SET and GET with a three-node etcd cluster'],
+      [
+        'bench failover --against etcd',
+        'kills ten leaders in each system and measures how long writes are unavailable',
+      ],
+      [
+        'bench --verify -d 1m',
+        'records reads and writes for a minute, then checks that they were linearizable',
+      ],
     ],
     notes:
-      'Without --rate the next operation begins when one has ended: that finds the throughput, but a stall stops the ' +
-      'load too, and percentiles hide it. With --rate an operation counts from when it was due, whether or not it could ' +
-      'begin: so a stall shows in the latencies, as it would to clients. Keys are written before reads are measured and ' +
-      'deleted at the end; so are streams. An operation of consume is one answer to a follower, of many records; end-to-end ' +
-      `begins 1,000 records a second unless --rate says otherwise. Client and nodes on one machine share its processors: CPU columns say how.\n\n${againstNotes}\n\n${verifyNotes}`,
+      'Without --rate, each operation starts when an earlier one finishes (closed loop). This finds the peak throughput, but a ' +
+      'stall also pauses the load, so the percentiles hide it. With --rate, latency is measured from the time an operation was ' +
+      'scheduled, so stalls show up as they would for real clients. Keys and streams are written before reads are measured ' +
+      'and deleted at the end. For consume, an operation is one response, which holds many records. end-to-end sends 1,000 ' +
+      'records per second unless --rate is given. If the client and the nodes run on one machine, the CPU columns show how ' +
+      `they share it.\n\n${againstNotes}\n\n${verifyNotes}`,
     async run(input, shell) {
       if (input.options.against !== undefined) {
         return await benchAgainst(input, shell, loadBench, () => {
@@ -70,7 +77,7 @@ export function benchVerb(loadBench: () => Promise<RunBench>, loadVerify: () => 
       }
       if (input.options.verify === true) return await benchVerify(input, shell, loadVerify)
       const plan = planOf(input)
-      // Ctrl-C ends the load, not the cleaning up behind it: these calls go on.
+      // Ctrl-C stops the load but not the cleanup, so these calls must not be aborted.
       const nodes = Nodes.from(input, { ...shell, signal: new AbortController().signal })
       const bar = new BenchBar(shell)
       const cluster = clusterOf(nodes, input, shell)
@@ -97,7 +104,7 @@ export function benchVerb(loadBench: () => Promise<RunBench>, loadVerify: () => 
 }
 
 function clusterOf(nodes: Nodes, input: Input, shell: Shell): BenchCluster & { close(): void } {
-  // Kept open: a connection that must be made first would make a reading late.
+  // Connections stay open, because connecting first would delay a sample.
   const open = new Map<string, Nodes>()
   const nodeAt = (address: string) => {
     const known = open.get(address)

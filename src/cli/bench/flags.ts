@@ -1,4 +1,4 @@
-/** Numbers and durations of the bench's command line, and all that is wrong with them. */
+/** Parses the benchmark's numeric and duration flags and collects their errors. */
 import { parseDuration } from '../../lib/units.ts'
 
 const durationMsMax = 3_600_000
@@ -13,7 +13,7 @@ export class BenchFlags {
     return min
   }
 
-  /** ms. */
+  /** Returns milliseconds. */
   duration(name: string, text: string, min: number): number {
     const value = parseDuration(text)
     if (value !== undefined && value >= min && value <= durationMsMax) return value

@@ -1,4 +1,4 @@
-/** What the bench shall do, from its flags. */
+/** Builds the benchmark plan from the flags. */
 import type { BenchPlan, CallKind, Route, StreamWorkload, WorkloadName } from '../../bench/ports.ts'
 import { parseSize } from '../../lib/units.ts'
 import { produceLimits } from '../../node/streams/batch.ts'
@@ -13,15 +13,15 @@ export const workloads: readonly WorkloadName[] = [
 ]
 const callKinds: readonly CallKind[] = ['unary', 'pipelined']
 const routes: readonly Route[] = ['leader', 'any']
-/** As `bench:` and seven digits. */
+/** Leaves space for `bench:` and seven digits. */
 const keyBytesMin = 16
-/** What nodes take: of keyspace/limits.ts. */
+/** The nodes' limit, from keyspace/limits.ts. */
 const valueBytesMax = 2 ** 20
 const partitionsMax = 1024
 const msetKeysMax = 1_000
-/** What a record has beside its value, at most. */
+/** Maximum overhead of a record in addition to its value. */
 const recordBytes = 32
-/** Of end-to-end, where no rate is given. */
+/** The default rate of end-to-end. */
 const recordsPerSecond = 1_000
 const msetKeysDefault = '10'
 const inFlightDefault = '64'
@@ -49,59 +49,61 @@ const option = (name: keyof typeof defaults, describe: string, more: Partial<Opt
 export const benchOptions: Readonly<Record<string, OptionSpec>> = {
   ...option(
     'calls',
-    'unary: a call a request; pipelined: a few streams a client and node; or both, with a comma',
+    'unary (one call per request), pipelined (a few gRPC streams per client and node), or both, comma-separated',
   ),
   'in-flight': {
     kind: 'text',
     alias: 'c',
-    describe: `Requests under way, all clients together; several with commas [default: ${inFlightDefault}; followers of consume: one a partition]`,
+    describe: `Total requests in flight; a comma-separated list runs each [default: ${inFlightDefault}; for consume, one consumer per partition]`,
   },
-  ...option('clients', 'Clients, each with a connection to every node'),
+  ...option('clients', 'Number of clients, each with a connection to every node'),
   ...option(
     'route',
-    'To the leader of the key or partition, as a client that knows the map; or to any node, which forwards',
+    'Send requests to the leader of the key or partition, or to any node, which forwards them',
     {
       choices: routes,
     },
   ),
   rate: {
     kind: 'text',
-    describe: 'Operations a second, begun whatever becomes of those before (see below)',
+    describe: 'Fixed request rate per second (open loop; see below)',
   },
-  ...option('duration', 'Measured for so long, each case', { alias: 'd' }),
-  ...option('warm-up', 'Before that, not measured'),
-  ...option('keys', 'Different keys; records that consume finds'),
-  ...option('key-bytes', `Length of a key, from ${keyBytesMin}`),
-  ...option('value-bytes', 'Length of a value, or of a record', { elsewhere: ['size', 'value-size'] }),
+  ...option('duration', 'Measurement time per case', { alias: 'd' }),
+  ...option('warm-up', 'Unmeasured warm-up time before each case'),
+  ...option('keys', 'Number of distinct keys, or of records for consume'),
+  ...option('key-bytes', `Key size in bytes, at least ${keyBytesMin}`),
+  ...option('value-bytes', 'Value or record size in bytes', { elsewhere: ['size', 'value-size'] }),
   batch: {
     kind: 'text',
-    describe: `Keys of one mset [default: ${msetKeysDefault}], records of one request to produce [default: 1]`,
+    describe: `Keys per mset [default: ${msetKeysDefault}], or records per produce request [default: 1]`,
     elsewhere: ['records', 'batch-size'],
   },
-  ...option('partitions', 'Of the stream (bench-…) that is made for it'),
-  sessions: { kind: 'boolean', describe: 'Writes carry sessions: a retry would be applied once' },
+  ...option('partitions', 'Number of partitions of the benchmark stream (bench-…)'),
+  sessions: { kind: 'boolean', describe: 'Send writes with sessions, so that retries are applied only once' },
   keep: {
     kind: 'boolean',
-    describe: 'Leave the keys (bench:… or verify:…) and streams (bench-…) where they are',
+    describe: 'Do not delete the keys (bench:… or verify:…) and streams (bench-…) afterward',
   },
 }
 
-/** Throws UsageError with everything that is wrong. */
+/** Throws UsageError with all errors. */
 export function planOf({ positionals, options }: Input): BenchPlan {
   const flags = new BenchFlags()
   const { mistakes } = flags
   const textOf = (name: keyof typeof defaults) => String(options[name] ?? defaults[name])
   const integer = flags.integer.bind(flags)
   const duration = (name: 'duration' | 'warm-up', min: number) => flags.duration(name, textOf(name), min)
-  if (options.history !== undefined) mistakes.push('--history: there is one with --verify only')
+  if (options.history !== undefined) mistakes.push('--history requires --verify')
   for (const name of ['rounds', 'kills', 'shard-count'])
-    if (options[name] !== undefined) mistakes.push(`--${name}: there is one with --against only`)
+    if (options[name] !== undefined) mistakes.push(`--${name} requires --against`)
   if (positionals.includes('failover'))
-    mistakes.push('failover: leaders are killed with --against only, in clusters that are started for it')
+    mistakes.push(
+      'failover requires --against, because it kills leaders only in clusters that it starts itself',
+    )
   const calls = textOf('calls')
     .split(',')
     .map(each => callKinds.find(kind => kind === each.trim()))
-  if (calls.includes(undefined)) mistakes.push('--calls: accepted are unary, pipelined, and unary,pipelined')
+  if (calls.includes(undefined)) mistakes.push('--calls: expected unary, pipelined or unary,pipelined')
   const keys = integer('keys', textOf('keys'), 1, 100_000_000)
   const least = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const partitions = integer('partitions', textOf('partitions'), 1, partitionsMax)
@@ -117,7 +119,7 @@ export function planOf({ positionals, options }: Input): BenchPlan {
   const { batchBytesMax } = produceLimits
   if (chosen.some(isOfStreams) && records * (valueBytes + recordBytes) > batchBytesMax)
     mistakes.push(
-      `--batch, --value-bytes: ${records} × ${bytesText(valueBytes)} is more than one request may have (${bytesText(batchBytesMax)})`,
+      `--batch, --value-bytes: ${records} × ${bytesText(valueBytes)} exceeds the size limit of a request (${bytesText(batchBytesMax)})`,
     )
   const rate = options.rate === undefined ? null : integer('rate', String(options.rate), 1, 1_000_000)
   const plan: BenchPlan = {

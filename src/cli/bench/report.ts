@@ -1,4 +1,4 @@
-/** What the bench found, for people and for tools. */
+/** Formats the benchmark results as text and JSON. */
 
 import { snakeJson } from '../../api/json/snake.ts'
 import type { BenchPlan, CaseResult } from '../../bench/ports.ts'
@@ -20,8 +20,7 @@ export function reportText(colors: Colors, plan: BenchPlan, results: readonly Ca
 }
 
 function planText(plan: BenchPlan): string {
-  const rate =
-    plan.rate === null ? 'the next when one has ended' : `${plan.rate}/s, counted from when they were due`
+  const rate = plan.rate === null ? 'closed loop' : `${plan.rate}/s, open loop`
   const values = bytesText(plan.valueBytes)
   const what = [
     ...(plan.workloads.every(isOfStreams)
@@ -32,17 +31,17 @@ function planText(plan: BenchPlan): string {
   return (
     `${what.join('; ')}; ` +
     `${plan.clients} client${plan.clients === 1 ? '' : 's'}, to ${plan.route === 'leader' ? 'the leader' : 'any node'}, ` +
-    `${plan.hasSessions ? 'with' : 'no'} sessions; ${rate}; ${plan.durationMs / 1_000} s a case`
+    `${plan.hasSessions ? 'with' : 'no'} sessions; ${rate}; ${plan.durationMs / 1_000} s per case`
   )
 }
 
 function recordsText({ workloads, records, partitions, keys, rate, endToEndRate }: BenchPlan): string {
   return [
-    `${records} a request`,
+    `${records} per request`,
     `${partitions} partition${partitions === 1 ? '' : 's'}`,
     ...(workloads.includes('consume') ? [`${keys} to consume`] : []),
     ...(workloads.includes('end-to-end') && rate === null
-      ? [`end-to-end ${figure(endToEndRate)} requests/s, counted from when they were due`]
+      ? [`end-to-end ${figure(endToEndRate)} requests/s, open loop`]
       : []),
   ].join(', ')
 }
@@ -81,7 +80,7 @@ function resultTable(colors: Colors, results: readonly CaseResult[]): string {
   )
 }
 
-/** Of each operation, on all leaders together: processor time and fsyncs of each node, commands passed on by all. */
+/** The cost per operation: CPU time and fsyncs on each node, and commands forwarded by all nodes. */
 function costTable(colors: Colors, results: readonly CaseResult[]): string {
   const ids = [...new Set(results.flatMap(result => result.nodes.map(node => node.nodeId)))]
   const countsSyncs = results.some(({ nodes }) => nodes.some(node => node.fsyncsPerOperation !== null))
@@ -103,7 +102,7 @@ function costTable(colors: Colors, results: readonly CaseResult[]): string {
       figure(forwarded),
     ]
   })
-  const note = countsSyncs ? '' : '\n(these nodes do not count their fsyncs)'
+  const note = countsSyncs ? '' : '\n(these nodes do not report fsync counts)'
   return `${table(colors, head, rows)}${note}`
 }
 
@@ -115,7 +114,7 @@ export function whole(value: number): string {
   return Math.round(value).toLocaleString('en')
 }
 
-/** Three digits that count. */
+/** Formats a number with about three significant digits. */
 export function figure(value: number): string {
   return value === 0 ? '0' : value >= 100 ? String(Math.round(value)) : value.toFixed(value >= 10 ? 1 : 2)
 }

@@ -1,4 +1,4 @@
-/** `bench --verify`: its plan from flags, its way to the nodes, its verdict for people and for tools. */
+/** `bench --verify`: builds the plan from flags, connects to the nodes, and reports the verdict as text or JSON. */
 
 import { snakeJson } from '../../api/json/snake.ts'
 import type { RunVerify, VerifyCluster, VerifyPlan, VerifyResult } from '../../bench/ports.ts'
@@ -16,41 +16,42 @@ import { BenchBar } from './bar.ts'
 import { BenchFlags } from './flags.ts'
 
 const defaults = { clients: '16', keys: '24', duration: '10s' } as const
-/** Registers, counters and lists: one of each at least. */
+/** Enough for at least one register, one counter and one list. */
 const keysMin = 4
 const keysMax = 10_000
 const clientsMax = 512
-/** Flags of the measuring bench that mean nothing here. */
+/** Flags of the plain benchmark that do not apply here. */
 const foreign = ['calls', 'in-flight', 'route', 'warm-up', 'key-bytes', 'value-bytes', 'batch', 'sessions']
 
 export const verifyOptions: Readonly<Record<string, OptionSpec>> = {
   verify: {
     kind: 'boolean',
-    describe: `Judge instead of measure: is what clients see linearizable (see below)`,
+    describe: 'Check linearizability instead of measuring performance (see below)',
   },
   history: {
     kind: 'text',
-    describe: 'With --verify: keep what was recorded in this file',
+    describe: 'With --verify: save the recorded history to this file',
     isFile: true,
   },
 }
 
 export const verifyNotes =
-  `--verify lets --clients (${defaults.clients}) read, write, compare and set, count, append, delete and let expire, on ` +
-  `--keys (${defaults.keys}) that change at a time and on keys of their own, and records every call. It retries with ` +
-  'sessions through whatever node answers, and causes no faults itself: kill nodes or pull cables meanwhile. Then all is ' +
-  'read again through every node and deleted, and the recorded history is searched for an order. Exit status: 0 ' +
-  'linearizable, with nothing lost, applied twice or come back after its deletion; 1 not, with the smallest part that shows it; 75 ' +
-  'unknown (a node could not be read, or the search took too long). A history that is not good is kept.'
+  `With --verify, --clients (${defaults.clients}) clients read, write, compare-and-set, increment, append, delete and expire keys, ` +
+  `using a rotating set of --keys (${defaults.keys}) shared keys and some private keys. Every call is recorded, and is retried with a ` +
+  'session through any node that responds. It injects no faults: kill nodes or cut the network yourself while it runs. ' +
+  'Afterward, all keys are read through every node and deleted, and the history is checked for linearizability. The exit ' +
+  'status is 0 if it is linearizable and no write was lost, duplicated or resurrected after a delete; 1 if not, with a minimal ' +
+  'counterexample; and 75 if the result is unknown (a node could not be read, or the check timed out). Unless the check ' +
+  'passes, the history is saved.'
 
-/** Answers the exit code. */
+/** Returns the exit status. */
 export async function benchVerify(
   input: Input,
   shell: Shell,
   loadVerify: () => Promise<RunVerify>,
 ): Promise<number> {
   const plan = verifyPlanOf(input, shell.stdout.columns)
-  // Ctrl-C ends the load, not the judging and the cleaning up behind it.
+  // Ctrl-C stops the load but not the check and the cleanup.
   const nodes = Nodes.from(input, { ...shell, signal: new AbortController().signal })
   const cluster = new Calls(nodes)
   const bar = new BenchBar(shell)
@@ -72,15 +73,14 @@ export async function benchVerify(
   }
 }
 
-/** Throws UsageError with everything that is wrong. */
+/** Throws UsageError with all errors. */
 export function verifyPlanOf({ positionals, options }: Input, columns: number): VerifyPlan {
   const flags = new BenchFlags()
   const textOf = (name: keyof typeof defaults) => String(options[name] ?? defaults[name])
   for (const name of foreign)
     if (options[name] !== undefined)
-      flags.mistakes.push(`--${name} is of the measuring bench: --verify has a workload of its own`)
-  if (positionals.length > 0)
-    flags.mistakes.push(`${positionals.join(' ')}: --verify has a workload of its own`)
+      flags.mistakes.push(`--${name} cannot be used with --verify, which has its own workload`)
+  if (positionals.length > 0) flags.mistakes.push(`${positionals.join(' ')}: --verify has its own workload`)
   const plan: VerifyPlan = {
     clients: flags.integer('clients', textOf('clients'), 1, clientsMax),
     keys: flags.integer('keys', textOf('keys'), keysMin, keysMax),
@@ -94,7 +94,7 @@ export function verifyPlanOf({ positionals, options }: Input, columns: number): 
   return plan
 }
 
-/** One connection a node, and each call to the node that is named: whom to ask next is the workload's business. */
+/** Keeps one connection per node and sends each call only to the given node. The workload decides where to retry. */
 class Calls implements VerifyCluster {
   private readonly nodes: Nodes
   private readonly links = new Map<string, NodeLink>()
@@ -136,12 +136,12 @@ export function verifyText(colors: Colors, plan: VerifyPlan, result: VerifyResul
     table(colors, ['OPERATION', 'OK', 'REFUSED', 'UNKNOWN'], rows),
     '',
     troubles.length === 0 ? again : `${again} (${troubles.join(', ')})`,
-    `the longest call took ${seconds(result.longestCallMs)}; no write was acknowledged for ${seconds(result.longestGapMs)} at most`,
+    `the longest call took ${seconds(result.longestCallMs)}; the longest gap between acknowledged writes was ${seconds(result.longestGapMs)}`,
     `${result.keysRead} keys read again through ${nodesRead.join(', ')}: lost ${found.lost}, doubled ${found.doubled}, ` +
       `resurrected ${found.resurrected}, strange ${found.strange}`,
     ...(result.keysLeft === 0 ? [] : [colors.yellow(`${result.keysLeft} keys could not be deleted`)]),
     ...section(colors.red('wrong'), result.mistakes),
-    ...section(colors.yellow('not known'), result.doubts),
+    ...section(colors.yellow('inconclusive'), result.doubts),
     ...(result.window.length === 0 ? [] : ['', ...result.window]),
     '',
     `${verdictText(colors, result)}: ${result.checkedOperations} operations on ${result.checkedKeys} keys`,

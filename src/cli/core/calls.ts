@@ -1,4 +1,4 @@
-/** The calls that more than one verb makes. */
+/** Calls shared by several subcommands. */
 import { commands } from '../../commands/table.ts'
 import { RemoteError } from '../../errors.ts'
 import {
@@ -14,7 +14,7 @@ export function fetchStatus(nodes: Nodes): Promise<StatusResponse> {
   return nodes.ask('read', AdminClient, admin => admin.status, {})
 }
 
-/** Of one node, by its address for clients. */
+/** Fetches the statistics of one node. */
 export function fetchStats(nodes: Nodes): Promise<StatsResponse> {
   return nodes.ask('read', AdminClient, admin => admin.stats, {})
 }

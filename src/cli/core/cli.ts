@@ -1,6 +1,6 @@
 /**
- * From a command line to an exit code: it is parsed, and the verb's description decides what is accepted. Positionals and
- * values stay the texts they were: `set 007 1e3` stores `1e3` under `007`.
+ * Turns a command line into an exit status: parses it, validates it against the subcommand's description, and runs the
+ * subcommand. Arguments and values stay strings, so `set 007 1e3` stores `1e3` under `007`.
  */
 import { type Colors, colorsFor } from './colors.ts'
 import { type ParsedLine, plainLine } from './plain-line.ts'
@@ -18,7 +18,7 @@ import {
 } from './shell.ts'
 import { pageColumns, programName, suggest, usageOf } from './usage.ts'
 
-/** Runs `roundhouse ...args`. Never throws; what goes wrong is on stderr (or, with `-o json`, on stdout). */
+/** Runs `roundhouse ...args`. It never throws: errors go to stderr, or to stdout with `-o json`. */
 export async function runCli(args: readonly string[], shell: Shell, verbs: readonly Verb[]): Promise<number> {
   let verb: Verb | undefined
   let json = false
@@ -44,7 +44,7 @@ async function parseLine(line: readonly string[], shell: Shell, verbs: readonly 
   return yargsLine(line, verbs, pageColumns(shell.stdout.columns))
 }
 
-/** No arguments are the prompt where there is somebody, or something, to read from; elsewhere they ask for help. */
+/** Without arguments, opens the prompt if stdin is a terminal or a pipe, and shows the help otherwise. */
 function meant(args: readonly string[], shell: Shell, verbs: readonly Verb[]): readonly string[] {
   if (args.length === 1 && (args[0] === '--version' || args[0] === '-v')) return ['version']
   const { stdin, stdout } = shell
@@ -53,7 +53,7 @@ function meant(args: readonly string[], shell: Shell, verbs: readonly Verb[]): r
   return args.length === 0 && hasLines && hasPrompt ? ['prompt'] : args
 }
 
-/** What people read of an error, with the way to help where the command line was not understood. */
+/** Formats an error for display. A usage error also points to the help. */
 export function describeError(colors: Colors, error: unknown, verb?: Verb): string {
   const label = `${colors.red('error')}: `
   if (error instanceof UsageError) {
@@ -74,7 +74,7 @@ export function describeError(colors: Colors, error: unknown, verb?: Verb): stri
 
 // --- Checking -------------------------------------------------------------------------------------------------------
 
-/** Throws UsageError with every mistake, unless the verb reports the options' mistakes together with its own. */
+/** Throws UsageError with all errors, unless the subcommand reports option errors together with its own. */
 export function inputOf(verb: Verb, parsed: ParsedLine): Input {
   const specs = verb.options ?? {}
   const aliases = Object.values(specs).flatMap(spec => (spec.alias === undefined ? [] : [spec.alias]))
@@ -86,7 +86,7 @@ export function inputOf(verb: Verb, parsed: ParsedLine): Input {
       const dashes = option.length === 1 ? '-' : '--'
       const meant = meantBy(option, specs)
       const dashHint =
-        verb.positionals === undefined ? '' : '; an argument that begins with a dash goes after --'
+        verb.positionals === undefined ? '' : '; put an argument that starts with a dash after --'
       mistakes.push(`unknown option ${dashes}${option}${meant === '' ? dashHint : meant}`)
     } else if (option in specs && value !== undefined) {
       options[option] = value
@@ -105,7 +105,7 @@ export function inputOf(verb: Verb, parsed: ParsedLine): Input {
 function optionMistakes(option: string, spec: OptionSpec, value: unknown): string[] {
   if (value === undefined) return []
   if (Array.isArray(value) && spec.kind !== 'list')
-    return [`--${option} is given ${value.length} times: once is accepted`]
+    return [`--${option} is given ${value.length} times: use it only once`]
   if (spec.choices !== undefined && !spec.choices.includes(String(value))) {
     return [`--${option}: ${JSON.stringify(value)} is not one of ${spec.choices.join(', ')}`]
   }

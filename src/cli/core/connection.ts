@@ -1,6 +1,7 @@
 /**
- * How the shell reaches a cluster: the client's engine, with the nodes, the time and the certificates that the command line
- * names. The first node that answers passes on what is not its own; verbs with much to do ask for the map (`connected`).
+ * Connects the CLI to a cluster, using the client's engine with the addresses, timeout and certificates from the
+ * command line. The first node that responds forwards requests as needed. Subcommands that make many calls route by the
+ * cluster map instead (`connected`).
  */
 
 import { keysAmong } from '../../api/command-facts.ts'
@@ -25,14 +26,16 @@ import { exitCodes, type Input, type OptionSpec, type Shell, UsageError } from '
 import { tlsOf, tlsOptionSpecs } from './tls.ts'
 
 const defaultTimeoutMs = 15_000
-/** More than a node's `message_timeout`, so that its own answer comes before it is given up. */
+/**
+ * Longer than a node's default `message_timeout`, so that the node's own error arrives before the attempt times out.
+ */
 const attemptMsMax = 7_000
 
 export const connectionOptions: Readonly<Record<string, OptionSpec>> = {
   node: {
     kind: 'list',
     alias: 'n',
-    describe: `Nodes to ask, the first that answers: host:port,host:port or host:port,port [ROUNDHOUSE_NODE]`,
+    describe: 'Nodes to try, in order: host:port,host:port or host:port,port [ROUNDHOUSE_NODE]',
     fallback: defaultNodes,
     elsewhere: [
       'server',
@@ -47,27 +50,27 @@ export const connectionOptions: Readonly<Record<string, OptionSpec>> = {
       'nodes',
     ],
   },
-  timeout: { kind: 'text', describe: 'How long to try', fallback: formatDuration(defaultTimeoutMs) },
+  timeout: { kind: 'text', describe: 'How long to keep trying', fallback: formatDuration(defaultTimeoutMs) },
   ...tlsOptionSpecs,
 }
 
-/** In place of the usual time, for a verb whose steps take longer. */
+/** Replaces the default --timeout for a subcommand whose steps take longer. */
 export const timeoutOption = (step: string, ms: number): Readonly<Record<string, OptionSpec>> => ({
-  timeout: { kind: 'text', describe: `How long to try each ${step}`, fallback: formatDuration(ms) },
+  timeout: { kind: 'text', describe: `Timeout for each ${step}`, fallback: formatDuration(ms) },
 })
 
 export const outputOption: Readonly<Record<string, OptionSpec>> = {
   output: {
     kind: 'text',
     alias: 'o',
-    describe: 'For people or for tools',
+    describe: 'Output format',
     choices: ['text', 'json'],
     fallback: 'text',
     elsewhere: ['format', 'json'],
   },
 }
 
-/** Addresses of `host:port,port,…`. Throws UsageError. */
+/** Parses `host:port,port,…` into addresses. Throws UsageError. */
 export function parseNodes(text: string, where: string): string[] {
   try {
     return parseAddresses(text)
@@ -76,22 +79,22 @@ export function parseNodes(text: string, where: string): string[] {
   }
 }
 
-/** once: a write that is not sent again where it is not certain that it was not applied. */
+/** `once` is a write that is retried only if it certainly was not applied. */
 export type Access = 'read' | 'write' | 'once'
 
-/** Text stands for its UTF-8. */
+/** Strings are sent as UTF-8. */
 export type Argument = string | Uint8Array
 
 export class Nodes {
   readonly timeoutMs: number
-  /** The node that answered last. */
+  /** The node that responded most recently. */
   address: string | null = null
   readonly engine: Engine
-  /** For connections beside its own. */
+  /** The security settings, for opening additional connections. */
   readonly security: Security
   readonly signal: AbortSignal
 
-  /** `tls`: what to show the nodes and to ask of them; null: plain connections. */
+  /** `tls` holds the client certificate and the CA, or is null for plaintext connections. */
   constructor(
     addresses: readonly string[],
     timeoutMs: number,
@@ -131,14 +134,14 @@ export class Nodes {
     )
   }
 
-  /** More places to ask, after those that were named: a node that leaves can't report that it has left. */
+  /** Appends fallback addresses. A node that leaves the cluster cannot report that it has left, so others must. */
   also(addresses: readonly string[]): void {
     this.engine.nodes.also(addresses)
   }
 
   /**
-   * One call, until a node gives a definite answer. Throws what it refused with, UNREACHABLE when no node could be reached, TLS
-   * when one could but for its or our certificates, and of a write that nobody settled OUTCOME_UNKNOWN.
+   * Retries one call until a node gives a definite response. Throws the node's error, UNREACHABLE if no node could be
+   * reached, TLS if the certificates were the only obstacle, or OUTCOME_UNKNOWN if a write's outcome is undetermined.
    */
   ask<Service, Request, Answer>(
     access: Access,
@@ -162,7 +165,7 @@ export class Nodes {
     )
   }
 
-  /** One command. A write is applied once, however often it is sent. */
+  /** Runs one command. A write is applied at most once, however often it is retried. */
   run(command: string, args: readonly Argument[]): Promise<CommandResponse> {
     const { engine, timeoutMs, signal } = this
     const name = command.toUpperCase()
@@ -180,43 +183,45 @@ export class Nodes {
     })
   }
 
-  /** For a call or two. */
+  /** A client for one or two calls. */
   async client(): Promise<Client<Buffer>> {
     await this.withShellErrors(async () => {})
     return await this.clientWith(this.signal)
   }
 
-  /** For many calls, and for long ones: it asks leaders, and goes on when they change. Its calls don't end at Ctrl-C. */
+  /**
+   * A client for many or long calls. It routes to leaders and follows leader changes. Ctrl-C does not abort its calls.
+   */
   async connected(): Promise<Client<Buffer>> {
     await this.withShellErrors(() => this.engine.nodes.connect(0, this.signal))
     return await this.clientWith(null)
   }
 
-  /** Loaded when it is needed: most verbs make one call. */
+  /** The client is imported lazily, because most subcommands make only one call. */
   private async clientWith(signal: AbortSignal | null): Promise<Client<Buffer>> {
     const { clientOf } = await import('../../client/client.ts')
     return clientOf(this.engine, { timeoutMs: this.timeoutMs, signal, isStale: false, decode: decodeBytes })
   }
 
-  /** A node that answers. */
+  /** A connection to a node that responds. */
   link(): Promise<NodeLink> {
     return this.withShellErrors(
       async () => (await this.engine.nodes.nodeFor(null, null)) ?? (await this.link()),
     )
   }
 
-  /** A connection to any one node; the caller closes it. */
+  /** A connection to a specific node. The caller must close it. */
   linkTo(address: string): NodeLink {
     const { security } = this
     return new NodeLink(address, { security, userAgent: agentOf('cli'), retry: engineDefaults.retry })
   }
 
-  /** What is under way fails, and so does whatever is asked later. */
+  /** Fails all calls in flight and all later calls. */
   close(): void {
     void this.engine.destroy()
   }
 
-  /** With errors as the shell shows them. Where no node answers it fails at once, whatever --timeout says. */
+  /** Converts errors for the CLI. If no node responds, the call fails immediately, regardless of --timeout. */
   private async withShellErrors<Answer>(work: () => Promise<Answer>): Promise<Answer> {
     try {
       await this.engine.nodes.reach(0, this.signal)
@@ -227,7 +232,7 @@ export class Nodes {
   }
 }
 
-/** Runs a verb's work; the exit code is what it answers, else 0. `fallbackMs`: see `timeoutOption`. */
+/** Runs a subcommand's work and returns its exit status, 0 by default. See `timeoutOption` for `fallbackMs`. */
 export async function withNodes(
   input: Input,
   shell: Shell,
@@ -255,7 +260,7 @@ export function withClient(
   )
 }
 
-/** Aborts so long after `signal`: what is under way when a verb is interrupted may still be answered. */
+/** Aborts `ms` after `signal`, so that calls in flight can still complete when a subcommand is interrupted. */
 export function delayedSignal(signal: AbortSignal, ms: number): AbortSignal {
   const late = new AbortController()
   const onAbort = () => void setTimeout(() => late.abort(signal.reason), ms).unref()

@@ -1,10 +1,10 @@
 /**
- * Messages of a call, all that came meanwhile together: what a log sends record by record goes on in batches, the larger
- * the longer each takes. From `bytesMax` on the call is paused, and HTTP/2's windows hold the sender back.
+ * Batches the messages of a streaming call: each batch holds everything that arrived while the consumer processed the
+ * previous one. Once `bytesMax` bytes are buffered, the call is paused, and HTTP/2 flow control slows the sender.
  */
 import type { ClientReadableStream } from '@grpc/grpc-js'
 
-/** Ends with the call, with all that came before; throws what the call ended with. */
+/** Yields every message received before the call ended, then throws the call's error, if any. */
 export async function* gathered<Message>(
   call: ClientReadableStream<Message>,
   bytesOf: (message: Message) => number,

@@ -2,19 +2,24 @@ import { topicHelp } from './help.ts'
 import { exitCodes, type Verb } from './shell.ts'
 import { pageColumns } from './usage.ts'
 
-/** `verbs`: all of them, this one included. */
+/** `verbs` returns all subcommands, including this one. */
 export function helpVerb(verbs: () => readonly Verb[]): Verb {
   return {
     path: ['help'],
     group: 'tools',
-    summary: 'Help on a verb or a command',
+    summary: 'Show help for a subcommand or a database command',
     positionals: [
-      { name: 'topic', kind: 'many', describe: 'A verb, a command, or commands', offers: 'topics' },
+      {
+        name: 'topic',
+        kind: 'many',
+        describe: 'A subcommand, a database command, or "commands"',
+        offers: 'topics',
+      },
     ],
     examples: [
-      ['help SET', 'the command and its arguments'],
-      ['help set', 'the verb'],
-      ['help commands', 'all commands, with what they do'],
+      ['help SET', 'the SET command and its arguments'],
+      ['help set', 'the set subcommand'],
+      ['help commands', 'list all database commands'],
     ],
     async run(input, shell) {
       shell.stdout.write(`${topicHelp(input.positionals, verbs(), pageColumns(shell.stdout.columns))}\n`)

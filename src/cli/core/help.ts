@@ -1,6 +1,6 @@
 /**
- * Help, made from what verbs and commands say of themselves. Pages are plain text, wrapped at the width of the terminal;
- * yargs parses and is not asked for help, because it takes the indentation away.
+ * Builds the help pages from the descriptions of subcommands and commands, as plain text wrapped to the terminal width.
+ * The help of yargs is not used, because it strips indentation.
  */
 import type { Command } from '../../commands/command.ts'
 import type { RedisGroup } from '../../commands/redis/facts.ts'
@@ -25,30 +25,30 @@ export function overview(verbs: readonly Verb[], columns: number): string {
   })
   return [
     `${programName}: a sharded, replicated key-value store and log`,
-    `Usage: ${programName} VERB [arguments] [options]\n       ${programName}                 a prompt, in a terminal`,
+    `Usage: ${programName} SUBCOMMAND [arguments] [options]\n       ${programName}    (opens the interactive prompt)`,
     ...lists,
     [
       'More:',
       ...rows(
         [
-          [`${programName} VERB --help`, 'arguments, options and examples of a verb'],
+          [`${programName} SUBCOMMAND --help`, 'arguments, options and examples of a subcommand'],
           [
             `${programName} help commands`,
-            `the ${commands.size} commands that run takes, by what they work on`,
+            `the ${commands.size} commands that "run" accepts, grouped by data type`,
           ],
-          [`${programName} help SET`, 'one of them'],
+          [`${programName} help SET`, 'help for one command'],
         ],
         columns,
       ),
     ].join('\n'),
     [
-      'Variables:',
+      'Environment variables:',
       ...rows(
         [
-          ['ROUNDHOUSE_NODE', 'nodes to ask, as --node'],
-          ['TLS_CA_PATH', 'and TLS_CERT_PATH, TLS_KEY_PATH: as --tls-ca-path and its like'],
-          ['ROUNDHOUSE_HISTORY', "file of the prompt's history; empty: none is kept"],
-          ['NO_COLOR', 'not empty: no colours in a terminal either'],
+          ['ROUNDHOUSE_NODE', 'default for --node'],
+          ['TLS_CA_PATH', 'default for --tls-ca-path; likewise TLS_CERT_PATH and TLS_KEY_PATH'],
+          ['ROUNDHOUSE_HISTORY', 'history file of the prompt; empty disables the history'],
+          ['NO_COLOR', 'disables colors if not empty'],
         ],
         columns,
       ),
@@ -57,7 +57,7 @@ export function overview(verbs: readonly Verb[], columns: number): string {
   ].join('\n\n')
 }
 
-/** What `roundhouse VERB --help` prints. */
+/** What `roundhouse SUBCOMMAND --help` prints. */
 export function verbHelp(verb: Verb, columns: number): string {
   const options = Object.entries(verb.options ?? {}).filter(([, spec]) => spec.isHidden !== true)
   const positionals = verb.positionals ?? []
@@ -71,7 +71,7 @@ export function verbHelp(verb: Verb, columns: number): string {
         columns,
       ),
     ),
-    ...section('Options', rows([...options.map(optionRow), ['-h, --help', 'This page']], columns)),
+    ...section('Options', rows([...options.map(optionRow), ['-h, --help', 'Show this help']], columns)),
     ...section('Examples', examplesOf([verb])),
     ...(verb.notes === undefined ? [] : [notesText(verb.notes, columns)]),
     ...(positionals.some(each => each.offers === 'commands') ? [commandList(columns)] : []),
@@ -79,12 +79,12 @@ export function verbHelp(verb: Verb, columns: number): string {
   ].join('\n\n')
 }
 
-/** What `roundhouse dev --help` prints: the verbs that share a first word. */
+/** What `roundhouse dev --help` prints: the subcommands that share a first word. */
 export function groupHelp(word: string, verbs: readonly Verb[], columns: number): string {
   const members = verbs.filter(verb => verb.path.length > 1 && verb.path[0] === word)
   const notes = new Set(members.flatMap(verb => (verb.notes === undefined ? [] : [verb.notes])))
   return [
-    `Usage: ${programName} ${word} VERB [arguments] [options]`,
+    `Usage: ${programName} ${word} SUBCOMMAND [arguments] [options]`,
     rows(
       members.map(verb => [verb.path.join(' '), verb.summary]),
       columns,
@@ -100,28 +100,28 @@ export function commandHelp(command: Command): string {
   return [
     `Usage: ${programName} run ${`${command.name} ${command.usage}`.trim()}`,
     command.summary,
-    `A ${command.access}; ${keysText[command.keys]}.`,
+    `This is a ${command.access} command. ${keysText[command.keys]}.`,
   ].join('\n\n')
 }
 
 const keysText: Readonly<Record<Command['keys'], string>> = {
-  none: 'it has no key and any node answers it',
-  first: 'its first argument is the key',
-  pair: 'its first two arguments are keys, which must be in one slot: {tag}a and {tag}b are',
-  all: 'all its arguments are keys; over several shards each shard’s part is atomic, the whole is not',
-  alternate:
-    'every other argument is a key; over several shards each shard’s part is atomic, the whole is not',
-  second: 'its second argument is the key',
-  'behind-first': 'all arguments behind the first are keys, which must be in one slot',
-  counted: 'its first argument says how many keys follow, which must be in one slot',
-  'destination-counted': 'a key, the number of the others, and these; all must be in one slot',
-  stored: 'its first argument is the key; that of STORE must be in the same slot',
-  'every-shard': 'it asks every shard',
-  'shard-by-shard': 'it goes from shard to shard',
-  catalogue: 'it changes the catalogue of the cluster',
+  none: 'It takes no key, and any node can serve it',
+  first: 'The first argument is the key',
+  pair: 'The first two arguments are keys, which must be in the same slot, as {tag}a and {tag}b are',
+  all: 'All arguments are keys. It is atomic within each shard, but not across shards',
+  alternate: 'The arguments are key-value pairs. It is atomic within each shard, but not across shards',
+  second: 'The second argument is the key',
+  'behind-first': 'All arguments after the first are keys, which must be in the same slot',
+  counted: 'The first argument is the number of keys that follow, which must be in the same slot',
+  'destination-counted':
+    'It takes a destination key, the number of source keys, and the source keys, all in the same slot',
+  stored: 'The first argument is the key. The STORE destination must be in the same slot',
+  'every-shard': 'It runs on every shard',
+  'shard-by-shard': 'It visits the shards one at a time',
+  catalogue: 'It changes the cluster metadata',
 }
 
-/** All commands by family: which one a command belongs to is the letter or the place that Redis gave it. */
+/** Lists the names of all commands by family. Families follow the Redis command groups. */
 export function commandList(columns: number): string {
   const names = [...commands.values()].filter(each => each.isInternal !== true)
   const families = new Map<string, string[]>()
@@ -133,10 +133,10 @@ export function commandList(columns: number): string {
     family,
     members.join(' '),
   ])
-  return `Commands (${programName} help NAME tells more of one):\n${rows(list, columns).join('\n')}`
+  return `Commands (${programName} help NAME shows details):\n${rows(list, columns).join('\n')}`
 }
 
-/** All commands with what they do. */
+/** Lists all commands with their summaries. */
 export function commandSummaries(columns: number): string {
   const families = new Map<string, (readonly [string, string])[]>()
   for (const command of commands.values()) {
@@ -164,13 +164,13 @@ const familyNames: Partial<Record<RedisGroup, string>> = {
 export function familyOf({ name, redis }: Command): string {
   if (/^STREAM\./.test(name)) return 'Streams'
   if (/^GROUP\./.test(name)) return 'Consumer groups'
-  if (/^(GEO|FENCE)\./.test(name)) return 'Located things'
+  if (/^(GEO|FENCE)\./.test(name)) return 'Geo objects'
   return (redis && familyNames[redis.group]) ?? 'Keys'
 }
 
 /**
- * The page that `words` name: nothing → the overview, a verb, a group of verbs, `commands`, or a command. What is written
- * as a verb is one; SET is the command, set the verb. Throws UsageError.
+ * Returns the page for `words`: the overview if empty, a subcommand, a group of subcommands, `commands`, or a command.
+ * Case breaks ties: SET is the command and set is the subcommand. Throws UsageError.
  */
 export function topicHelp(words: readonly string[], verbs: readonly Verb[], columns: number): string {
   const [first] = words
@@ -181,7 +181,7 @@ export function topicHelp(words: readonly string[], verbs: readonly Verb[], colu
     const page = verbHelp(verb, columns)
     return command === undefined || words.length > 1
       ? page
-      : `${page}\n\nThe command behind it: ${programName} help ${command.name}`
+      : `${page}\n\nFor the underlying command: ${programName} help ${command.name}`
   }
   if (words.length === 1) {
     if (verbs.some(each => each.path.length > 1 && each.path[0] === first))
@@ -222,7 +222,7 @@ function examplesOf(verbs: readonly Verb[]): string[] {
     .map(([line, meaning]) => `  ${programName} ${line}\n      ${meaning}`)
 }
 
-/** Lines that begin with a space are figures and stay as they are. */
+/** Lines that start with a space are preformatted and are not wrapped. */
 function notesText(notes: string, columns: number): string {
   return notes
     .split('\n')
@@ -234,7 +234,7 @@ function exitStatus(columns: number): string {
   return wrap(`Exit status: ${exitCodesText}.`, columns).join('\n')
 }
 
-/** Two columns, the second wrapped; a first one that is too long has a line of its own. */
+/** Lays out two columns and wraps the second. An overlong first cell gets its own line. */
 function rows(pairs: readonly (readonly [string, string])[], columns: number): string[] {
   const firstMax = Math.min(34, Math.floor(columns / 2.5))
   const width = Math.max(0, ...pairs.map(([first]) => first.length).filter(length => length <= firstMax))

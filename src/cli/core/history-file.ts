@@ -1,6 +1,6 @@
 /**
- * What was typed at the prompt, kept for the next time: one line a line, the newest last, readable by its owner only.
- * Values are typed there too, so it can be switched off, and a line that begins with a space is not kept.
+ * The prompt's history file: one entry per line, newest last, readable only by its owner. Entries can contain sensitive
+ * values, so the history can be disabled, and lines that start with a space are not saved.
  */
 import { appendFileSync, chmodSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { homedir } from 'node:os'
@@ -9,7 +9,7 @@ import { dirname, join } from 'node:path'
 export const historyLinesMax = 1_000
 const ownerOnly = 0o600
 
-/** ROUNDHOUSE_HISTORY, else below XDG_STATE_HOME, else in the home directory; null: none is kept. */
+/** ROUNDHOUSE_HISTORY, or a file under XDG_STATE_HOME or the home directory. Null if the history is disabled. */
 export function historyPath(
   env: Readonly<Record<string, string | undefined>>,
   home = homedir(),
@@ -28,7 +28,7 @@ export class HistoryFile {
     this.path = path
   }
 
-  /** The newest first, as readline wants them. Throws what the system says, except that there is no file yet. */
+  /** Returns the entries newest first, as readline expects. Throws any system error except ENOENT. */
   load(): string[] {
     let text = ''
     try {
@@ -47,7 +47,7 @@ export class HistoryFile {
     return kept.reverse()
   }
 
-  /** Appended at once: prompts side by side keep each other's lines. */
+  /** Appends immediately, so that concurrent prompts do not overwrite each other's entries. */
   add(line: string): void {
     if (line.trim() === '' || line.startsWith(' ') || line === this.last) return
     mkdirSync(dirname(this.path), { recursive: true, mode: 0o700 })

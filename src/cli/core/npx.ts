@@ -1,11 +1,15 @@
 /**
- * `npx roundhouse serve`, stopped by its pid: npx ends the shell that it started us in, and passes no signal on. A node would
- * run on and hold its port, and nobody would know its pid. So what npx started ends when its shell does.
+ * When `npx roundhouse serve` is killed by its PID, npx ends the shell it started but does not forward the signal. The
+ * node would keep running and hold its port under an unknown PID. So a process started by npx stops when its shell
+ * exits.
  */
 
 const pollMs = 250
 
-/** `onEnd` is called once, if ever. Other programs that npx starts may leave us behind on purpose, and so may a line with &. */
+/**
+ * Calls `onEnd` at most once. It does not apply to other programs run by npx, or to lines with &, which may detach on
+ * purpose.
+ */
 export function whenNpxEnds(
   env: Readonly<Record<string, string | undefined>>,
   parent: () => number,

@@ -1,14 +1,14 @@
 /**
- * The command lines that nearly all are: a verb, its arguments, options that it has, each spelled in full. They need no
- * parser, and loading yargs takes longer than a `get`. Whatever else is in a line leaves it to yargs, which would have found
- * the same here (a test holds the two together).
+ * A fast path for typical command lines: a subcommand, its arguments, and known options spelled in full. It exists
+ * because loading yargs takes longer than running a `get`. Any other line falls back to yargs. A test checks that the
+ * two agree.
  */
 import type { OptionSpec, Verb } from './shell.ts'
 
-/** By option, and under `_` the words of the verb and its arguments. */
+/** Values by option name. `_` holds the words of the subcommand, followed by its arguments. */
 export type ParsedLine = Record<string, unknown> & { readonly _: readonly unknown[] }
 
-/** null: it takes more than this to say what is meant. */
+/** Returns null if the line needs the full parser. */
 export function plainLine(
   args: readonly string[],
   verbs: readonly Verb[],
@@ -32,7 +32,7 @@ export function plainLine(
     const next = args[at + 1]
     if (name === undefined || name in options) return null
     if (specs[name]!.kind === 'boolean') {
-      // A verb that reads its options itself gets to see what follows, whatever it is.
+      // A subcommand that validates its own options receives whatever value follows.
       const isValue = verb.collectsMistakes === true ? /^(?!--)/ : /^(true|false)$/
       if (next !== undefined && isValue.test(next)) return null
       options[name] = true
@@ -45,13 +45,13 @@ export function plainLine(
   return { verb, parsed: { ...options, _: words } }
 }
 
-/** `-33.4`: no option has a digit for a letter. */
+/** Matches `-33.4`. No short option is a digit, so this is unambiguous. */
 const isNumber = (text: string) => /^-[0-9]+(\.[0-9]+)?$/.test(text)
 
 /** `-33.4,151.2,6km` */
 export const isNumberList = (text: string) => /^-[0-9]+(\.[0-9]+)?,/.test(text)
 
-/** Of `--name` or `-n`, where there is such an option. */
+/** Resolves `--name` or `-n` to the name of a known option. */
 function nameOf(arg: string, specs: Readonly<Record<string, OptionSpec>>): string | undefined {
   if (arg.startsWith('--')) return Object.hasOwn(specs, arg.slice(2)) ? arg.slice(2) : undefined
   return Object.keys(specs).find(name => specs[name]!.alias === arg.slice(1))

@@ -1,11 +1,14 @@
-/** How replies and tables look to people: as redis-cli prints them. For tools there is JSON (../json). */
+/** Formats replies for the terminal, in the style of redis-cli. */
 
 import { utf8Of } from '../../api/json/bytes.ts'
 import { keyOf } from '../../api/json/reply.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import type { Input, Output, Shell } from './shell.ts'
 
-/** In double quotes, as redis-cli: what is not printable ASCII or UTF-8 is escaped, so that it can't steer a terminal. */
+/**
+ * Double-quotes bytes as redis-cli does. Anything but printable ASCII or UTF-8 is escaped, so it cannot control a
+ * terminal.
+ */
 export function quoted(bytes: Uint8Array): string {
   const text = utf8Of(bytes)
   if (text !== undefined && !hasControls(text)) return `"${text.replace(/["\\]/g, '\\$&')}"`
@@ -26,7 +29,7 @@ function hasControls(text: string): boolean {
 }
 
 /**
- * A value alone on its line: byte for byte for a pipe or a file. A terminal gets it quoted when it holds control
+ * Prints a value on its own line. Pipes and files get the exact bytes. A terminal gets it quoted if it contains control
  * characters other than line breaks and tabs.
  */
 export function printValue(output: Output, value: Uint8Array): void {
@@ -62,15 +65,17 @@ export function printReply(output: Output, response: CommandResponse): void {
   }
 }
 
-/** Where a scan goes on, as it is typed into the next call; the end says so. Bytes that are no such text are in quotes. */
+/**
+ * Formats a scan's cursor as it must be typed in the next call, quoted if necessary, or reports the end of the scan.
+ */
 function cursorText(cursor: Uint8Array | undefined): string {
   if (cursor === undefined || cursor.length === 0) return ''
   const text = utf8Of(cursor)
-  if (text === '0') return 'cursor 0: the end\n'
+  if (text === '0') return 'cursor 0: scan complete\n'
   return `cursor ${text !== undefined && /^[\w.-]+$/.test(text) ? text : quoted(cursor)}\n`
 }
 
-/** HSET answers whether it was done, and how many fields are new beside it: people know it by the number. */
+/** HSET returns both a success flag and the number of new fields. Redis users expect the number. */
 function successText(success: boolean, affected: bigint | undefined): string {
   if (!success) return '(nil)'
   return affected === undefined ? 'OK' : `(integer) ${affected}`
@@ -95,20 +100,20 @@ export function printJson(output: Output, value: unknown): void {
 
 export const isJson = ({ options }: Pick<Input, 'options'>) => options.output === 'json'
 
-/** What a verb answers, as JSON for tools or as lines for people. */
+/** Prints a subcommand's result as JSON or as text, depending on --output. */
 export function printAnswer(input: Input, { stdout }: Shell, json: unknown, text: string): void {
   if (isJson(input)) printJson(stdout, json)
   else stdout.write(`${text}\n`)
 }
 
-// --- Figures ---------------------------------------------------------------------------------------------
+// --- Numbers ---------------------------------------------------------------------------------------------
 
 /** `1 key`, `2 keys`. */
 export function countText(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
-/** `1.5 MiB`: three digits at most, for people. */
+/** Formats a size with about three digits, such as `1.5 MiB`. */
 export function bytesText(bytes: number): string {
   const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
   let value = bytes

@@ -1,6 +1,4 @@
-/**
- * A bar where a person looks, a line on every change where a pipe does.
- */
+/** Shows progress as a bar in a terminal, or as one line per change in a pipe. */
 import { SingleBar } from 'cli-progress'
 import type { RebalanceStatus } from '../../gen/roundhouse/v1/admin.ts'
 import { bytesText, secondsText } from './print.ts'
@@ -9,7 +7,7 @@ import type { Output } from './shell.ts'
 export interface Step {
   readonly done: number
   readonly total: number
-  /** What follows the bar: bytes, rate, time left, what blocks it. */
+  /** The text after the bar: bytes, rate, time left and any blocker. */
   readonly detail: string
 }
 
@@ -20,7 +18,7 @@ export class Progress {
   private bar: SingleBar | null = null
   private last = ''
 
-  /** `unit`: what `done` and `total` count. */
+  /** `unit` names what `done` and `total` count. */
   constructor(output: Output, label: string, unit = 'replicas') {
     this.output = output
     this.label = label
@@ -52,22 +50,22 @@ export class Progress {
     this.bar.update(done, { detail: step.detail })
   }
 
-  /** Leaves the bar as it stands and gives the cursor back. */
+  /** Leaves the bar on screen and restores the cursor. */
   stop(): void {
     this.bar?.stop()
     this.bar = null
   }
 }
 
-/** Bytes, rate, time left, and what it waits for, of moves that are under way. What matters most comes first. */
+/** Summarizes the moves in progress, most important first: bytes, rate, time left and any blocker. */
 export function detailOf(rebalance: RebalanceStatus): string {
   const bytes = `${bytesText(Number(rebalance.bytesDone))} of ${bytesText(Number(rebalance.bytesTotal))}`
-  if (rebalance.state === 'paused') return `paused, "roundhouse rebalance resume" resumes it, ${bytes}`
+  if (rebalance.state === 'paused') return `paused (run "roundhouse rebalance resume"), ${bytes}`
   const parts = [bytes]
   if (rebalance.state === 'running') {
     parts.push(`${bytesText(rebalance.bytesPerSecond)}/s`)
     if (rebalance.etaS !== undefined) parts.push(`${secondsText(rebalance.etaS)} left`)
   }
-  if (rebalance.blockedBy !== '') parts.push(`waits for: ${rebalance.blockedBy}`)
+  if (rebalance.blockedBy !== '') parts.push(`waiting for: ${rebalance.blockedBy}`)
   return parts.join(', ')
 }

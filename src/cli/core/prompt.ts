@@ -1,6 +1,6 @@
 /**
- * The prompt: commands as they are (`SET k v`) and verbs without the program's name (`status`), one after another over
- * one connection. In a terminal with history and completion; from a pipe line by line, without either.
+ * The interactive prompt. It runs commands (`SET k v`) and subcommands (`status`) sequentially over one connection. A
+ * terminal gets history and completion. Piped input is read line by line, without either.
  */
 import { isUtf8 } from 'node:buffer'
 import { createInterface, type Interface } from 'node:readline'
@@ -29,24 +29,24 @@ import {
 import { suggest } from './usage.ts'
 
 const endWords = ['exit', 'quit']
-/** Of a file of commands: a call of 8 MiB, in quotes. */
+/** Longest line of piped input, enough for a quoted 8 MiB request. */
 const lineBytesMax = 16 * 2 ** 20
 
-/** `verbs`: all of them, this one included. */
+/** `verbs` returns all subcommands, including this one. */
 export function promptVerb(verbs: () => readonly Verb[]): Verb {
   return {
     path: ['prompt'],
     group: 'tools',
-    summary: 'Type commands and verbs one after another (roundhouse alone does it), or pipe them in',
+    summary: 'Run commands interactively or from a pipe (the default without a subcommand)',
     options: connectionOptions,
     examples: [
       ['prompt --node 10.0.0.1:8080', 'then: SET greeting hello, HGETALL user, status, exit'],
-      ['< commands.txt', 'a command a line; ends with the exit status of the last that failed'],
+      ['< commands.txt', 'one command per line; exits with the status of the last failure'],
     ],
     notes:
-      'Words are quoted as in a shell. Tab completes; Ctrl-C clears the line or stops what runs; Ctrl-D or exit ends. ' +
-      'Lines are kept in ~/.roundhouse_history ($XDG_STATE_HOME/roundhouse/history where that is set, ROUNDHOUSE_HISTORY ' +
-      'names another file, empty: none), but for those that begin with a space.',
+      'Quote words as in a shell. Tab completes, Ctrl-C clears the line or interrupts the running command, and Ctrl-D or exit quits. ' +
+      'History is saved in ~/.roundhouse_history, or in $XDG_STATE_HOME/roundhouse/history if that variable is set. Set ' +
+      'ROUNDHOUSE_HISTORY to use another file, or set it empty to disable the history. Lines that start with a space are not saved.',
     run: (input, shell) =>
       new Prompt(
         input,
@@ -84,7 +84,7 @@ class Prompt {
   async run(): Promise<number> {
     const { stream } = this.shell.stdin
     if (stream === null) throw new UsageError(['there is no standard input to read from'])
-    // Mistakes in --node and similar options are reported before the first line is read.
+    // Report errors in --node and similar options before reading the first line.
     this.connect().close()
     try {
       if (!this.isTerminal) return await this.runAll(stream as Readable)
@@ -95,7 +95,7 @@ class Prompt {
     }
   }
 
-  /** A file or another program's output: a line after the other, each read when the one before is done. */
+  /** Runs piped input. Each line is read only after the previous one has finished. */
   private async runAll(source: Readable): Promise<number> {
     const { signal } = this.shell
     const stop = () => {
@@ -108,7 +108,7 @@ class Prompt {
       for await (const lines of linesOf(source, { lineBytesMax, isCut: () => signal.aborted })) {
         for (const line of lines) {
           number += 1
-          // It would be written otherwise than it stands there.
+          // Decoding invalid UTF-8 would silently change the value.
           if (!isUtf8(line)) throw new UsageError([`line ${number} is not UTF-8: save it as UTF-8`])
           this.running = new AbortController()
           const code = await this.execute(line.toString(), this.running)
@@ -125,7 +125,7 @@ class Prompt {
     return this.code
   }
 
-  /** At a terminal. */
+  /** Runs the interactive loop in a terminal. */
   private async converse(input: NodeJS.ReadableStream): Promise<void> {
     const { stdout, signal } = this.shell
     const reader = createInterface({
@@ -152,7 +152,9 @@ class Prompt {
     signal.addEventListener('abort', close, { once: true })
     if (signal.aborted) close()
     if (!this.isClosed) {
-      stdout.write('Commands (SET k v) and verbs (status). Tab completes, help tells more, Ctrl-D ends.\n')
+      stdout.write(
+        'Enter commands (SET k v) or subcommands (status). Tab completes, "help" shows help, Ctrl-D quits.\n',
+      )
       reader.prompt()
     }
     await finished
@@ -167,7 +169,7 @@ class Prompt {
     if (this.lines.length === 1 && this.running === null) void this.work(reader)
   }
 
-  /** One line after another; those that come meanwhile wait. The terminal is read on, for Ctrl-C. */
+  /** Runs the queued lines in order. The terminal is still read in the meantime, so that Ctrl-C works. */
   private async work(reader: Interface): Promise<void> {
     while (this.lines.length > 0 && !this.isEnding) {
       this.running = new AbortController()
@@ -181,7 +183,7 @@ class Prompt {
 
   private interrupt(reader: Interface): void {
     if (this.running !== null) {
-      // What was typed ahead was typed for a cluster that answers.
+      // Discard type-ahead: it was entered on the assumption that this line would complete.
       this.lines.length = 0
       this.running.abort()
       return
@@ -215,13 +217,15 @@ class Prompt {
       if (this.isCommand(words)) return await this.runCommand(first.toUpperCase(), words.slice(1), controller)
       if (!this.verbs.some(verb => verb.path[0] === first)) {
         const known = [...this.verbs.map(verb => verb.path[0]!), ...commands.keys(), ...endWords]
-        throw new RefusedLine(`${JSON.stringify(first)} is no command and no verb${suggest(first, known)}`)
+        throw new UnknownLine(
+          `${JSON.stringify(first)} is not a command or a subcommand${suggest(first, known)}`,
+        )
       }
       return await runCli(words, this.shellOf(controller), this.verbs)
     } catch (error) {
       const { stderr, env } = this.shell
       const colors = colorsFor(stderr, env)
-      if (error instanceof UnfinishedLine || error instanceof RefusedLine) {
+      if (error instanceof UnfinishedLine || error instanceof UnknownLine) {
         stderr.write(`${colors.red('error')}: ${error.message}\n`)
         return exitCodes.usage
       }
@@ -233,7 +237,7 @@ class Prompt {
     }
   }
 
-  /** `set` and `get` are both: the verb where an option is given. */
+  /** `set` and `get` are both commands and subcommands. They count as subcommands if an option is given. */
   private isCommand([first = '', ...rest]: readonly string[]): boolean {
     if (!commands.has(first.toUpperCase())) return false
     const isVerb = this.verbs.some(verb => verb.path[0] === first)
@@ -249,7 +253,7 @@ class Prompt {
     const { nodes } = this
     const stop = () => {
       nodes.close()
-      // It is given up for good; the next command connects again.
+      // A closed connection cannot be reused. The next command reconnects.
       this.nodes = null
     }
     controller.signal.addEventListener('abort', stop, { once: true })
@@ -267,7 +271,7 @@ class Prompt {
     return Nodes.from(this.input, { ...this.shell, signal: new AbortController().signal })
   }
 
-  /** For verbs: they find the same nodes, and leave the keyboard to the prompt. */
+  /** The shell for a subcommand. It uses the same nodes and leaves stdin to the prompt. */
   private shellOf(controller: AbortController): Shell {
     const { options } = this.input
     const given = Object.keys(connectionOptions).flatMap(name => {
@@ -288,7 +292,7 @@ class Prompt {
     try {
       return this.history?.load() ?? []
     } catch (error) {
-      this.shell.stderr.write(`no history: ${systemReason(error)}\n`)
+      this.shell.stderr.write(`history is unavailable: ${systemReason(error)}\n`)
       return []
     }
   }
@@ -297,17 +301,18 @@ class Prompt {
     try {
       this.history?.add(line)
     } catch {
-      // Told when it was loaded, or a disk that has filled up since: nobody types for the history's sake.
+      // Ignored: the error was reported when the history was loaded, or the disk filled up since. Neither should stop
+      // the prompt.
     }
   }
 }
 
-/** A line that is neither. */
-class RefusedLine extends Error {}
+/** A line that is neither a command nor a subcommand. */
+class UnknownLine extends Error {}
 
 // --- Completion -----------------------------------------------------------------------------------------------------
 
-/** What may stand for the last word of `line`, and that word: as readline wants it. */
+/** Returns the completions for the last word of `line`, and that word, as readline expects. */
 export function completeLine(table: CompletionTable, line: string): [string[], string] {
   const words = line.trimStart().split(/\s+/)
   const typed = words.pop() ?? ''
@@ -316,7 +321,7 @@ export function completeLine(table: CompletionTable, line: string): [string[], s
 }
 
 function offered(table: CompletionTable, words: readonly string[], typed: string): readonly string[] {
-  // Commands are written in either case.
+  // Commands may be typed in uppercase or lowercase.
   const inCase = (names: readonly string[]) =>
     /^[a-z]/.test(typed) ? names.map(each => each.toLowerCase()) : names
   const [first] = words

@@ -1,6 +1,6 @@
 /**
- * Errors of the client as the shell reports them: by code and kind, which decide the exit code, and without the command's
- * name.
+ * Converts client errors for the CLI. The code and kind determine the exit status, and the command's name is removed
+ * from the message.
  */
 import { CallError } from '../../client/core/call-error.ts'
 import type { Failure } from '../../client/core/failure.ts'
@@ -9,7 +9,7 @@ import { isErrorCode, kindOf, RemoteError, RoundhouseError } from '../../errors.
 import { splitAddress } from '../../net/address.ts'
 import { interrupted } from './shell.ts'
 
-/** What is none of the client's stays as it is. `signal`: of the verb. */
+/** Returns other errors unchanged. `signal` is the subcommand's abort signal. */
 export function shellError(error: unknown, signal: AbortSignal): unknown {
   if (!(error instanceof CallError)) return error
   const { code, outcome, command, leader, cause, message } = error
@@ -22,12 +22,12 @@ export function shellError(error: unknown, signal: AbortSignal): unknown {
   if (code === 'ABORTED' || code === 'CLOSED') return interrupted(signal)
   if (Array.isArray(cause)) return unreachable(cause)
   if (code === 'PERMISSION_DENIED') return new RemoteError('DENIED', text)
-  // Nothing was changed: all there is to say is that nobody answered.
+  // Nothing was changed, so this is only a failure to get a response.
   if (isUnknownKind) return new RemoteError('UNREACHABLE', text, leader)
   return new RemoteError(isErrorCode(code) ? code : 'INVALID_ARGUMENT', text, leader)
 }
 
-/** Of one attempt. */
+/** Converts the failure of a single attempt. */
 export function errorOf({ text, ...failure }: Failure): RemoteError {
   const signal = new AbortController().signal
   return shellError(new CallError({ ...failure, message: text }), signal) as RemoteError
@@ -39,11 +39,13 @@ function unreachable(troubles: readonly Trouble[]): RoundhouseError {
   if (why) return new RoundhouseError('TLS', { address: at(troubles.filter(each => each.tls === why)), why })
   const names = troubles
     .filter(each => each.isName)
-    .map(({ address, text }) => `the name ${splitAddress(address).host} can't be resolved (${text})`)
+    .map(({ address, text }) => `the name ${splitAddress(address).host} cannot be resolved (${text})`)
   const advice =
-    names.length > 0 ? names.join(', ') : '"npm start" starts a cluster here, --node names one elsewhere'
+    names.length > 0
+      ? names.join(', ')
+      : 'start a local cluster with "npm start", or select another with --node'
   return new RoundhouseError('UNREACHABLE', {
     address: troubles.length === 1 ? at(troubles) : 'any node',
-    why: `no node answers at ${at(troubles)}; ${advice}`,
+    why: `no response from ${at(troubles)}; ${advice}`,
   })
 }

@@ -1,48 +1,48 @@
 /**
- * What every verb of the shell is and what it may touch. A verb describes itself as data: parsing, help, the check for
- * unknown options and the usage line are made from that description, so that they can't disagree.
+ * Defines a subcommand and its environment. A subcommand describes itself as data. Parsing, help, the check for unknown
+ * options and the usage line are all derived from that description, so they cannot disagree.
  */
 import { type ErrorCode, hasCode, isError, type RemoteError } from '../../errors.ts'
 import { LineTooLarge, UnreadableText } from '../../lib/saved-text.ts'
 
-/** The process around a verb; tests bring their own. */
+/** The process environment of a subcommand. Tests supply a fake one. */
 export interface Shell {
   readonly stdin: Source
   readonly stdout: Output
   readonly stderr: Output
   readonly env: Readonly<Record<string, string | undefined>>
-  /** Where `.env` is looked for; absent: the process's working directory. */
+  /** The directory that contains `.env`. Defaults to the working directory. */
   readonly directory?: string
-  /** Aborts when the verb shall end: Ctrl-C, SIGTERM, or the end of the supervisor's pipe. The reason is an Interrupted. */
+  /** Aborts with an Interrupted on Ctrl-C, on SIGTERM, or when the supervisor's pipe closes. */
   readonly signal: AbortSignal
-  /** What starts this program again, to be followed by a verb: `[node, …, main.js]`. */
+  /** The command that starts this program, without a subcommand: `[node, …, main.js]`. */
   readonly program: readonly string[]
-  /** The listener gets an uncaught error, just before it ends the process with 1. */
+  /** The listener receives an uncaught error just before the process exits with status 1. */
   onFatal(listener: (error: unknown) => void): void
 }
 
-/** Where a verb may read from. */
+/** A subcommand's standard input. */
 export interface Source {
-  /** A person types it. */
   readonly isTerminal: boolean
-  /** A file or another program's output stands behind it. */
+  /** True for a file or a pipe. */
   readonly isPiped?: boolean
-  /** null: the verb reads it itself, as the prompt does. */
+  /** Null if stdin is not available, because the prompt is reading it. */
   readonly stream: NodeJS.ReadableStream | null
 }
 
 export interface Output {
-  /** A person looks at it. */
   readonly isTerminal: boolean
   readonly columns: number
-  /** For progress bars, which steer the cursor; null where there is no terminal. */
+  /** The terminal, for progress bars that move the cursor. Null if the output is not a terminal. */
   readonly stream: NodeJS.WriteStream | null
-  /** Absent: it is no file of the system's. */
+  /** The file descriptor, if the output has one. */
   readonly descriptor?: number
   write(data: string | Uint8Array): void
-  /** Resolves when the reader has room for more; absent: it always has. */
+  /** Resolves when more can be written. Absent if the output has no backpressure. */
   drained?(): Promise<void>
-  /** The listener ends the verb when the reader is gone; without one the process ends at once. */
+  /**
+   * Registers a listener that ends the subcommand when the reader exits. Without one, the process exits immediately.
+   */
   onClosed?(listener: () => void): void
 }
 
@@ -50,27 +50,27 @@ export interface Verb {
   /** `['dev', 'start']` for `roundhouse dev start`. */
   readonly path: readonly string[]
   readonly summary: string
-  /** Under which heading the list of verbs has it; `cluster` where it says nothing. */
+  /** The heading under which the help lists it. Defaults to `cluster`. */
   readonly group?: VerbGroup
   readonly positionals?: readonly Positional[]
   readonly options?: Readonly<Record<string, OptionSpec>>
-  /** Command line after `roundhouse` and what it does. */
+  /** Pairs of a command line, without `roundhouse`, and its explanation. */
   readonly examples?: readonly (readonly [commandLine: string, meaning: string])[]
   /** Shown after the options. */
   readonly notes?: string
-  /** True: `run` gets what is wrong with the options and reports it together with what it finds itself. */
+  /** If true, `run` receives the option errors and reports them together with its own. */
   readonly collectsMistakes?: boolean
-  /** Its failures say whether the write may have been applied. */
+  /** If true, its errors state whether the write may have been applied. */
   readonly isWrite?: boolean
-  /** Answers the exit code. */
+  /** Returns the exit status. */
   run(input: Input, shell: Shell): Promise<number>
 }
 
-/** Headings of the list of verbs, in its order. */
+/** The headings of the subcommand list, in display order. */
 export const verbGroups = {
   data: 'Keys and values',
   streams: 'Streams',
-  cluster: 'The cluster',
+  cluster: 'Cluster',
   node: 'Running nodes',
   tools: 'Tools',
 } as const
@@ -79,10 +79,10 @@ export type VerbGroup = keyof typeof verbGroups
 export interface Positional {
   readonly name: string
   readonly describe: string
-  /** `many` takes any number and is the last. */
+  /** `many` takes any number of values and must come last. */
   readonly kind: 'required' | 'optional' | 'many'
   readonly choices?: readonly string[]
-  /** For completion: what to offer here where there is no list of choices. */
+  /** What shell completion offers if there is no list of choices. */
   readonly offers?: 'files' | 'commands' | 'topics'
 }
 
@@ -92,34 +92,34 @@ export interface OptionSpec {
   readonly alias?: string
   readonly choices?: readonly string[]
   readonly fallback?: string
-  /** A path. */
+  /** True if the value is a path. */
   readonly isFile?: boolean
-  /** What people coming from elsewhere type instead: not accepted, but answered with this name. */
+  /** The names that other tools use for this option. They are rejected with a suggestion to use this one. */
   readonly elsewhere?: readonly string[]
-  /** Accepted, but not in the help: another name of an option that is. */
+  /** Accepted but not listed in the help. Used for aliases. */
   readonly isHidden?: boolean
 }
 
-/** A command line that has been checked against its verb. */
+/** A command line that has been validated against its subcommand. */
 export interface Input {
   readonly positionals: readonly string[]
-  /** By name: text, boolean, or a list where an option was repeated; undefined where it was not given. */
+  /** Values by option name: a string, a boolean, or an array for a repeated option. Undefined if not given. */
   readonly options: Readonly<Record<string, unknown>>
-  /** What is wrong with the command line; empty for verbs that don't ask for it (`collectsMistakes`). */
+  /** Errors in the command line. Empty unless the subcommand sets `collectsMistakes`. */
   readonly mistakes: readonly string[]
 }
 
-// --- Ends -----------------------------------------------------------------------------------------------------------
+// --- Exit status ----------------------------------------------------------------------------------------------------
 
-/** What they mean, for help. */
+/** The exit statuses as the help explains them. */
 export const exitCodesText =
-  '0 done · 1 failed or refused · 2 not understood · 75 try again, or the outcome is unknown (the text says which) · ' +
-  '78 config check found mistakes · 130, 143 a signal ended it before it was done'
+  '0 success · 1 failure · 2 usage error · 75 temporary failure or unknown outcome (see the message) · ' +
+  '78 config check found errors · 130, 143 interrupted by a signal'
 
-/** `badConfig` is what `config check` finds; a command line that is wrong, settings included, is `usage`. */
+/** Only `config check` returns `badConfig`. An invalid command line, including invalid settings, is `usage`. */
 export const exitCodes = { done: 0, failed: 1, usage: 2, tryAgain: 75, badConfig: 78 } as const
 
-/** A command line that can't be understood. */
+/** An invalid command line. */
 export class UsageError extends Error {
   override readonly name = 'UsageError'
   readonly mistakes: readonly string[]
@@ -130,10 +130,10 @@ export class UsageError extends Error {
   }
 }
 
-/** The verb was interrupted before it was done. */
+/** The subcommand was interrupted before it finished. */
 export class Interrupted extends Error {
   override readonly name = 'Interrupted'
-  /** As every shell has it: 128 and the number of the signal. */
+  /** 128 plus the signal number, as in Unix shells. */
   readonly exitCode: number
 
   constructor(signalNumber: number) {
@@ -144,20 +144,20 @@ export class Interrupted extends Error {
 
 const sigint = 2
 
-/** Of a signal that has aborted. */
+/** The Interrupted error of an aborted signal. */
 export function interrupted({ reason }: AbortSignal): Interrupted {
   return reason instanceof Interrupted ? reason : new Interrupted(sigint)
 }
 
 /**
- * 2 for what must be written differently, 75 for what may go better later or may have happened, 128 and more for a signal,
- * 1 for the rest.
+ * Returns 2 for an invalid request, 75 for a temporary failure or an unknown outcome, 128 plus the number of a signal,
+ * and 1 for everything else.
  */
 export function exitCodeOf(error: unknown): number {
   if (error instanceof Interrupted) return error.exitCode
   if (error instanceof UsageError || isError(error, 'CONFIG')) return exitCodes.usage
   if (!hasCode(error)) return exitCodes.failed
-  // Exhausted as well, but the same request will never fit.
+  // Its kind is `exhausted`, but a retry can never succeed.
   if (error.code === 'REPLY_TOO_LARGE') return exitCodes.failed
   return error.kind === 'unavailable' || error.kind === 'outcome_unknown' || error.kind === 'exhausted'
     ? exitCodes.tryAgain
@@ -169,7 +169,7 @@ export interface ErrorReport {
     readonly code: ErrorCode | 'USAGE' | 'INTERRUPTED' | 'INTERNAL'
     readonly message: string
   }
-  /** Of a write: `unknown` when it may have been applied, `not_applied` when it certainly was not. */
+  /** Only for writes: `unknown` if it may have been applied, `not_applied` if it certainly was not. */
   readonly outcome?: 'unknown' | 'not_applied'
 }
 
@@ -185,7 +185,7 @@ export function reportOf(error: unknown, isWrite: boolean): ErrorReport {
   return { ...report, outcome: isUnknown ? 'unknown' : 'not_applied' }
 }
 
-/** null: an unexpected error. */
+/** Returns null for an unexpected error. */
 function codeOf(error: unknown): ErrorCode | null {
   if (hasCode(error)) return error.code
   if (error instanceof LineTooLarge) return 'TOO_LARGE'

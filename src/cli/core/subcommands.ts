@@ -1,6 +1,6 @@
 /**
- * All verbs, in the order of the help. A verb's code is loaded when its word is typed: most are clients, and should be there
- * at once. Help, completion and the prompt take all of them.
+ * All subcommands, in the order of the help. Each one is imported only when it is invoked, so that client subcommands
+ * start quickly. Help, completion and the prompt load all of them.
  */
 import type { RunBench, RunVerify } from '../../bench/ports.ts'
 import type { OpenCopies } from '../backup/backup.ts'
@@ -8,7 +8,7 @@ import type { OpenSurvivors } from '../cluster/recover.ts'
 import type { StartNode } from '../server/serve.ts'
 import type { Verb } from './shell.ts'
 
-/** What lies above the shell, loaded when it is called for. */
+/** Dependencies from the layers above the CLI, loaded on demand. */
 export interface Parts {
   readonly startNode: StartNode
   readonly openSurvivors: OpenSurvivors
@@ -17,7 +17,7 @@ export interface Parts {
   readonly loadVerify: () => Promise<RunVerify>
 }
 
-/** By the first word. */
+/** Loads the subcommands that share a first word. */
 type Loader = (parts: Parts, all: () => readonly Verb[]) => Promise<readonly Verb[]>
 
 const loaders: Readonly<Record<string, Loader>> = {
@@ -68,10 +68,10 @@ const loaders: Readonly<Record<string, Loader>> = {
   version: async () => [(await import('./version.ts')).versionVerb],
 }
 
-/** These describe the other verbs, or run them. */
+/** These subcommands describe or run the others. */
 const wantsAll = ['prompt', 'completion', 'help']
 
-/** What a line that begins with `word` may need. */
+/** Loads the subcommands that a command line starting with `word` may need. */
 export async function verbsFor(word: string | undefined, parts: Parts): Promise<readonly Verb[]> {
   const isOne = word !== undefined && Object.hasOwn(loaders, word) && !wantsAll.includes(word)
   if (isOne) return await loaders[word]!(parts, () => [])

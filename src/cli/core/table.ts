@@ -1,7 +1,7 @@
 import Table from 'cli-table3'
 import type { Colors } from './colors.ts'
 
-/** Columns without frames: it can be read, and cut by tools. */
+/** A table without borders, so that tools such as awk can split it. */
 export function table(
   colors: Colors,
   head: readonly string[],

@@ -1,4 +1,4 @@
-/** What every command line needs of the help: kept apart from its pages, which know all commands. */
+/** The help functions that every invocation needs. They are separate from the help pages, which import all commands. */
 import { nearest } from '../../lib/nearest.ts'
 import type { Positional, Verb } from './shell.ts'
 
@@ -17,14 +17,14 @@ export function usageOf(verb: Verb): string {
   ].join(' ')
 }
 
-/** `: did you mean …?`, or nothing. Letter case is no mistake of its own. */
+/** Returns `: did you mean …?`, or '' if nothing is close. The comparison ignores case. */
 export function suggest(word: string, known: readonly string[], prefix = ''): string {
   const byLower = new Map(known.map(each => [each.toLowerCase(), each]))
   const meant = known.includes(word) ? word : nearest(word.toLowerCase(), [...byLower.keys()])
   return meant === null ? '' : `: did you mean ${prefix}${byLower.get(meant) ?? meant}?`
 }
 
-/** Of a terminal that does not know its width (0) it is what terminals have had for ever. */
+/** The width of a help page. A terminal that reports a width of 0 gets the traditional default. */
 export function pageColumns(columns: number): number {
   return Math.max(columnsMin, Math.min(columns === 0 ? 80 : columns, columnsMax))
 }

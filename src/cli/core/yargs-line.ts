@@ -1,6 +1,6 @@
 /**
- * Any command line, parsed by yargs: it finds the verb and its options, however they are written. Help and what is not
- * understood are made here too, from the descriptions of verbs.
+ * The full command-line parser, based on yargs. It finds the subcommand and its options in any spelling, and also
+ * produces help pages and usage errors from the subcommands' descriptions.
  */
 import yargs, { type Argv, type Options } from 'yargs'
 import { commands } from '../../commands/table.ts'
@@ -9,10 +9,10 @@ import { isNumberList, type ParsedLine } from './plain-line.ts'
 import { type OptionSpec, UsageError, type Verb } from './shell.ts'
 import { programName, suggest } from './usage.ts'
 
-/** A page of help, or what is to be run. */
+/** Either a help page or a subcommand to run. */
 export type FoundLine = { readonly help: string } | { readonly verb: Verb; readonly parsed: ParsedLine }
 
-/** yargs takes `--circle -33.4,151.2,6km` for letters of options: the value is joined to its name. */
+/** Joins values such as `--circle -33.4,151.2,6km` to their option, because yargs would read them as short options. */
 function withNumberLists(args: readonly string[]): string[] {
   const joined: string[] = []
   for (const arg of args) {
@@ -27,7 +27,7 @@ function withNumberLists(args: readonly string[]): string[] {
 /** Throws UsageError. */
 export function yargsLine(args: readonly string[], verbs: readonly Verb[], columns: number): FoundLine {
   let chosen: { verb: Verb; parsed: ParsedLine } | undefined
-  // Answers are taken from the callback below; the process is left alone.
+  // Results come from the callback below, so yargs must not print or exit.
   const parser = yargs()
     .scriptName(programName)
     .parserConfiguration({
@@ -63,9 +63,9 @@ export function yargsLine(args: readonly string[], verbs: readonly Verb[], colum
       failure = error ?? null
     })
   } catch {
-    // yargs itself stumbles over some: `--constructor`, which it finds in its own tables, or `----`.
+    // yargs throws on some input, such as `----`, or `--constructor`, which it finds in its own lookup tables.
     const odd = args.find(isOdd) ?? args.join(' ')
-    throw new UsageError([`not an option: ${JSON.stringify(odd.slice(0, 100))}`])
+    throw new UsageError([`invalid option: ${JSON.stringify(odd.slice(0, 100))}`])
   }
   if (failure !== null) {
     throw new UsageError([
@@ -77,14 +77,14 @@ export function yargsLine(args: readonly string[], verbs: readonly Verb[], colum
   if (parsed.help !== true) return { verb, parsed }
   const topic = parsed._.slice(verb.path.length).map(String)
   const offers = verb.positionals?.[0]?.offers
-  // `run --help set` asks for the command, whatever verbs there are.
+  // `run --help set` refers to the command, even though there is a subcommand of that name.
   if (topic.length > 0 && offers === 'commands')
     return { help: topicHelp([topic[0]!.toUpperCase()], verbs, columns) }
   if (topic.length > 0 && offers === 'topics') return { help: topicHelp(topic, verbs, columns) }
   return { help: verbHelp(verb, columns) }
 }
 
-/** Dashes and no name, or the name of a property of every object. */
+/** True for dashes without a name, or for the name of an Object.prototype property. */
 function isOdd(arg: string): boolean {
   const name = arg.split('=', 1)[0]!.trim().replace(/^-+/, '')
   return arg.startsWith('-') && (name === '' ? arg.trim().length > 2 : name in Object.prototype)
@@ -94,7 +94,7 @@ function groupsOf(verbs: readonly Verb[]): Set<string> {
   return new Set(verbs.filter(each => each.path.length > 1).map(each => each.path[0]!))
 }
 
-/** Nothing was chosen: no verb at all, a group without its second word, or a word nobody knows. */
+/** Handles a line that selects no subcommand: none was given, a group lacks its second word, or the word is unknown. */
 function helpOf(args: readonly string[], verbs: readonly Verb[], columns: number): string {
   const words = args.filter(arg => !arg.startsWith('-'))
   const isHelp = args.includes('--help') || args.includes('-h')
@@ -105,22 +105,22 @@ function helpOf(args: readonly string[], verbs: readonly Verb[], columns: number
     .map(each => (inGroup ? each.path[1]! : each.path[0]!))
   if (word !== undefined) {
     const asked = inGroup ? `${words[0]} ${word}` : word
-    const list = inGroup ? `: ${words[0]} knows ${known.join(', ')}` : ''
+    const list = inGroup ? `: expected one of ${known.join(', ')}` : ''
     throw new UsageError([
-      `unknown verb ${JSON.stringify(asked)}${commandHint(word) || suggest(word, known) || list}`,
+      `unknown subcommand ${JSON.stringify(asked)}${commandHint(word) || suggest(word, known) || list}`,
     ])
   }
   if (inGroup && isHelp) return groupHelp(words[0]!, verbs, columns)
-  if (inGroup) throw new UsageError([`${words[0]} needs a second word: ${known.join(' or ')}`])
+  if (inGroup) throw new UsageError([`${words[0]} needs a subcommand: ${known.join(' or ')}`])
   const unknown = args.find(arg => arg.startsWith('-') && arg !== '--help' && arg !== '-h')
-  if (unknown !== undefined) throw new UsageError([`a verb must be named before ${unknown}`])
+  if (unknown !== undefined) throw new UsageError([`expected a subcommand before ${unknown}`])
   return overview(verbs, columns)
 }
 
-/** `roundhouse hget …` is meant as a command. */
+/** Suggests `run` if the word is a database command, as in `roundhouse hget …`. */
 function commandHint(word: string): string {
   const name = word.toUpperCase()
-  return commands.has(name) ? `: the command is "${programName} run ${name} …"` : ''
+  return commands.has(name) ? `: to run the command, use "${programName} run ${name} …"` : ''
 }
 
 function acceptOptions(builder: Argv, verb: Verb): Argv {
@@ -131,7 +131,7 @@ function acceptOptions(builder: Argv, verb: Verb): Argv {
 }
 
 function yargsOption(spec: OptionSpec, isReadByVerb: boolean): Options {
-  // yargs takes `--bootstrap=perhaps` for false; a verb that reads its options itself gets to see what was written.
+  // yargs parses `--bootstrap=perhaps` as false. A subcommand that validates its own options needs the original text.
   const form: Options =
     spec.kind !== 'boolean' ? { type: 'string', requiresArg: true } : isReadByVerb ? {} : { type: 'boolean' }
   return { ...form, ...(spec.alias === undefined ? {} : { alias: spec.alias }) }

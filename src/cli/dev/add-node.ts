@@ -7,11 +7,11 @@ import { dataOption } from './start.ts'
 
 export const devAddNodeVerb: Verb = {
   path: ['dev', 'add-node'],
-  summary: 'Add a node to the cluster of a running npm start',
+  summary: 'Add a node to the local cluster that npm start is running',
   group: 'node',
   options: { ...dataOption, ...outputOption },
   examples: [
-    ['dev add-node', 'returns when the node is a member; "rebalance --watch" shows it taking its share'],
+    ['dev add-node', 'returns once the node has joined; follow the data moves with "rebalance --watch"'],
   ],
   async run(input, shell) {
     const dataDir = String(input.options.data ?? dataOption.data!.fallback)
@@ -26,13 +26,13 @@ export const devAddNodeVerb: Verb = {
     if (answer === null) {
       throw new RoundhouseError('UNREACHABLE', {
         address: `a cluster in ${dataDir}/`,
-        why: 'no "npm start" runs on that directory; start one, or name its directory with --data',
+        why: '"npm start" is not running on that directory; start it, or select its directory with --data',
       })
     }
     if (answer.kind !== 'added')
-      throw new Error(answer.kind === 'failed' ? answer.why : `not understood: ${answer.kind}`)
+      throw new Error(answer.kind === 'failed' ? answer.why : `unexpected response: ${answer.kind}`)
     const { node, address, reach = '' } = answer
-    const text = `${node} is a member at ${address}; "npx roundhouse rebalance --watch${reach}" shows it taking its share`
+    const text = `${node} joined at ${address}; follow the rebalancing with "npx roundhouse rebalance --watch${reach}"`
     printAnswer(input, shell, { node_id: node, address }, text)
     return exitCodes.done
   },

@@ -1,7 +1,7 @@
 /**
- * The supervisor behind `dev start`: one process a node on 127.0.0.1, all from one data directory. A node lives as long as
- * the pipe to its standard input is open: closing it is the order to stop, and the kernel gives that order too when this
- * process is killed. Nodes are in process groups of their own, so that a Ctrl-C reaches them in this way only.
+ * The supervisor behind `dev start`. It runs one process per node on 127.0.0.1, with all data under one directory. A
+ * node runs until the pipe to its stdin closes, which also happens if the supervisor is killed. Each node has its own
+ * process group, so Ctrl-C reaches it only through that pipe.
  */
 
 import { mkdirSync, readdirSync, renameSync } from 'node:fs'
@@ -23,13 +23,13 @@ import { checkCertificates, type DevTls } from './tls.ts'
 
 const host = '127.0.0.1'
 const pollMs = 250
-/** Interval between checks whether a node that ended was started by hand. */
+/** Interval between checks for whether an exited node was restarted manually. */
 const returnPollMs = 500
-/** How often the others are asked, 2 s each at most, whether a node that ended has left the cluster. */
+/** Maximum number of status queries, of up to 2 s each, to find out whether an exited node left the cluster. */
 const hasLeftAsksMax = 5
-/** How long a cluster must be idle to count as ready though it has fewer voters than nodes would allow. */
+/** A cluster with fewer voters than its nodes would allow counts as ready after it has been idle this long. */
 const settledMs = 3_000
-/** Settings that are each node's own: from the environment, .env or a file they would be the same for all. */
+/** Per-node settings. They must not be inherited from the environment, .env or a file, which all nodes share. */
 const ownVariables = [
   'ADVERTISE_ADDR',
   'ADVERTISE_CLIENT_ADDR',
@@ -48,18 +48,18 @@ const ownVariables = [
 ]
 
 export interface DevOptions {
-  /** Where node1 serves Loggerhead's programs, if both are free: to read, to write. */
+  /** The Loggerhead read and write ports of node1, used only if both are free. */
   readonly loggerheadPorts?: readonly [number, number]
-  /** node1's port for clients of Redis Cluster; the next numbers are the next nodes', each if it is free. */
+  /** The Redis Cluster port of node1. Later nodes use consecutive ports, each only if it is free. */
   readonly redisClusterBasePort?: number
   readonly dataDir: string
-  /** node1's port; the next numbers are the next nodes'. */
+  /** The port of node1. Later nodes use consecutive ports. */
   readonly basePort: number
-  /** What starts this program, to be followed by `serve …`. */
+  /** The command that starts this program, without `serve …`. */
   readonly program: readonly string[]
   readonly env: Readonly<Record<string, string | undefined>>
   readonly output: Output
-  /** null: plain connections. */
+  /** Null if TLS is disabled. */
   readonly tls?: DevTls | null
   readonly stopMsMax?: number
 }
@@ -68,7 +68,7 @@ interface Child {
   readonly id: string
   readonly address: string
   readonly process: ManagedProcess
-  /** Resolves when the process has ended and its output is read. */
+  /** Resolves when the process has exited and all its output has been read. */
   readonly ended: Promise<void>
 }
 
@@ -81,10 +81,10 @@ export class DevCluster {
   private isStopping = false
   private hadToKill = false
   private hasLoggerheadPorts = false
-  /** By the nodes' numbers. */
+  /** Indexed by node number. */
   private readonly redisClusterPorts = new Map<number, number>()
   private additions: Promise<unknown> = Promise.resolve()
-  /** Ends the watch for nodes that may come back. */
+  /** Stops polling for restarted nodes. */
   private readonly returning = new AbortController()
   private readonly byHand = new Set<string>()
 
@@ -96,12 +96,12 @@ export class DevCluster {
     return this.children.size
   }
 
-  /** Resolves when the last node has ended. */
+  /** Resolves when the last node has exited. */
   get emptied(): Promise<void> {
     return this.nothingRuns.promise
   }
 
-  /** Starts every node that has a directory, or `firstNodes` where there is none. Throws PORT_IN_USE before any start. */
+  /** Starts every node that has a directory, or `firstNodes` new ones. Throws PORT_IN_USE before starting any. */
   async start(firstNodes: number): Promise<void> {
     const known = nodeNumbers(this.options.dataDir)
     const isFresh = known.length === 0
@@ -125,17 +125,18 @@ export class DevCluster {
     numbers.forEach((number, place) => {
       const others = addresses.filter((_, other) => other !== place)
       const isFirst = place === 0
-      // Where some data exists, the first node asks the others as well before it makes a cluster: its own may be lost.
+      // If any data exists, the first node contacts the others before bootstrapping, because its own data may have been
+      // lost.
       this.spawn(number, isFirst && isFresh ? [] : others, isFirst)
     })
   }
 
-  /** Of the nodes that run. */
+  /** The addresses of the running nodes. */
   get addresses(): string[] {
     return [...this.children.values()].map(each => each.address)
   }
 
-  /** Starts one node more; resolves with it when it is a member. */
+  /** Starts another node and resolves when it has joined. */
   addNode(
     onProgress: (text: string) => void,
     signal: AbortSignal,
@@ -150,7 +151,7 @@ export class DevCluster {
     signal: AbortSignal,
   ): Promise<{ node: string; address: string }> {
     if (this.isStopping) throw new RoundhouseError('SHUTTING_DOWN', {})
-    // Names of nodes that have left are not used again: the cluster remembers them.
+    // Do not reuse the names of nodes that left, because the cluster remembers them.
     const number = Math.max(0, ...nodeNumbers(this.options.dataDir), ...leftNumbers(this.options.dataDir)) + 1
     const seeds = this.addresses
     checkCertificates(this.options.tls, [`node${number}`])
@@ -159,7 +160,7 @@ export class DevCluster {
     }
     await this.findRedisClusterPort(number)
     const child = this.spawn(number, seeds, false)
-    onProgress(`${child.id} starts at ${child.address}`)
+    onProgress(`starting ${child.id} at ${child.address}`)
     let hasEnded = false
     void child.ended.then(() => {
       hasEnded = true
@@ -174,20 +175,20 @@ export class DevCluster {
       await pause(pollMs, signal)
     }
     throw new Error(
-      hasEnded
-        ? `${child.id} ended before it was a member: see ${this.logOf(child.id)}`
-        : 'npm start is stopping',
+      hasEnded ? `${child.id} exited before it joined: see ${this.logOf(child.id)}` : 'npm start is stopping',
     )
   }
 
-  /** Tells how far it is until every shard has a leader and its voters; null when it was stopped before. */
+  /** Reports progress until every shard has a leader and all its voters. Returns null if stopped first. */
   async ready(signal: AbortSignal, onProgress: (text: string) => void): Promise<StatusResponse | null> {
     let last = ''
     let quietSince: number | null = null
     while (!signal.aborted && this.children.size > 0) {
       const status = await this.status(signal)
       const found =
-        status === null ? { text: 'no node answers yet', isReady: false, isQuiet: false } : this.judge(status)
+        status === null
+          ? { text: 'waiting for a node to respond', isReady: false, isQuiet: false }
+          : this.assess(status)
       if (status !== null && found.isReady) return status
       quietSince = found.isQuiet ? (quietSince ?? Date.now()) : null
       if (status !== null && quietSince !== null && Date.now() - quietSince >= settledMs) return status
@@ -198,7 +199,7 @@ export class DevCluster {
     return null
   }
 
-  private judge(status: StatusResponse): { text: string; isReady: boolean; isQuiet: boolean } {
+  private assess(status: StatusResponse): { text: string; isReady: boolean; isQuiet: boolean } {
     const alive = status.nodes.filter(node => node.state === 'alive')
     const { voters } = expectedReplicas(
       alive.length,
@@ -212,7 +213,7 @@ export class DevCluster {
     return {
       text:
         status.shards.length === 0
-          ? 'the first node founds the cluster'
+          ? 'the first node is bootstrapping the cluster'
           : `${alive.length} of ${this.children.size} nodes have joined; ` +
             `${led.length} of ${status.shards.length} shards have a leader, ` +
             `${full.length} have ${voters} voter${voters === 1 ? '' : 's'}`,
@@ -224,16 +225,16 @@ export class DevCluster {
     }
   }
 
-  /** Orders all nodes to stop and waits; kills what does not. True when nothing had to be killed. */
+  /** Stops all nodes and kills any that do not exit in time. Returns true if none had to be killed. */
   async stop(): Promise<boolean> {
     if (!this.isStopping && this.byHand.size > 0)
-      this.say(`${[...this.byHand].join(', ')} goes on where it was started by hand`)
+      this.say(`still running (started manually): ${[...this.byHand].join(', ')}`)
     this.isStopping = true
     this.returning.abort()
     const stops = [...this.children.values()].map(async ({ id, process, ended }) => {
       if (!(await process.stop(this.options.stopMsMax))) {
         this.hadToKill = true
-        this.say(`${id} does not stop: killed`)
+        this.say(`${id} did not stop in time and was killed`)
       }
       await ended
     })
@@ -251,7 +252,7 @@ export class DevCluster {
     const args = this.serveArguments(number, seeds)
     if (isBootstrap) args.push('--bootstrap')
     const env: Record<string, string | undefined> = { ...this.options.env }
-    // An empty variable is none, and hides the line of .env.
+    // An empty variable counts as unset and overrides .env.
     for (const name of ownVariables) env[name] = ''
     const child = new ManagedProcess({ command: [...this.options.program, ...args], env, isSupervised: true })
     const log = new LogFile(this.logOf(id))
@@ -267,7 +268,7 @@ export class DevCluster {
     const ended = child.ended.then(({ code, signal, error }) => {
       this.children.delete(id)
       if (this.children.size === 0) this.nothingRuns.resolve()
-      if (error !== undefined) this.say(`${id} can't be started: ${error.message}`)
+      if (error !== undefined) this.say(`${id} cannot be started: ${error.message}`)
       else if (!this.isStopping) {
         const restart = [
           ...this.serveArguments(number, this.addresses),
@@ -283,7 +284,7 @@ export class DevCluster {
     return started
   }
 
-  /** An unexpected end: says what happened and how to undo it. */
+  /** Reports an unexpected exit and how to restart the node. */
   private async explain(
     id: string,
     dir: string,
@@ -295,20 +296,20 @@ export class DevCluster {
       const kept = `${dir}.left`
       renameSync(dir, kept)
       this.say(
-        `${id} has left the cluster; what it held was moved to the others, its old files are in ${kept}`,
+        `${id} has left the cluster; its data was moved to the other nodes, and its old files are in ${kept}`,
       )
       return
     }
     const how =
-      signal !== null ? `was killed by ${signal}` : code === 0 ? 'was stopped' : `ended with ${code}`
+      signal !== null ? `was killed by ${signal}` : code === 0 ? 'was stopped' : `exited with status ${code}`
     const log = signal === null && code !== 0 ? ` (log: ${this.logOf(id)})` : ''
     this.say(
-      `${id} ${how}${log}; the others go on. To start it again:\n  npx roundhouse ${restart.map(inShell).join(' ')}`,
+      `${id} ${how}${log}; the other nodes keep running. To restart it:\n  npx roundhouse ${restart.map(inShell).join(' ')}`,
     )
     void this.watchFor(id)
   }
 
-  /** Started again by hand, it is not managed by this process, which the user should know. */
+  /** Tells the user when the node is restarted manually, since this process then no longer manages it. */
   private async watchFor(id: string): Promise<void> {
     const { signal } = this.returning
     const port = this.portOf(Number(id.slice('node'.length)))
@@ -316,10 +317,10 @@ export class DevCluster {
     while (!signal.aborted && !(await isOpen(port)))
     if (signal.aborted) return
     this.byHand.add(id)
-    this.say(`${id} is back at ${host}:${port}, started by hand: Ctrl-C here does not stop it`)
+    this.say(`${id} is back at ${host}:${port}, started manually: Ctrl-C here will not stop it`)
   }
 
-  /** The others know; a busy machine may keep them from answering at once. */
+  /** Queries the other nodes, with retries because a busy machine may delay their response. */
   private async hasLeft(id: string): Promise<boolean> {
     const { signal } = new AbortController()
     for (let asked = 0; asked < hasLeftAsksMax && this.children.size > 0 && !this.isStopping; asked++) {
@@ -367,9 +368,9 @@ export class DevCluster {
     return ['--tls-cert-path', files.cert, '--tls-key-path', files.key, '--tls-ca-path', files.ca]
   }
 
-  // --- Small parts --------------------------------------------------------------------------------------------------
+  // --- Helpers ------------------------------------------------------------------------------------------------------
 
-  /** Through any node that runs; null when none answers. */
+  /** Fetches the status from any running node. Returns null if none responds. */
   private async status(signal: AbortSignal): Promise<StatusResponse | null> {
     const nodes = new Nodes(this.addresses, 2_000, signal, this.options.tls?.admin ?? null)
     try {
@@ -423,7 +424,7 @@ function leftNumbers(dataDir: string): number[] {
 
 const otherBasePort = (port: number): number => (port < 60_000 ? port + 1_000 : port - 1_000)
 
-/** Tests by connecting: listening could take the port from a node that is just starting. */
+/** Probes by connecting, because listening could take the port from a node that is starting. */
 function isOpen(port: number): Promise<boolean> {
   return new Promise(resolve => {
     const socket = createConnection({ host, port })

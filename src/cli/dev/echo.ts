@@ -1,10 +1,10 @@
 import { type Colors, colorsFor } from '../core/colors.ts'
 import type { DevOptions } from './cluster.ts'
 
-/** Of a node's warnings, so many a second come to the terminal; the rest is in its log. */
+/** Maximum number of warnings per second that a node echoes to the terminal. The rest are only in its log. */
 const echoLinesMax = 5
 
-/** Warnings and errors, shortened; other lines, such as those of a crash, unchanged. */
+/** Echoes warnings and errors in short form, and non-log output, such as a crash, unchanged. */
 export function echoOf(
   id: string,
   log: string,
@@ -30,7 +30,10 @@ export function echoOf(
 /** Fields that every line has or that are shown in another way. */
 const ownFields = new Set(['level', 'time', 'msg', 'node'])
 
-/** `warn member state member=node2 from=alive to=suspect`; null for lines below a warning; any other line as it is. */
+/**
+ * Shortens a log line to `warn member state member=node2 from=alive to=suspect`. Returns null for levels below warn,
+ * and other output unchanged.
+ */
 export function shortOf(colors: Colors, line: string): string | null {
   let record: Record<string, unknown>
   try {
@@ -47,7 +50,7 @@ export function shortOf(colors: Colors, line: string): string | null {
   return `${level} ${record.msg}${fields.join('')}`
 }
 
-/** Of an error its message: the stack is in the node's log. */
+/** Shows only the message of an error. Its stack is in the node's log. */
 function fieldText(value: unknown): string {
   const shown =
     typeof value === 'object' && value !== null && 'message' in value ? String(value.message) : value

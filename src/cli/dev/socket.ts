@@ -1,8 +1,8 @@
 /**
- * How `dev add-node` talks to the running `dev start`: a Unix socket in the data directory, one JSON object a line.
- * The socket is also what keeps a second `dev start` off the same data. A socket file that nobody listens on was left
- * by a supervisor that was killed; it is taken over. (Two starts in the same instant could both do so; the nodes'
- * ports and locks stop the second of them.)
+ * The protocol between `dev add-node` and a running `dev start`: one JSON object per line over a Unix socket in the
+ * data directory. The socket also keeps a second `dev start` from using the same data. A socket file without a listener
+ * was left by a killed supervisor and is taken over. If two starts do that simultaneously, the nodes' ports and locks
+ * stop the second.
  *
  *   → {"kind":"who"}       ← {"kind":"who","pid":123}
  *   → {"kind":"add-node"}  ← {"kind":"progress","text":"…"} …  ← {"kind":"added","node":"node4","address":"…"}
@@ -20,15 +20,15 @@ export type SupervisorRequest = { readonly kind: 'who' } | { readonly kind: 'add
 export type SupervisorAnswer =
   | { readonly kind: 'who'; readonly pid: number }
   | { readonly kind: 'progress'; readonly text: string }
-  /** `reach`: options with which any verb finds the cluster; absent: a supervisor that does not say so. */
+  /** `reach` holds the options that a subcommand needs to reach the cluster. Older supervisors omit it. */
   | { readonly kind: 'added'; readonly node: string; readonly address: string; readonly reach?: string }
   | { readonly kind: 'failed'; readonly why: string }
 
-/** sockaddr_un holds 108 bytes with the final zero on Linux, 104 on macOS. */
+/** The path in sockaddr_un is limited to 108 bytes on Linux and 104 on macOS, including the final NUL. */
 const pathBytesMax = 100
 const whoMsMax = 2_000
 
-/** `DATA/dev.sock`, or, where that is too long for a socket, a name in the temporary directory made from the path. */
+/** `DATA/dev.sock`. If that path is too long for a socket, a name derived from it in the temporary directory. */
 export function socketPath(dataDir: string): string {
   const absolute = join(resolve(dataDir), 'dev.sock')
   const fits = [absolute, relative(process.cwd(), absolute)].find(
@@ -38,7 +38,7 @@ export function socketPath(dataDir: string): string {
   return fits ?? join(tmpdir(), `roundhouse-${digest}.sock`)
 }
 
-/** Asks and waits for the last answer; null when nobody listens. */
+/** Sends a request and waits for the final response. Returns null if no supervisor is listening. */
 export function ask(
   path: string,
   request: SupervisorRequest,
@@ -54,7 +54,7 @@ export function ask(
       settle(answer)
     }
     signal?.addEventListener('abort', stop, { once: true })
-    if (request.kind === 'who') socket.setTimeout(whoMsMax, () => socket.destroy(new Error('no answer')))
+    if (request.kind === 'who') socket.setTimeout(whoMsMax, () => socket.destroy(new Error('no response')))
     const lines = new Lines(line => {
       const answer: SupervisorAnswer = JSON.parse(line)
       if (answer.kind === 'progress') onProgress(answer.text)
@@ -66,7 +66,7 @@ export function ask(
       if (error.code === 'ENOENT' || error.code === 'ECONNREFUSED' || error.code === 'ENOTSOCK') finish(null)
       else reject(error)
     })
-    socket.on('close', () => reject(new Error('npm start ended before it answered')))
+    socket.on('close', () => reject(new Error('npm start exited before it responded')))
   })
 }
 
@@ -75,7 +75,7 @@ export type SupervisorHandler = (
   answer: (answer: SupervisorAnswer) => void,
 ) => void
 
-/** Listens, or answers with the pid of the supervisor that already does. */
+/** Starts listening, or returns the PID of the supervisor that already is. */
 export async function listen(
   path: string,
   handle: SupervisorHandler,
@@ -104,6 +104,6 @@ function converse(socket: Socket, handle: SupervisorHandler): void {
     }
   })
   socket.on('data', chunk => lines.push(chunk))
-  // The asker may go away at any time; what it asked for goes on.
+  // The client may disconnect at any time. Its request still completes.
   socket.on('error', () => socket.destroy())
 }

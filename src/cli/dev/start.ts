@@ -22,11 +22,11 @@ import { listen, type SupervisorHandler, socketPath } from './socket.ts'
 import { devTlsOf } from './tls.ts'
 
 const defaults = { data: 'data', basePort: 8081, nodes: 3 } as const
-/** After this without a cluster, it says where the logs are. */
+/** If the cluster is not ready after this long, the supervisor points to the logs. */
 const slowStartMs = 30_000
 
 export const dataOption: Readonly<Record<string, OptionSpec>> = {
-  data: { kind: 'text', describe: 'Directory of all nodes', fallback: defaults.data },
+  data: { kind: 'text', describe: 'Directory for the data of all nodes', fallback: defaults.data },
 }
 
 export const devStartVerb: Verb = {
@@ -37,25 +37,25 @@ export const devStartVerb: Verb = {
     ...dataOption,
     nodes: {
       kind: 'text',
-      describe: 'Nodes to start with, where there is no data yet',
+      describe: 'Number of nodes to start if there is no data yet',
       fallback: String(defaults.nodes),
     },
     'base-port': {
       kind: 'text',
-      describe: 'Port of node1; node2 has the next',
+      describe: 'Port of node1; later nodes use consecutive ports',
       fallback: String(defaults.basePort),
     },
   },
   examples: [
     [
       'dev start',
-      'three nodes on 127.0.0.1:8081 to 8083 at first, then every node that has a directory in data/',
+      'starts three nodes on 127.0.0.1:8081 to 8083, or restarts the nodes that already exist in data/',
     ],
-    ['dev start --nodes 5 --data /tmp/five --base-port 9001', 'a second cluster beside it'],
+    ['dev start --nodes 5 --data /tmp/five --base-port 9001', 'starts a second, separate cluster'],
   ],
   notes:
-    'Settings of the nodes are taken from variables: SHARD_COUNT=16 npm start. With TLS_CA_PATH=certs/ca.crt they speak TLS, ' +
-    'each with its own certificate there (certs/node1.crt …), as ./certs.sh writes them.',
+    'Configure the nodes with environment variables: SHARD_COUNT=16 npm start. With TLS_CA_PATH=certs/ca.crt they use TLS, ' +
+    'each with its own certificate from that directory (certs/node1.crt …), as created by ./certs.sh.',
   run: (input, shell) => devStart(input, shell),
 }
 
@@ -72,7 +72,8 @@ export async function devStart(input: Input, shell: Shell): Promise<number> {
     return await supervise(
       {
         ...{ dataDir, basePort, program: shell.program, env: shell.env, output, tls },
-        // Another cluster beside the first has no ports but those it was given.
+        // A cluster on custom ports does not open the well-known extra ports, so it cannot collide with the default
+        // one.
         ...(basePort === defaults.basePort
           ? { loggerheadPorts: [19_998, 19_999], redisClusterBasePort: 7_001 }
           : {}),
@@ -85,15 +86,17 @@ export async function devStart(input: Input, shell: Shell): Promise<number> {
   }
 }
 
-/** The nodes depend on this process: a terminal that is stopped and a full disk under its output must not stop or end it. */
+/**
+ * The nodes depend on this process, so a suspended terminal or a full disk behind its output must not block or kill it.
+ */
 function nonBlocking(output: Output): { output: Output; flush: () => Promise<void> } {
   if (output.descriptor === undefined) return { output, flush: () => Promise.resolve() }
-  const gapLine: GapLine = (lines, why) => `(${lines} messages are missing here: ${why})\n`
+  const gapLine: GapLine = (lines, why) => `(${lines} messages were dropped: ${why})\n`
   const writer = new LogWriter(sinkOf(output.descriptor), systemClock, gapLine)
   return { output: { ...output, write: text => writer.write(String(text)) }, flush: () => writer.flush() }
 }
 
-/** With TLS turned on in `.env`, a cluster without it must not start. */
+/** Reads the TLS variables from `.env`, so that the cluster never starts in plaintext when they are set there. */
 function tlsInDotenv({ directory = '.' }: Shell): Readonly<Record<string, string>> {
   const file = readSettingsFile(join(directory, '.env'), true)
   const found = (file?.entries ?? []).flatMap(({ key, value }) =>
@@ -118,13 +121,13 @@ function integerOf(
   return fallback
 }
 
-/** The life of `dev start`. 0 after a clean stop, 1 when a node had to be killed or all have ended by themselves. */
+/** Runs `dev start`. Returns 0 after a clean stop, or 1 if a node had to be killed or all nodes exited on their own. */
 async function supervise(options: DevOptions, firstNodes: number, signal: AbortSignal): Promise<number> {
   const { dataDir, output } = options
   const say = (text: string) => output.write(`${text}\n`)
   const colors = colorsFor(output, options.env)
   const cluster = new DevCluster(options)
-  // Taken before the ports are looked at: a second start shall name the first, not its ports.
+  // Take the socket before checking the ports, so that a second start reports the first one instead of a port conflict.
   const server = await listen(
     socketPath(dataDir),
     handlerOf(cluster, () => reachOf(options, cluster), say, signal),
@@ -132,28 +135,26 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
   if ('pid' in server) {
     throw new RoundhouseError('DATA_DIR', {
       path: dataDir,
-      why: `process ${server.pid} runs its nodes already: use that cluster, or stop it with Ctrl-C first`,
+      why: `process ${server.pid} is already running a cluster on it: use that cluster, or stop it with Ctrl-C first`,
     })
   }
   try {
     await cluster.start(firstNodes)
-    say(
-      `${cluster.size} nodes start; their data is in ${dataDir}/, their logs in ${join(dataDir, 'node*.log')}`,
-    )
+    say(`starting ${cluster.size} nodes, with data in ${dataDir}/ and logs in ${join(dataDir, 'node*.log')}`)
     const timer = setTimeout(() => {
-      say(`this takes long: the nodes' logs are ${join(dataDir, 'node*.log')}`)
+      say(`startup is taking longer than usual: check the logs in ${join(dataDir, 'node*.log')}`)
     }, slowStartMs)
     const status = await cluster.ready(signal, say).finally(() => clearTimeout(timer))
     if (status !== null) {
       say(`\n${nodesTable(colors, status.nodes)}\n`)
-      say(`Ready: ${status.shards.length} shards, each with a leader. See them at`)
-      say(`\n  ${colors.bold(pageOf(options, cluster))}\n\nor try:\n`)
+      say(`Ready: ${status.shards.length} shards, each with a leader. Open the web UI at`)
+      say(`\n  ${colors.bold(webUrlOf(options, cluster))}\n\nor try:\n`)
       for (const line of hints(options, cluster)) say(`  ${colors.bold(line)}`)
-      say('\nCtrl-C stops all nodes; what was written stays.')
+      say('\nCtrl-C stops all nodes; their data is preserved.')
     }
     await Promise.race([cluster.emptied, aborted(signal)])
     if (!signal.aborted) {
-      say('all nodes have ended')
+      say('all nodes have exited')
       return exitCodes.failed
     }
     say(`\nstopping ${cluster.size} nodes`)
@@ -161,7 +162,7 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
     say(
       isClean
         ? 'all stopped'
-        : 'all stopped, not all cleanly: nothing acknowledged is lost, the next start checks more',
+        : 'all stopped, but not all cleanly: no acknowledged write is lost, and the next start runs extra checks',
     )
     return isClean ? exitCodes.done : exitCodes.failed
   } finally {
@@ -193,7 +194,7 @@ function handlerOf(
   }
 }
 
-function pageOf({ tls }: DevOptions, { addresses: [first = ''] }: DevCluster): string {
+function webUrlOf({ tls }: DevOptions, { addresses: [first = ''] }: DevCluster): string {
   return `${tls === null || tls === undefined ? 'http' : 'https'}://${first}/`
 }
 
@@ -202,7 +203,7 @@ function hints({ dataDir, tls }: DevOptions, cluster: DevCluster): string[] {
   const data = dataDir === defaults.data ? '' : ` --data ${dataDir}`
   const files = tls?.admin.files
   return [
-    // Another terminal does not have them.
+    // Another terminal would not have these variables.
     ...(files === undefined
       ? []
       : [`export TLS_CA_PATH=${files.ca} TLS_CERT_PATH=${files.cert} TLS_KEY_PATH=${files.key}`]),
@@ -213,12 +214,12 @@ function hints({ dataDir, tls }: DevOptions, cluster: DevCluster): string[] {
   ]
 }
 
-/** Nothing where the cluster is the one that verbs find by themselves. */
+/** Returns '' if subcommands find this cluster by default. */
 function nodeOption({ addresses: [first = ''] }: DevCluster): string {
   return defaultNodes.startsWith(`${first},`) ? '' : ` --node ${first}`
 }
 
-/** For a terminal that may not have the variables which this one was started with. */
+/** The connection options for a terminal that may lack the variables of this one. */
 function reachOf({ tls }: DevOptions, cluster: DevCluster): string {
   const files = tls?.admin.files
   const certificates =

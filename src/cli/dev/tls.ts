@@ -1,7 +1,7 @@
 /**
- * TLS for `dev start`: from the variables that the other verbs take, and the file names that certs.sh writes. Each node
- * needs a certificate of its own, so it takes NODE.crt and NODE.key beside those that are named; the supervisor asks the
- * nodes for their status, so it needs an admin's.
+ * TLS for `dev start`, configured by the same variables as other subcommands and the file names of certs.sh. Each node
+ * needs its own certificate and uses NODE.crt and NODE.key from the same directory. The supervisor queries the nodes'
+ * status, so it needs an admin certificate.
  */
 import { dirname, join } from 'node:path'
 import { RoundhouseError } from '../../errors.ts'
@@ -14,18 +14,18 @@ import {
 import { loadNodeCertificates } from '../../net/tls/node-certificates.ts'
 
 export interface DevTls {
-  /** What the supervisor shows the nodes. */
+  /** The certificate that the supervisor presents to the nodes. */
   readonly admin: Certificates
   filesOf(nodeId: string): CertificateFiles
 }
 
-/** null: TLS is off. Throws CONFIG. */
+/** Returns null if TLS is disabled. Throws CONFIG. */
 export function devTlsOf(env: Readonly<Record<string, string | undefined>>): DevTls | null {
   const { TLS_CA_PATH: ca = '', TLS_CERT_PATH: cert = '', TLS_KEY_PATH: key = '' } = env
   if (ca === '' && cert === '' && key === '') return null
   if (ca === '') {
     throw wrong([
-      'TLS_CERT_PATH or TLS_KEY_PATH is set and TLS_CA_PATH is not: nodes that are started together check each other by their CA',
+      'TLS_CERT_PATH or TLS_KEY_PATH is set without TLS_CA_PATH: the nodes need a CA to verify each other',
     ])
   }
   const directory = dirname(cert === '' ? ca : cert)
@@ -43,19 +43,21 @@ export function devTlsOf(env: Readonly<Record<string, string | undefined>>): Dev
   if (!admin.ok) {
     throw wrong([
       ...admin.mistakes,
-      'npm start asks its nodes for their status, which takes an admin’s certificate: ./certs.sh makes it',
+      'npm start needs an admin certificate to query the status of its nodes: create one with ./certs.sh',
     ])
   }
   return { admin: admin.value, filesOf }
 }
 
-/** Before any of them starts. Throws CONFIG with what is wrong with all of them. */
+/** Checks the certificates of all nodes before any of them starts. Throws CONFIG with all errors. */
 export function checkCertificates(tls: DevTls | null | undefined, nodeIds: readonly string[]): void {
   if (tls === null || tls === undefined) return
   const mistakes = nodeIds.flatMap(nodeId => {
     const files = tls.filesOf(nodeId)
     const loaded = loadNodeCertificates({ nodeId, server: files, peer: files }, Date.now())
-    return loaded.ok ? [] : [...loaded.mistakes, `./certs.sh ${nodeId} makes or mends these two`]
+    return loaded.ok
+      ? []
+      : [...loaded.mistakes, `run "./certs.sh ${nodeId}" to create or repair the certificate and key`]
   })
   if (mistakes.length > 0) throw wrong([...new Set(mistakes)])
 }

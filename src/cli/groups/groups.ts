@@ -1,4 +1,6 @@
-/** `stream groups`: who reads a stream in which group, how far, and how far behind; and setting that back or forth. */
+/**
+ * `stream groups` shows the members, committed offsets and lag of a stream's consumer groups, and resets their offsets.
+ */
 import { partitionLag, totalLag } from '../../api/group-lag.ts'
 import { pairsOf } from '../../client/groups/member.ts'
 import type { StreamDescription } from '../../client/streams/streams.ts'
@@ -13,28 +15,37 @@ import { integerOf, streamOf } from '../streams/streams.ts'
 
 export const groupsVerb: Verb = {
   path: ['stream', 'groups'],
-  summary: 'Consumer groups of a stream: members, committed offsets and lag; or reset them',
+  summary: 'Show the members, offsets and lag of consumer groups, or reset their offsets',
   group: 'streams',
   isWrite: true,
-  positionals: [{ name: 'stream', kind: 'required', describe: 'Its name' }],
+  positionals: [{ name: 'stream', kind: 'required', describe: 'Name of the stream' }],
   options: {
-    group: { kind: 'text', alias: 'g', describe: 'Only this one', elsewhere: ['group-id', 'name'] },
+    group: {
+      kind: 'text',
+      alias: 'g',
+      describe: 'Show or reset only this group',
+      elsewhere: ['group-id', 'name'],
+    },
     reset: {
       kind: 'text',
-      describe: 'Set its offsets of this stream: earliest, latest, an offset, or none to forget them',
+      describe:
+        'Reset the group’s offsets for this stream to earliest, latest or an offset; none deletes them',
       elsewhere: ['reset-offsets', 'to-offset', 'seek'],
     },
     partition: { kind: 'text', alias: 'p', describe: 'Reset only this partition' },
-    force: { kind: 'boolean', describe: 'Reset though members read: they are taken out and join again' },
+    force: {
+      kind: 'boolean',
+      describe: 'Reset even if the group has active members; they are removed and rejoin',
+    },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['stream groups orders', 'all that read it, or did'],
-    ['stream groups orders --group billing --reset earliest', 'from the beginning again'],
+    ['stream groups orders', 'lists all current and past groups of the stream'],
+    ['stream groups orders --group billing --reset earliest', 'replays the stream from the start'],
   ],
   notes:
-    'LAG is how many records were not committed yet. A group without members keeps its offsets for 30 days.',
+    'LAG is the number of records after the committed offset. A group without members keeps its offsets for 30 days.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const described = await (await nodes.client()).streams.describe(streamOf(input))
@@ -45,14 +56,14 @@ export const groupsVerb: Verb = {
 
 async function reset(input: Input, nodes: Nodes, { id, parts }: StreamDescription) {
   const { group, partition, force } = input.options
-  if (group === undefined) throw new UsageError(['--reset is for one group: name it with --group'])
+  if (group === undefined) throw new UsageError(['--reset requires --group'])
   const to = String(input.options.reset)
   const only = partition === undefined ? null : integerOf(partition, '--partition', 0, parts.length - 1)
   const offsets = parts
     .filter(each => only === null || each.partition === only)
     .flatMap(({ partition, start, end, error }) => {
       if (start === null || end === null)
-        throw new RemoteError('NOT_READY', `partition ${partition} can't be asked where it ends: ${error}`)
+        throw new RemoteError('NOT_READY', `cannot get the end offset of partition ${partition}: ${error}`)
       return [String(id), String(partition), offsetOf(to, start, end)]
     })
   const args = [String(group), ...(force === true ? ['FORCE'] : []), ...offsets]
@@ -111,15 +122,15 @@ async function show(
       `generation ${generation}, ${strategy}, lag ${lag}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
     )
   })
-  const nobody = `nobody reads ${stream} in a group: "roundhouse consume --group NAME" does`
-  printAnswer(input, shell, groups, texts.join('\n') || nobody)
+  const noGroups = `${stream} has no consumer groups; "roundhouse consume --group NAME" creates one`
+  printAnswer(input, shell, groups, texts.join('\n') || noGroups)
 }
 
-/** null: it went meanwhile. */
+/** Returns null if the group was deleted in the meantime. */
 async function describe(nodes: Nodes, name: string, mayBeGone: boolean): Promise<DescribedGroup | null> {
   try {
     const { response } = await nodes.run('GROUP.DESCRIBE', [name])
-    if (response?.$case !== 'value') throw new Error(`${nodes.address} answered without a group`)
+    if (response?.$case !== 'value') throw new Error(`${nodes.address} responded without a group`)
     return JSON.parse(response.value.toString())
   } catch (error) {
     if (mayBeGone && error instanceof RemoteError && error.code === 'NO_SUCH_GROUP') return null
@@ -127,7 +138,7 @@ async function describe(nodes: Nodes, name: string, mayBeGone: boolean): Promise
   }
 }
 
-/** Of each partition how far the group is. Nothing committed: all that there is lies before it. */
+/** The group's position in each partition. Without a committed offset, all records count as lag. */
 function rowsOf(group: DescribedGroup, id: number, parts: StreamDescription['parts']) {
   return parts.map(({ partition, start, end }) => {
     const has = (parts: DescribedGroup['members'][number]['assigned']) =>

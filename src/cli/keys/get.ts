@@ -7,19 +7,22 @@ export const getVerb: Verb = {
   path: ['get'],
   summary: 'Print the value of a key',
   group: 'data',
-  positionals: [{ name: 'key', kind: 'required', describe: 'As it was stored' }],
+  positionals: [{ name: 'key', kind: 'required', describe: 'The key to read' }],
   options: {
-    raw: { kind: 'boolean', describe: 'The bytes alone, without a line break; 1 when the key is missing' },
+    raw: {
+      kind: 'boolean',
+      describe: 'Print only the value, without a newline; exit with status 1 if the key is missing',
+    },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['get greeting', 'prints the value and a line break'],
-    ['get photo --raw > photo.jpg', 'what set photo --file photo.jpg stored'],
-    ['get greeting -o json', 'tells a missing key (null) from the text (nil)'],
+    ['get greeting', 'prints the value and a newline'],
+    ['get photo --raw > photo.jpg', 'saves a binary value to a file'],
+    ['get greeting -o json', 'distinguishes a missing key (null) from the string "(nil)"'],
   ],
   notes:
-    'A missing key prints (nil) and ends with 0. Values go byte for byte to a pipe or a file; a terminal gets those in quotes that could steer it.',
+    'A missing key prints (nil) and exits with status 0. Pipes and files receive the exact bytes. In a terminal, a value with control characters is quoted.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const response = await nodes.run('GET', input.positionals)

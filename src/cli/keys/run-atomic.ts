@@ -1,6 +1,7 @@
 /**
- * `run --atomic FILE`: a file of commands as one entry. A line a command, words as in a shell; PRODUCE appends a record to
- * a partition of a stream: the one that is named, else the one that `produce` would put the key into.
+ * `run --atomic FILE` applies a file of commands as one log entry. Each line is a command, quoted as in a shell.
+ * PRODUCE appends a record to the named partition of a stream, or else to the partition that `produce` would choose for
+ * the key.
  */
 import { readFileSync } from 'node:fs'
 import { type AtomicAppend, type AtomicCommand, sendAtomic } from '../../client/commands/atomic.ts'
@@ -12,13 +13,13 @@ import { splitWords, UnfinishedLine } from '../../lib/words.ts'
 import type { Nodes } from '../core/connection.ts'
 import { UsageError } from '../core/shell.ts'
 
-/** A file that is longer is no list of commands for one entry: that has 8 MiB of arguments. */
+/** A larger file cannot fit in one entry, whose arguments are limited to 8 MiB. */
 const fileBytesMax = 16 * 2 ** 20
-/** What the wire can carry; how many there are is for the stream. */
+/** The largest partition number that the protocol can encode. The stream's actual count is checked later. */
 const partitionMax = 0xffff_ffff
 const produceUsage = 'PRODUCE STREAM[/PARTITION] VALUE [KEY]'
 
-/** What a line asks for. The partition is null where the key decides. */
+/** A parsed line. The partition is null if the key determines it. */
 export type Line =
   | { readonly kind: 'command'; readonly command: AtomicCommand }
   | {
@@ -30,7 +31,7 @@ export type Line =
       readonly key: Buffer | undefined
     }
 
-/** Throws UsageError, which names the line. */
+/** Throws UsageError with the line number. */
 export function readLines(path: string): Line[] {
   let bytes: Buffer
   try {
@@ -48,7 +49,7 @@ export function readLines(path: string): Line[] {
 /** `path` is for error messages. Throws UsageError. */
 export function parseLines(text: string, path: string): Line[] {
   if (text.length > fileBytesMax)
-    throw new UsageError([`--atomic ${path}: longer than ${fileBytesMax} bytes`])
+    throw new UsageError([`--atomic ${path}: larger than ${fileBytesMax} bytes`])
   const lines: Line[] = []
   for (const [i, line] of text.split('\n').entries()) {
     const where = `--atomic ${path}, line ${i + 1}`
@@ -60,7 +61,7 @@ export function parseLines(text: string, path: string): Line[] {
       throw error
     }
   }
-  if (lines.length === 0) throw new UsageError([`--atomic ${path}: there is no command in it`])
+  if (lines.length === 0) throw new UsageError([`--atomic ${path}: the file contains no commands`])
   return lines
 }
 
@@ -73,11 +74,13 @@ function lineOf([command = '', ...args]: readonly string[], where: string): Line
     throw new UsageError([`${where}: usage ${produceUsage}`])
   const [stream, partition] = match === null ? [place, null] : [match[1]!, Number(match[2])]
   if (partition !== null && partition > partitionMax)
-    throw new UsageError([`${where}: partition ${match![2]}, which is more than ${partitionMax}`])
+    throw new UsageError([`${where}: partition ${match![2]} exceeds the maximum of ${partitionMax}`])
   return { kind: 'produce', where, stream, partition, value, key }
 }
 
-/** All of them or none. Throws UsageError where a stream has several partitions and nothing says which. */
+/**
+ * Applies all commands or none. Throws UsageError if a stream has several partitions and a line does not select one.
+ */
 export async function runAtomic(nodes: Nodes, lines: readonly Line[]): Promise<AtomicResponse> {
   const { engine, timeoutMs, signal } = nodes
   const partitions = new Partitions(engine)

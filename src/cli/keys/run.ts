@@ -14,31 +14,34 @@ export const runVerb: Verb = {
     {
       name: 'command',
       kind: 'optional',
-      describe: 'One of those below; case does not matter',
+      describe: 'One of the commands below (case-insensitive)',
       offers: 'commands',
     },
-    { name: 'args', kind: 'many', describe: 'The key first, where the command has one' },
+    { name: 'args', kind: 'many', describe: 'Arguments of the command, usually starting with the key' },
   ],
   options: {
     atomic: {
       kind: 'text',
       isFile: true,
-      describe: 'Run the commands in a file, a line each, as one entry: all are applied or none',
+      describe: 'Run the commands in a file, one per line, atomically: all are applied or none',
     },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
     ['run HSET user name Ada', 'prints (integer) 1'],
-    ['run HGETALL user', 'one line a field'],
-    ['run INCRBY counter -- -5', 'arguments that begin with a dash go after --'],
-    ['run --atomic order.txt', 'keys of one hash tag: SET {u1}order 7 NX, PRODUCE orders{u1} "7 is new"'],
+    ['run HGETALL user', 'prints one line per field'],
+    ['run INCRBY counter -- -5', 'put arguments that start with a dash after --'],
+    [
+      'run --atomic order.txt',
+      'all keys share a hash tag: SET {u1}order 7 NX, PRODUCE orders{u1} "7 is new"',
+    ],
   ],
   async run(input, shell) {
     const [command = '', ...args] = input.positionals
     const { atomic } = input.options
     if ((command === '') === (atomic === undefined))
-      throw new UsageError(['give a command, or a file of commands with --atomic FILE'])
+      throw new UsageError(['expected a command, or a file of commands with --atomic FILE'])
     const lines = atomic === undefined ? null : readLines(String(atomic))
     const isJson = input.options.output === 'json'
     return await withNodes(input, shell, async nodes => {

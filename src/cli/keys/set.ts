@@ -8,21 +8,21 @@ import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
 
 export const setVerb: Verb = {
   path: ['set'],
-  summary: 'Store a value under a key; durable on a majority of replicas when done',
+  summary: 'Set a key; returns once the value is durable on a majority of replicas',
   group: 'data',
   isWrite: true,
   positionals: [
     { name: 'key', kind: 'required', describe: 'Up to 1024 bytes' },
-    { name: 'value', kind: 'optional', describe: 'Up to 8 MiB; - takes it from standard input' },
+    { name: 'value', kind: 'optional', describe: 'Up to 8 MiB; - reads it from standard input' },
   ],
   options: {
-    file: { kind: 'text', alias: 'f', describe: 'Take the value from a file', isFile: true },
+    file: { kind: 'text', alias: 'f', describe: 'Read the value from a file', isFile: true },
     text: {
       kind: 'boolean',
-      describe: 'Take the file, or standard input, as text: it is stored in UTF-8, its lines ending in LF',
+      describe: 'Treat the file or standard input as text, and convert it to UTF-8 with LF line endings',
     },
-    ex: { kind: 'text', describe: 'Expire after so many seconds', elsewhere: ['ttl', 'expire'] },
-    px: { kind: 'text', describe: 'Expire after so many milliseconds' },
+    ex: { kind: 'text', describe: 'Expire after this many seconds', elsewhere: ['ttl', 'expire'] },
+    px: { kind: 'text', describe: 'Expire after this many milliseconds' },
     nx: { kind: 'boolean', describe: 'Only if the key does not exist' },
     xx: { kind: 'boolean', describe: 'Only if the key exists' },
     ...outputOption,
@@ -30,12 +30,12 @@ export const setVerb: Verb = {
   },
   examples: [
     ['set greeting hello', 'prints OK'],
-    ['set token x1y2 --ex 60', 'gone after a minute'],
-    ['set photo --file photo.jpg', 'byte for byte; also: set photo - < photo.jpg'],
-    ['set -- -key -value', 'arguments that begin with a dash'],
+    ['set token x1y2 --ex 60', 'expires after a minute'],
+    ['set photo --file photo.jpg', 'stores the exact bytes; same as: set photo - < photo.jpg'],
+    ['set -- -key -value', 'arguments that start with a dash'],
   ],
   notes:
-    'Prints OK, or (nil) when --nx or --xx left the key as it was. The value that is one dash is set by "run SET key -".',
+    'Prints OK, or (nil) if --nx or --xx prevented the write. To store a single dash as the value, use "run SET key -".',
   run: ({ positionals, options }, shell) =>
     withNodes({ positionals, options, mistakes: [] }, shell, async nodes => {
       const args: Argument[] = [positionals[0]!, await valueGiven(positionals[1], options, shell)]
@@ -49,7 +49,7 @@ export const setVerb: Verb = {
     }),
 }
 
-/** No setting lets a value be larger: what is, is not read to the end. */
+/** The hard limit on values. Larger input is rejected without being read to the end. */
 const valueBytesMax = 8 * 2 ** 20
 
 async function valueGiven(
@@ -58,18 +58,20 @@ async function valueGiven(
   shell: Shell,
 ): Promise<Argument> {
   if (file === undefined && value === undefined)
-    throw new UsageError(['value is missing (or --file FILE, or - for standard input)'])
+    throw new UsageError([
+      'value is missing: pass it as an argument, with --file FILE, or as - for standard input',
+    ])
   if (file !== undefined && value !== undefined)
-    throw new UsageError(['a value and --file are given: one of them is accepted'])
+    throw new UsageError(['both a value and --file are given: use only one'])
   if (file === undefined && value !== '-') {
-    if (text === true) throw new UsageError(['--text is for --file FILE and for - (standard input)'])
+    if (text === true) throw new UsageError(['--text requires --file FILE or - (standard input)'])
     return value!
   }
   const bytes = file === undefined ? await readAll(shell) : readFile(String(file))
   if (text === true) return Buffer.from(textOf(bytes))
   if (isUtf16(bytes))
     shell.stderr.write(
-      'warning: the value looks like text in UTF-16, as some Windows programs save it, and is stored byte for byte; --text stores it in UTF-8\n',
+      'warning: the value looks like UTF-16 text, as some Windows programs save it, and is stored unchanged; use --text to convert it to UTF-8\n',
     )
   return bytes
 }
@@ -86,7 +88,7 @@ function readFile(path: string): Uint8Array {
 }
 
 async function readAll({ stdin }: Shell): Promise<Uint8Array> {
-  if (stdin.stream === null) throw new UsageError(['standard input is the prompt here: use --file'])
+  if (stdin.stream === null) throw new UsageError(['standard input is in use by the prompt: use --file'])
   const chunks: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of stdin.stream) {
@@ -98,5 +100,5 @@ async function readAll({ stdin }: Shell): Promise<Uint8Array> {
 }
 
 function tooLarge(what: string): UsageError {
-  return new UsageError([`${what} is larger than ${valueBytesMax} bytes: no value may be`])
+  return new UsageError([`${what} is larger than ${valueBytesMax} bytes, the limit for a value`])
 }

@@ -22,7 +22,8 @@ export const configCheckVerb: Verb = {
   options: {
     'settings-only': {
       kind: 'boolean',
-      describe: 'Do not open certificates, users, policy or secret, such as when they are on another machine',
+      describe:
+        'Do not open the certificate, users, policy and secret files, for example if they are on another machine',
     },
     ...outputOption,
   },

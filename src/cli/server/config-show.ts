@@ -10,15 +10,15 @@ import { exitCodes, type Verb } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { settingOptions } from './serve.ts'
 
-export const filesNote = `Settings come from, the first that has one wins:
+export const filesNote = `Settings are read from these sources, highest precedence first:
   1. flags            --message-timeout 2s
   2. variables        MESSAGE_TIMEOUT=2s
-  3. .env             the same, in a file of that name in the working directory
+  3. .env             variables in a file of that name in the working directory
   4. a file           named by --config-file or CONFIG_FILE; .yaml, .toml, .json or .env
   5. defaults
-A key in a file is the flag's name with _ or -, such as message_timeout; in .env it is the variable.
-Durations are 250ms, 10s, 1h30m; sizes 64KiB, 512MiB, 2GiB; lists have commas, or are lists.
-An empty value is none. Unknown keys are refused; those in the working directory's .env may be other programs'.
+A key in a file is the flag's name with _ or -, such as message_timeout. A .env file uses the variable names.
+Write durations as 250ms, 10s or 1h30m, and sizes as 64KiB, 512MiB or 2GiB. Lists are arrays or comma-separated.
+An empty value counts as unset. Unknown keys are errors, except in .env, which other programs may share.
 
   node_id: n1                      # n1.yaml
   host: 127.0.0.1
@@ -26,26 +26,24 @@ An empty value is none. Unknown keys are refused; those in the working directory
   seed: [127.0.0.1:8082, 127.0.0.1:8083]
   message_timeout: 2s
 
-All keys, with what is accepted: roundhouse config show, and roundhouse serve --help.`
+"roundhouse config show" lists all settings, and "roundhouse serve --help" describes them.`
 
 export const configShowVerb: Verb = {
   path: ['config', 'show'],
-  summary: 'Show every setting as serve would take it, and where its value comes from',
+  summary: 'Show the effective value and the source of every setting',
   group: 'node',
   collectsMistakes: true,
   options: { ...outputOption, ...settingOptions() },
   examples: [
-    ['config show', 'from variables and .env'],
-    ['config show --config-file node1.yaml --port 9000', 'takes what serve takes'],
+    ['config show', 'reads environment variables and .env'],
+    ['config show --config-file node1.yaml --port 9000', 'accepts the same flags as serve'],
     ['config show -o json', '{"port": {"value": 9000, "source": "flag", "name": "--port"}, …}'],
   ],
   notes: filesNote,
   async run(input, shell) {
     const { output = 'text', ...flags } = input.options
     const isOutputKnown = output === 'text' || output === 'json'
-    const mistakes = isOutputKnown
-      ? input.mistakes
-      : ['--output: accepted are text and json', ...input.mistakes]
+    const mistakes = isOutputKnown ? input.mistakes : ['--output: expected text or json', ...input.mistakes]
     const files = readFiles(flags, shell.env, shell.directory)
     const rows = settingRows(flags, shell.env, mistakes, files)
     for (const note of [...notesOn(files.dotenv), ...emptyNote(files.config)])
@@ -66,12 +64,14 @@ export const configShowVerb: Verb = {
   },
 }
 
-/** Not a setting, and to be known before a node is started here. */
+/** The connection limit is not a setting, but operators need to know it before they start a node. */
 export function connectionsNote(openFiles: number | null): string {
   const max = connectionsWithin(openFiles)
   const open =
-    openFiles === null ? 'without a limit of open files' : `with ${openFiles} open files (ulimit -Hn)`
-  return `A node that is started here, ${open}, takes ${max} connections.`
+    openFiles === null
+      ? 'with no limit on open files'
+      : `with a limit of ${openFiles} open files (ulimit -Hn)`
+  return `A node started here, ${open}, accepts up to ${max} connections.`
 }
 
 function jsonOf({ value, origin }: SettingRow): Record<string, unknown> {

@@ -1,22 +1,22 @@
 /**
- * Where a child's output goes: a file that ends at a size, with one predecessor kept beside it, so that a forgotten
- * cluster fills no disk. It is written like any log (log-writer.ts): a disk that is full costs lines.
+ * The log file of a child process. It is rotated at a size limit and one old file is retained, so a forgotten cluster
+ * cannot fill the disk. It is written through log-writer.ts, which drops lines if the disk is full.
  */
 import { closeSync, fstatSync, openSync, renameSync } from 'node:fs'
 import { systemClock } from '../../lib/clock.ts'
 import { fileSink } from '../../lib/log-sink.ts'
 import { LogWriter } from '../../lib/log-writer.ts'
 
-/** A node's log and its predecessor together take at most twice this. */
+/** A node's current and rotated log files together take at most twice this size. */
 export const logFileBytesMax = 16 * 2 ** 20
-/** A line longer than this is handed on in pieces. */
+/** A longer line is passed on in pieces. */
 const lineBytesMax = 64 * 1024
 
 export class LogFile {
   private readonly path: string
   private readonly bytesMax: number
   private readonly writer: LogWriter
-  /** null: not opened yet, or it could not be. */
+  /** Null if the file is not open yet or could not be opened. */
   private descriptor: number | null = null
 
   constructor(path: string, bytesMax = logFileBytesMax) {
@@ -32,10 +32,10 @@ export class LogFile {
     this.writer.write(`${line}\n`)
   }
 
-  /** Resolves when all of it is written, or can't be. */
+  /** Resolves when all lines have been written or dropped. */
   async close(): Promise<void> {
     await this.writer.flush()
-    // Under a write that hangs the descriptor stays: its number could be given to another file.
+    // Keep the descriptor open while a write is stuck, or its number could be reused for another file.
     if (!this.writer.isWriting) this.release()
   }
 
@@ -55,7 +55,7 @@ export class LogFile {
   }
 }
 
-/** Cuts chunks into lines. */
+/** Splits chunks into lines. */
 export class Lines {
   private rest = ''
   private readonly decoder = new TextDecoder()

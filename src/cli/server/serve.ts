@@ -1,6 +1,6 @@
 /**
- * A node in the foreground. This file owns the process around it: reading the settings, the logger, the way to stop,
- * and the exit code. The node itself comes from `main.ts`.
+ * Runs a node in the foreground. This file handles the process: settings, logging, shutdown and the exit status.
+ * `main.ts` supplies the node itself.
  */
 import { emptyNote, notesOn } from '../../config/file-values.ts'
 import { isUnspecified, joinAddress } from '../../config/forms.ts'
@@ -13,26 +13,26 @@ import { exitCodes, type OptionSpec, type Verb } from '../core/shell.ts'
 import { setAside, standBy } from './stand-by.ts'
 
 /**
- * Starts a node; resolves when its port is open. Throws DATA_DIR, PORT_IN_USE and the like. `signal` aborts when the
- * process shall end: a start that waits for others may give up then, by rejecting.
+ * Starts a node and resolves when its port is open. Throws DATA_DIR, PORT_IN_USE and similar errors. `signal` aborts on
+ * shutdown, and a start that is still waiting for other nodes may then reject.
  */
 export type StartNode = (settings: Settings, logger: Logger, signal: AbortSignal) => Promise<RunningNode>
 
 export interface RunningNode {
-  /** Hands over leadership, seals what is on disk, closes; resolves when nothing is left to lose. */
+  /** Transfers leadership, seals the files on disk and closes them. Resolves when it is safe to exit. */
   stop(): Promise<void>
-  /** Resolves when the node ended by itself. */
+  /** Resolves when the node stops on its own. */
   readonly finished: Promise<NodeExit>
 }
 
 export interface NodeExit {
-  /** 0: it has left the cluster. Another one: it failed. */
+  /** 0 if the node left the cluster, nonzero if it failed. */
   readonly code: number
-  /** It had left before it was started. */
+  /** True if the node had already left before this start. */
   readonly hadLeft?: boolean
 }
 
-/** What a container's runtime grants between its two signals is 10 s. */
+/** Container runtimes wait 10 s between SIGTERM and SIGKILL. */
 export const stopMsMax = 8_000
 
 export function serveVerb(
@@ -48,17 +48,17 @@ export function serveVerb(
     examples: [
       [
         'serve --node-id n1 --host 127.0.0.1 --port 8081 --data-dir d1 --bootstrap',
-        'the first node of a cluster',
+        'starts the first node of a new cluster',
       ],
       [
         'serve --node-id n2 --host 127.0.0.1 --port 8082 --data-dir d2 --seed 127.0.0.1:8081',
-        'the next ones',
+        'starts a node that joins it',
       ],
-      ['serve --config-file n1.yaml', 'with its settings in a file: see roundhouse config --help'],
+      ['serve --config-file n1.yaml', 'reads the settings from a file; see roundhouse config --help'],
     ],
     notes:
-      'Every flag has a variable, in brackets; the flag wins, then the variable, then .env in the working directory, then ' +
-      'the configuration file. SIGTERM stops the node cleanly within 8 s, a second one at once.',
+      'Every flag has an environment variable, shown in brackets. The order of precedence is flag, variable, .env in the working ' +
+      'directory, configuration file. SIGTERM stops the node cleanly within 8 s, and a second signal stops it immediately.',
     async run(input, shell) {
       const files = readFiles(input.options, shell.env, shell.directory)
       const settings = readSettings(input.options, shell.env, input.mistakes, files)
@@ -68,7 +68,7 @@ export function serveVerb(
         colors: colorsFor(shell.stderr, shell.env).isColorSupported,
       })
       shell.onFatal(error => {
-        logger.error('fatal: the process ends', { error, node: settings.nodeId })
+        logger.error('fatal error, exiting', { error, node: settings.nodeId })
         logger.flushNow()
       })
       for (const note of [...notesOn(files.dotenv), ...emptyNote(files.config)]) logger.warn(note)
@@ -81,7 +81,7 @@ export function serveVerb(
   }
 }
 
-/** Of every verb that takes a node's settings; their forms are checked where they are read. */
+/** The options of every subcommand that takes node settings. `readSettings` validates their values. */
 export function settingOptions(): Record<string, OptionSpec> {
   const options = settingFlags().map(({ flag, describe, isBoolean, isAlias }): [string, OptionSpec] => [
     flag,
@@ -103,7 +103,7 @@ async function serve(
 ): Promise<number> {
   if (isUnspecified(settings.host) && tlsFilesOf(settings) === null) {
     logger.warn(
-      'listening on all addresses without TLS: anyone who reaches the port may read and write everything',
+      'listening on all interfaces without TLS: anyone who can reach the port can read and write all data',
       {
         address: joinAddress(settings.host, settings.port),
       },
@@ -118,13 +118,13 @@ async function serve(
     if (typeof end === 'number') return end
     if (end.code !== 0 || settings.afterLeave === 'exit') return end.code
     if (end.hadLeft !== true) return await standBy(settings, logger, stopped)
-    // A node that has left and is started again is to come back: under its old name, with a new directory.
+    // Restarting a node that has left makes it rejoin, with its old name and a new data directory.
     const old = setAside(settings.dataDir)
-    logger.warn('this node had left the cluster, and joins it as a new one', { old_files: old })
+    logger.warn('this node left the cluster earlier and is rejoining as a new node', { old_files: old })
   }
 }
 
-/** A node from its start to its end; the exit code when it was stopped, or did not start. */
+/** Runs a node until it ends. Returns an exit status if it was stopped or failed to start. */
 async function runNode(
   settings: Settings,
   logger: Logger,
@@ -152,7 +152,10 @@ async function runNode(
   return end
 }
 
-/** 0 when `stop` is done in time. What was acknowledged is safe either way; an unclean end costs time at the next start. */
+/**
+ * Returns 0 if `stop` finishes in time. Acknowledged writes are safe either way, but an unclean shutdown slows the next
+ * start.
+ */
 async function endWithin(logger: Logger, stop: () => Promise<void>): Promise<number> {
   logger.info('stopping')
   let timer: NodeJS.Timeout | undefined
@@ -162,7 +165,7 @@ async function endWithin(logger: Logger, stop: () => Promise<void>): Promise<num
   const end = await Promise.race([stop(), late])
   clearTimeout(timer)
   if (end === 'late') {
-    logger.error('not stopped in time: ending anyway', { limit_ms: stopMsMax })
+    logger.error('shutdown timed out, exiting anyway', { limit_ms: stopMsMax })
     return exitCodes.failed
   }
   logger.info('stopped')

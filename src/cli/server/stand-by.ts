@@ -1,6 +1,6 @@
 /**
- * What is left of a node that has left its cluster, where a supervisor would start an ended process again and again: its port
- * answers that it is alive and not ready, as /livez and /readyz of a node do.
+ * Keeps the process of a node that has left its cluster running, because a supervisor would restart it in a loop if it
+ * exited. Its port serves /livez and /readyz, reporting alive but not ready.
  */
 import { renameSync, rmSync } from 'node:fs'
 import { createServer, type RequestListener } from 'node:http'
@@ -20,7 +20,7 @@ const answer: RequestListener = ({ url }, response) => {
   response.end(isAlive ? 'ok\n' : '[-] member failed: it has left the cluster\nnot ready\n')
 }
 
-/** Until the process is stopped. */
+/** Runs until the process is stopped. */
 export async function standBy(
   settings: Settings,
   logger: Logger,
@@ -32,22 +32,22 @@ export async function standBy(
     certificates?.ok === true
       ? createTlsServer({ cert: certificates.value.chainPem!, key: certificates.value.keyPem! }, answer)
       : createServer(answer)
-  server.on('error', error => logger.error('the port for health checks can not be opened', { error }))
+  server.on('error', error => logger.error('cannot open the port for health checks', { error }))
   server.listen(settings.port, settings.host)
-  logger.warn('this node has left the cluster and is not ready; started again, it joins as a new one')
+  logger.warn('this node has left the cluster and is not ready; restart it to join as a new node')
   await stopped
   server.close()
   return exitCodes.done
 }
 
-/** Makes room for a new node and keeps the files of the old one, those of an earlier one aside. Throws DATA_DIR. */
+/** Moves the old node's files aside to make way for a new node, replacing any moved earlier. Throws DATA_DIR. */
 export function setAside(dataDir: string): string {
   const old = `${dataDir}.left`
   try {
     rmSync(old, { recursive: true, force: true })
     renameSync(dataDir, old)
   } catch (error) {
-    const why = `this node has left the cluster, and its files can't be moved to ${old}: ${systemReason(error)}`
+    const why = `this node has left the cluster, and its files cannot be moved to ${old}: ${systemReason(error)}`
     throw new RoundhouseError('DATA_DIR', { path: dataDir, why })
   }
   return old

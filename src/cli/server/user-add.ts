@@ -7,22 +7,27 @@ const passwordBytesMax = 1_024
 
 export const userAddVerb: Verb = {
   path: ['user', 'add'],
-  summary: 'Give a user a password in a file of users',
+  summary: 'Add a user to a users file, or change a password',
   group: 'node',
   positionals: [{ name: 'NAME', kind: 'required', describe: userNameForm }],
   options: {
-    file: { kind: 'text', describe: 'The file [USERS_FILE]', isFile: true, elsewhere: ['users-file'] },
+    file: {
+      kind: 'text',
+      describe: 'Path of the users file [USERS_FILE]',
+      isFile: true,
+      elsewhere: ['users-file'],
+    },
   },
   examples: [
-    ['user add alice --file users', 'asks for her password; a user that is there gets a new one'],
-    ['user add app --file users < secret', 'takes the first line of standard input'],
+    ['user add alice --file users', 'prompts for the password; replaces it if the user exists'],
+    ['user add app --file users < secret', 'reads the password from the first line of standard input'],
   ],
-  notes: 'The nodes that were started with --users-file take the change within seconds.',
+  notes: 'Nodes started with --users-file pick up the change within seconds.',
   async run(input, shell) {
     const name = input.positionals[0]!
     const path = String(input.options.file ?? shell.env.USERS_FILE ?? '')
     if (!userName.test(name)) throw new UsageError([`NAME: ${JSON.stringify(name)} is not ${userNameForm}`])
-    if (path === '') throw new UsageError(['--file: say which file of users, or set USERS_FILE'])
+    if (path === '') throw new UsageError(['--file is missing: name the users file, or set USERS_FILE'])
     const before = existsSync(path) ? readFileSync(path, 'utf8') : ''
     const known = readUsers(before)
     if (before.trim() !== '' && !known.ok)
@@ -30,14 +35,14 @@ export const userAddVerb: Verb = {
     const password = await passwordFrom(shell)
     if (password === '') throw new UsageError(['the password is empty'])
     if (Buffer.byteLength(password) > passwordBytesMax)
-      throw new UsageError([`the password has more than ${passwordBytesMax} bytes`])
+      throw new UsageError([`the password is longer than ${passwordBytesMax} bytes`])
     const lines = before.split(/\r?\n/).filter(line => line !== '' && !line.trim().startsWith(`${name}:`))
     const text = `${[...lines, lineFor(name, password)].join('\n')}\n`
-    // Nodes read the file at any time: they see the old one or the new one.
+    // Nodes may read the file at any time, so it is replaced atomically.
     const mode = existsSync(path) ? statSync(path).mode & 0o777 : 0o600
     writeFileSync(`${path}.new`, text, { mode })
     renameSync(`${path}.new`, path)
-    shell.stdout.write(`${name} is in ${path}\n`)
+    shell.stdout.write(`saved user ${name} in ${path}\n`)
     return exitCodes.done
   },
 }
@@ -50,7 +55,7 @@ export function lineFor(name: string, password: string): string {
   return userLine(name, { ...newHash, salt: salt.toString('base64url'), hash: hash.toString('base64url') })
 }
 
-/** The first line; typed at a terminal it is not shown. */
+/** Reads the first line of stdin. A terminal does not echo it. */
 async function passwordFrom({ stdin, stderr, signal }: Shell): Promise<string> {
   const stream = stdin.stream as (NodeJS.ReadableStream & { setRawMode?: (isRaw: boolean) => void }) | null
   if (stream === null) throw new UsageError(['there is no standard input to read the password from'])
@@ -76,7 +81,7 @@ function lineOf(stream: NodeJS.ReadableStream, signal: AbortSignal): Promise<str
     const end = () => settle(() => resolve(typed.toString().replace(/\r$/, '')))
     const take = (chunk: Buffer | string) => {
       for (const byte of Buffer.from(chunk as string)) {
-        // A terminal that shows nothing hands over its keys: Ctrl-C and Ctrl-D, and those that take a letter back.
+        // In raw mode, Ctrl-C, Ctrl-D and backspace arrive as bytes and must be handled here.
         if (byte === 3) return settle(() => reject(interrupted(signal)))
         if (byte === 10 || byte === 13 || byte === 4) return end()
         if (byte === 8 || byte === 127) typed = Buffer.from([...typed.toString()].slice(0, -1).join(''))

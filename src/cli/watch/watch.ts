@@ -1,6 +1,6 @@
 /**
- * `watch KEY` or `watch --prefix P`: changes of keys as they are committed. When it is interrupted it prints the cursor to
- * go on from. Where that skips changes, as after COMPACTED, it prints the error with it.
+ * `watch KEY` and `watch --prefix P` print changes as they are committed. When interrupted, the watch prints a cursor
+ * to resume from. If resuming would skip changes, as after COMPACTED, it also prints the error.
  */
 
 import { changeJson } from '../../api/json/change.ts'
@@ -14,44 +14,45 @@ import { integerOf, timeText } from '../streams/streams.ts'
 
 export const watchVerb: Verb = {
   path: ['watch'],
-  summary: 'Print changes of a key, or of all keys with a prefix, as they come',
+  summary: 'Print changes to a key, or to all keys with a prefix, as they happen',
   group: 'data',
-  positionals: [{ name: 'key', kind: 'optional', describe: 'Only this one' }],
+  positionals: [{ name: 'key', kind: 'optional', describe: 'The key to watch' }],
   options: {
     prefix: {
       kind: 'text',
       alias: 'p',
-      describe: "All keys that begin so; '' for all keys",
+      describe: "Watch all keys with this prefix; '' matches every key",
       elsewhere: ['match', 'pattern'],
     },
     from: {
       kind: 'text',
-      describe: 'Go on after this cursor, as an earlier watch told it; by default what comes from now on',
+      describe:
+        'Resume after this cursor, as printed by an earlier watch; by default, only new changes are shown',
       elsewhere: ['rev', 'revision', 'cursor', 'since', 'offset'],
     },
-    max: { kind: 'text', describe: 'End after so many changes', elsewhere: ['limit', 'count'] },
+    max: { kind: 'text', describe: 'Exit after this many changes', elsewhere: ['limit', 'count'] },
     ...outputOption,
     ...connectionOptions,
   },
   examples: [
-    ['watch user:1', 'what happens to a key, until Ctrl-C'],
-    ['watch --prefix user: -o json', 'one JSON object a line'],
-    ['watch --prefix user: --from 0:12,1:9', 'from where an earlier one ended'],
+    ['watch user:1', 'prints changes to one key until Ctrl-C'],
+    ['watch --prefix user: -o json', 'prints one JSON object per line'],
+    ['watch --prefix user: --from 0:12,1:9', 'resumes an earlier watch'],
   ],
   notes:
-    'Changes of one shard come in their order; those of different shards have no order among each other. Ctrl-C ends with the\n' +
-    'cursor to go on from (-o json: as the last line). Nodes keep the last changes of each shard, in memory: a cursor that is\n' +
-    'too old ends the watch as COMPACTED, with the cursor to begin anew from.',
+    'Changes are ordered within a shard, but not across shards. On Ctrl-C, the watch prints a cursor to resume from (as the ' +
+    'last line with -o json). Nodes retain only the recent changes of each shard, in memory. If the cursor is too old, the ' +
+    'watch fails with COMPACTED and prints a new cursor to start from.',
   run: (input, shell) =>
     withNodes(input, shell, async nodes => {
       const [key] = input.positionals
       const { prefix, from, max, output } = input.options
       const { stdout, stderr, signal } = shell
       if ((key === undefined) === (prefix === undefined))
-        throw new UsageError(['a key or --prefix is needed, and not both'])
+        throw new UsageError(['expected either a key or --prefix'])
       const cursor = from === undefined ? undefined : parseCursor(String(from))
       if (cursor === null)
-        throw new UsageError([`--from: ${JSON.stringify(from)} is no cursor, such as 0:12,1:9`])
+        throw new UsageError([`--from: ${JSON.stringify(from)} is not a cursor, such as 0:12,1:9`])
       const end = max === undefined ? Infinity : integerOf(max, '--max', 1, Number.MAX_SAFE_INTEGER)
       const client = await nodes.connected()
       const target = key === undefined ? { prefix: String(prefix) } : { key }
@@ -70,7 +71,7 @@ export const watchVerb: Verb = {
           await stdout.drained?.()
         }
       } catch (error) {
-        // Nothing goes on from a cursor that was refused.
+        // A rejected cursor cannot be resumed from.
         isTaken ||= error instanceof CompactedError
         throw error
       } finally {
@@ -79,7 +80,7 @@ export const watchVerb: Verb = {
           Object.entries(watcher.cursor).map(([shard, place]) => [Number(shard), place]),
         )
         if (isTaken && text !== '' && output === 'json') printJson(stdout, { cursor: text })
-        else if (isTaken && text !== '') stderr.write(`go on from here: --from ${text}\n`)
+        else if (isTaken && text !== '') stderr.write(`resume with: --from ${text}\n`)
       }
     }),
 }
@@ -92,6 +93,6 @@ function print(change: WatchEvent<Buffer>, isJson: boolean, { stdout, env }: She
   const { kind, key, type, timestampMs, value } = change
   const colors = colorsFor(stdout, env)
   const what = value !== null ? ` ${quoted(value)}` : type === 'string' ? '' : ` (${type})`
-  const verb = kind === 'set' ? colors.green('set   ') : colors.red(kind.padEnd(6))
-  stdout.write(`${colors.dim(timeText(timestampMs))}  ${verb}  ${quoted(key)}${what}\n`)
+  const action = kind === 'set' ? colors.green('set   ') : colors.red(kind.padEnd(6))
+  stdout.write(`${colors.dim(timeText(timestampMs))}  ${action}  ${quoted(key)}${what}\n`)
 }

@@ -288,7 +288,7 @@ describe('an import from a Redis', () => {
         [
           '-ERR Protocol error\r\n',
           'rediss',
-          /^1 error: no TLS with .*: the server does not use TLS; use redis:/,
+          /^1 error: TLS connection to .* failed: the server does not use TLS; use redis:/,
         ],
         ['', 'redis', /^75 error: cannot reach .*it may not be Redis, or may require TLS/],
       ]

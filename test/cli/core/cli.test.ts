@@ -95,14 +95,14 @@ describe('a command line', () => {
   it('suggests a verb for one that does not exist', async () => {
     const { code, err } = await parse(['putt', 'a', 'b'])
     assert.equal(code, 2)
-    assert.match(err, /unknown verb "putt": did you mean put\?/)
+    assert.match(err, /unknown subcommand "putt": did you mean put\?/)
   })
 
   it('prints help without a verb, and for a verb its arguments and examples', async () => {
     const bare = await parse([])
     assert.equal(bare.code, 0)
     assert.match(bare.out, /^ {2}put +Put something somewhere$/m)
-    assert.match(bare.out, /Exit status: 0 done/)
+    assert.match(bare.out, /Exit status: 0 success/)
     const help = await parse(['put', '--help'])
     assert.equal(help.code, 0)
     assert.match(
@@ -140,7 +140,10 @@ describe('a command line', () => {
   })
 
   it('sends whoever types a command to run', async () => {
-    assert.match((await parse(['hset', 'a', 'b', 'c'])).err, /the command is "roundhouse run HSET …"/)
+    assert.match(
+      (await parse(['hset', 'a', 'b', 'c'])).err,
+      /to run the command, use "roundhouse run HSET …"/,
+    )
   })
 
   it('leaves mistakes to a verb that reports them with its own', async () => {

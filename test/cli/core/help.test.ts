@@ -29,7 +29,7 @@ describe('help', () => {
   it('on run lists the commands and the exit status', async () => {
     const { out } = await help('run', '--help')
     assert.match(out, /Strings +SET GET .*INCR[\s\S]*Sorted sets +ZADD/)
-    assert.match(out, /Exit status: .*75 try again/)
+    assert.match(out, /Exit status: .*75 temporary failure/)
   })
 
   it('tells the usage and meaning of one command, by each way to ask', async () => {
@@ -37,7 +37,7 @@ describe('help', () => {
     assert.equal(code, 0)
     assert.match(
       out,
-      /^Usage: roundhouse run SET key value \[EX seconds[\s\S]*Sets a string[\s\S]*A write; its first/,
+      /^Usage: roundhouse run SET key value \[EX seconds[\s\S]*Sets a string[\s\S]*This is a write command\. The first/,
     )
     assert.equal((await help('run', '--help', 'SET')).out, out)
     assert.equal((await help('run', 'set', '-h')).out, out)

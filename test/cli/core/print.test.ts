@@ -67,7 +67,7 @@ describe('a reply for people', () => {
     })
     assert.equal(shown(page('12.dXNlcjox', 'user:1')), '1) "user:1"\ncursor 12.dXNlcjox\n')
     assert.equal(shown(page('.Zmll')), '(empty list)\ncursor .Zmll\n')
-    assert.equal(shown(page('0', 'k')), '1) "k"\ncursor 0: the end\n')
+    assert.equal(shown(page('0', 'k')), '1) "k"\ncursor 0: scan complete\n')
     assert.equal(shown(page('\u001b[2J')), '(empty list)\ncursor "\\x1b[2J"\n')
   })
 

@@ -166,11 +166,11 @@ describe('set and get', () => {
 
   it('refuse no value, two of them, and a file that is not there', async () => {
     const cases = [
-      [['set', 'k'], /value is missing \(or --file FILE/],
+      [['set', 'k'], /value is missing: pass it as an argument, with --file FILE/],
       [['set', 'k', 'v', '--file', 'f'], /a value and --file are given/],
       [['set', 'k', '--file', '/nowhere/at/all'], /--file \/nowhere\/at\/all: ENOENT/],
-      [['set', 'k', '-'], /standard input is the prompt here/],
-      [['set', 'k', 'v', '--text'], /--text is for --file FILE and for -/],
+      [['set', 'k', '-'], /standard input is in use by the prompt/],
+      [['set', 'k', 'v', '--text'], /--text requires --file FILE or -/],
     ] as const
     for (const [args, expected] of cases) {
       const { code, err } = await roundhouse([], ...args)
@@ -289,14 +289,14 @@ describe('a cluster in trouble', () => {
     assert.equal(one.code, 75)
     assert.match(
       one.err,
-      /^error: cannot reach nohost\.invalid:8080: .*the name nohost\.invalid can't be resolved \(/,
+      /^error: cannot reach nohost\.invalid:8080: .*the name nohost\.invalid cannot be resolved \(/,
     )
     assert.doesNotMatch(one.err, /npm start/)
     const there = await nowhere()
     const { err } = await roundhouse([{ address: 'nohost.invalid:8080' }, there], 'get', 'k')
     assert.match(
       err,
-      new RegExp(`nohost\\.invalid:8080, ${there.address}; the name nohost\\.invalid can't be resolved`),
+      new RegExp(`nohost\\.invalid:8080, ${there.address}; the name nohost\\.invalid cannot be resolved`),
     )
     assert.doesNotMatch((await roundhouse([there], 'get', 'k')).err, /resolved/)
   })
@@ -514,7 +514,7 @@ describe('rebalance', () => {
       movesTotal: 2,
       blockedBy: 'paused by the operator',
     })
-    assert.equal(detailOf(paused), 'paused, "roundhouse rebalance resume" resumes it, 0 B of 0 B')
+    assert.equal(detailOf(paused), 'paused (run "roundhouse rebalance resume"), 0 B of 0 B')
     const node = await start({ rebalance: () => paused })
     assert.equal(
       (await roundhouse([node], 'rebalance')).out,
@@ -576,8 +576,8 @@ describe('rebalance', () => {
     const { code, out } = await roundhouse([node], 'rebalance', '--watch')
     assert.equal(code, 0)
     assert.deepEqual(out.trimEnd().split('\n'), [
-      'rebalance: 0 of 2 replicas, 0 B of 2.0 KiB, 1.0 KiB/s, 2s left, waits for: n2 is down',
-      'rebalance: 1 of 2 replicas, 0 B of 2.0 KiB, 1.0 KiB/s, 2s left, waits for: n2 is down',
+      'rebalance: 0 of 2 replicas, 0 B of 2.0 KiB, 1.0 KiB/s, 2s left, waiting for: n2 is down',
+      'rebalance: 1 of 2 replicas, 0 B of 2.0 KiB, 1.0 KiB/s, 2s left, waiting for: n2 is down',
       'balanced: nothing to move',
     ])
   })
@@ -611,11 +611,11 @@ describe('leave', () => {
     const node = await start({
       status: () => statusOf({ n1: '' }),
       leave: () =>
-        refusal(status.FAILED_PRECONDITION, 'LEAVE_REFUSED', "node n1 can't leave: two nodes would stay"),
+        refusal(status.FAILED_PRECONDITION, 'LEAVE_REFUSED', 'node n1 cannot leave: two nodes would stay'),
     })
     const { code, err } = await roundhouse([node], 'leave', 'n1')
     assert.equal(code, 1)
-    assert.match(err, /can't leave: two nodes would stay/)
+    assert.match(err, /cannot leave: two nodes would stay/)
   })
 })
 

@@ -58,7 +58,7 @@ describe('consumer groups in the shell', () => {
   const groupsOf = async (line: string) => JSON.parse((await run(`${line} -o json`)).out)
 
   it('are nobody at first', async () =>
-    assert.match((await run('stream groups orders')).out, /^nobody reads orders in a group/))
+    assert.match((await run('stream groups orders')).out, /^orders has no consumer groups/))
 
   it('read each record once, and go on where they stood', async () => {
     const first = begin('consume orders --group billing')
@@ -172,7 +172,7 @@ describe('consumer groups in the shell', () => {
   it('name what can not be', async () => {
     for (const [line, exit, text] of [
       ['consume orders --group g --partition 1', 2, /--partition cannot be combined with --group/],
-      ['stream groups orders --reset earliest', 2, /--reset is for one group/],
+      ['stream groups orders --reset earliest', 2, /--reset requires --group/],
       ['stream groups orders --group billing --reset soon', 2, /"soon" is not an integer/],
       ['stream groups orders --group nope', 1, /no such consumer group: "nope"/],
       ['consume nothing --group g', 1, /nothing/],

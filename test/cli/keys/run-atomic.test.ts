@@ -129,12 +129,12 @@ describe('run --atomic', () => {
 
   it('names the line that is none', () => {
     for (const [text, said] of [
-      ['', /there is no command in it/],
-      ['# nothing', /there is no command in it/],
+      ['', /the file contains no commands/],
+      ['# nothing', /the file contains no commands/],
       ['SET a b\nSET "a', /f, line 2: a " that is not closed/],
       ['PRODUCE s', /f, line 1: usage PRODUCE STREAM/],
       ['PRODUCE s a b c', /f, line 1: usage PRODUCE STREAM/],
-      ['PRODUCE s/99999999999999999999 a', /f, line 1: partition 99999999999999999999, which is more than/],
+      ['PRODUCE s/99999999999999999999 a', /f, line 1: partition 99999999999999999999 exceeds the maximum/],
     ] as const)
       assert.throws(
         () => parseLines(text, 'f'),

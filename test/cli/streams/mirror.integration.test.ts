@@ -128,7 +128,7 @@ describe('mirror', () => {
     assert.equal(refused.exit, 1)
     assert.match(
       refused.err,
-      /orders\/0 is not mirrored: the source deleted records 3 to 3 before.*--skip-gaps/,
+      /orders\/0 cannot be mirrored: the source deleted records 3 to 3 before.*--skip-gaps/,
     )
     assert.deepEqual(await values(here, 'orders'), ['c'])
     const skipped = await run('--once --skip-gaps')
@@ -141,7 +141,7 @@ describe('mirror', () => {
     await make(here, 'orders', 1)
     await produce(there, 'orders', 0, 'a', 'b')
     await produce(here, 'orders', 0, 'x')
-    assert.match((await run('--once')).err, /orders\/0 is not mirrored:.*record 0 differs/)
+    assert.match((await run('--once')).err, /orders\/0 cannot be mirrored:.*record 0 differs/)
     await produce(here, 'orders', 0, 'y', 'z')
     assert.match((await run('--once')).err, /it ends at 3 here but at 2 at the source/)
     await make(here, 'audit', 2)
@@ -159,7 +159,7 @@ describe('mirror', () => {
     streams.find = async (name, partition, id = 0) => await find.call(streams, name, partition, id && id + 1)
     const { exit, err } = await run('--once')
     assert.deepEqual(
-      [exit, /orders\/0 is not mirrored: it was deleted and recreated/.test(err)],
+      [exit, /orders\/0 cannot be mirrored: it was deleted and recreated/.test(err)],
       [1, true],
       err,
     )

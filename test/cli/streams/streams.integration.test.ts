@@ -489,7 +489,7 @@ describe('streams in the shell', () => {
 
   it('are not reached where nobody listens', async () => {
     const { exit, err } = await run('produce orders --timeout 300ms', 'x\n', '127.0.0.1:1')
-    assert.deepEqual([exit, /no node answers at 127\.0\.0\.1:1/.test(err)], [75, true])
+    assert.deepEqual([exit, /no response from 127\.0\.0\.1:1/.test(err)], [75, true])
   })
 })
 

@@ -61,7 +61,7 @@ describe('watch in the shell', () => {
     assert.match(begun.out(), new RegExp(String.raw`^${time}  set     "user:1" "Ada \\"A\\"\\n"$`, 'm'))
     assert.match(begun.out(), new RegExp(String.raw`^${time}  set     "user:2" \(hash\)$`, 'm'))
     assert.match(begun.out(), new RegExp(String.raw`^${time}  delete  "user:2" \(hash\)$`, 'm'))
-    const [, cursor] = /^go on from here: --from ([0-9:,]+)\n$/.exec(begun.err()) ?? []
+    const [, cursor] = /^resume with: --from ([0-9:,]+)\n$/.exec(begun.err()) ?? []
     assert.ok(cursor, begun.err())
     await client.set('user:3', 'later')
     const next = begin('--prefix', 'user:', '--from', cursor, '--max', '1')
@@ -96,14 +96,14 @@ describe('watch in the shell', () => {
     assert.equal(begun.out().split('after').length, 2)
     const old = begin('--prefix', 'away:', '--from', '0:1,1:1,2:1,3:1,4:1,5:1,6:1,7:1')
     assert.equal(await old.finished, 1)
-    assert.match(old.err(), /^go on from here: --from 0:\d+,1:\d+.*\nerror: COMPACTED changes after entry 1/)
+    assert.match(old.err(), /^resume with: --from 0:\d+,1:\d+.*\nerror: COMPACTED changes after entry 1/)
   })
 
   it('refuses what can’t be', async () => {
     for (const [args, text] of [
-      [[], /a key or --prefix is needed/],
-      [['a', '--prefix', 'b'], /and not both/],
-      [['a', '--from', 'now'], /"now" is no cursor/],
+      [[], /expected either a key or --prefix/],
+      [['a', '--prefix', 'b'], /expected either a key or --prefix/],
+      [['a', '--from', 'now'], /"now" is not a cursor/],
       [['a', '--max', '0'], /--max/],
     ] as const) {
       const { finished, err } = begin(...args)
@@ -158,7 +158,7 @@ describe('a watch in the shell that was overtaken', () => {
     const from = ['--from', '0:3,1:3'] as const
     assert.equal((await ran([[[], once]], ...from)).err, 'error: ERR asked once more\n')
     const later = await ran([[[told('created', 3, 3), change(5)], once]], ...from)
-    assert.equal(later.err, 'go on from here: --from 0:5,1:3\nerror: ERR asked once more\n')
+    assert.equal(later.err, 'resume with: --from 0:5,1:3\nerror: ERR asked once more\n')
   })
 
   it('tells the cursor of a watch begun anew, also where --from was too old before anything came', async () => {
@@ -202,7 +202,7 @@ describe('a watch in the shell that was overtaken', () => {
     }
     try {
       assert.equal(await runCli(['watch', '--prefix', ''], shell, [watchVerb]), 1)
-      assert.match(shell.stderr.text(), /^go on from here: --from 0:100\nerror: COMPACTED /)
+      assert.match(shell.stderr.text(), /^resume with: --from 0:100\nerror: COMPACTED /)
       for (const { from } of watches.opened) assert.equal(from, null)
     } finally {
       await client.destroy()

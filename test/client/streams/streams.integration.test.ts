@@ -154,7 +154,7 @@ describe('streams of the client', () => {
     assert.deepEqual(await values('harm'), ['a', 'c'])
     await assert.rejects(values('harm', { from: 99 }), (error: CallError) => {
       assert.ok(error instanceof CallError)
-      assert.match(error.message, /harm\/0 holds 0 to 1, its next record gets 2/)
+      assert.match(error.message, /harm\/0 holds 0 to 1, and its next offset is 2/)
       return error.code === 'OFFSET_OUT_OF_RANGE'
     })
     assert.throws(() => client.consume('harm', { from: 'yesterday' as 'latest' }), TypeError)

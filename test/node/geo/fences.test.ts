@@ -81,7 +81,7 @@ describe('the catalogue of fences', () => {
   it('names the shards that can’t be told, and they are told when they have a leader', async () => {
     const bench = new Bench()
     bench.down.add(5).add(2)
-    await assert.rejects(bench.run(create), /fence depot is not known in shard 2, 5 yet/)
+    await assert.rejects(bench.run(create), /fence depot has not reached shard 2, 5 yet/)
     assert.deepEqual([bench.told.has(5), bench.told.get(4)![0]], [false, 1])
     bench.down.clear()
     await bench.fences.sweep()

@@ -176,7 +176,7 @@ describe('a command of a newer release', () => {
     await assert.rejects(bench.run('SET2', ['k', 'v']), {
       code: 'LEVEL_TOO_LOW',
       message:
-        'ERR SET2 needs feature level 2, this cluster is at 1: upgrade n2 (1), n4 (1), or remove feature_level_max there',
+        'ERR SET2 needs feature level 2, but this cluster is at 1: upgrade n2 (1), n4 (1), or remove feature_level_max there',
     })
     assert.deepEqual(bench.here, [])
   })
@@ -186,7 +186,7 @@ describe('a command of a newer release', () => {
     bench.nodes = [registered('n1', 2)]
     await assert.rejects(bench.run('ATOMIC', ['k', 'SET', '2', 'k', 'v', 'SET2', '2', 'k', 'w']), {
       code: 'LEVEL_TOO_LOW',
-      message: /SET2 needs feature level 2, this cluster is at 1: all nodes support it/,
+      message: /SET2 needs feature level 2, but this cluster is at 1: all nodes support it/,
     })
     assert.deepEqual(bench.here, [])
   })

@@ -186,7 +186,7 @@ describe('streams on a cluster', () => {
         ),
       )
       assert.equal(error.code, status.OUT_OF_RANGE)
-      assert.match(error.details, /: 99; orders\/0 holds 0 to 59, its next record gets 60/)
+      assert.match(error.details, /: 99; orders\/0 holds 0 to 59, and its next offset is 60/)
     }
   })
 

@@ -128,7 +128,7 @@ describe('log.v1.Log, asked by a client that knows only the seeds’ contract', 
   it('says OUT_OF_RANGE with the offset, the range, and a LocalizedMessage, where there is no record', async () => {
     const error = await refused(promised(done => client.consume({ offset: 7 }, done)))
     assert.equal(error.code, status.OUT_OF_RANGE)
-    assert.match(error.details, /\b7; default\/0 holds 0 to 1, its next record gets 2/)
+    assert.match(error.details, /\b7; default\/0 holds 0 to 1, and its next offset is 2/)
     assert.equal(errorInfoOf(error.metadata)?.reason, 'OFFSET_OUT_OF_RANGE')
     const [details] = error.metadata.get('grpc-status-details-bin') as [Buffer]
     assert.match(details.toString('latin1'), /google\.rpc\.LocalizedMessage.*en-US.*offset out of range: 7/s)
@@ -325,7 +325,7 @@ describe('log.v1.Log', () => {
     assert.equal(errorInfoOf(unknown.metadata)?.reason, 'NO_SUCH_STREAM')
     const partition = await refused(take(follow({ partition: 2 })))
     assert.equal(errorInfoOf(partition.metadata)?.reason, 'NO_SUCH_PARTITION')
-    assert.match(partition.details, /orders has 0 to 1/)
+    assert.match(partition.details, /orders has partitions 0 to 1/)
   })
 
   it('ends a follower of a stream that is deleted', async () => {
@@ -363,7 +363,7 @@ describe('log.v1.Log', () => {
         [error.code, errorInfoOf(error.metadata)?.reason],
         [status.FAILED_PRECONDITION, 'STREAM_REMADE'],
       )
-      assert.match(error.details, new RegExp(`anew is ${streamId + 1n} now, ${streamId} was read before`))
+      assert.match(error.details, new RegExp(`anew changed from ${streamId} to ${streamId + 1n}`))
     }
     assert.equal((await consume({ ...later, streamId: 0n })).record?.value.toString(), 'd')
   })
@@ -439,7 +439,7 @@ describe('log.v1.Log', () => {
   it('keeps memory bounded for a request of very many tiny records and headers', async () => {
     const many = Buffer.from(Array.from({ length: 50_000 }, () => [0x92, 0x01, 0x00]).flat())
     const error = await refused(rawProduce(h.address, many))
-    assert.match(error.details, /batch of 10001 records: accepted is 1 to 10000/)
+    assert.match(error.details, /batch of 10001 records: expected 1 to 10000/)
   })
 
   it('ends followers at shutdown with UNAVAILABLE', async () => {

@@ -104,7 +104,7 @@ describe('the gRPC server', () => {
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.requestBytesMax)] }),
     )
     assert.equal(error.code, status.INVALID_ARGUMENT)
-    assert.match(error.details, /request too large: \d+ bytes, at most 16777216/)
+    assert.match(error.details, /request too large: \d+ bytes, the limit is 16777216/)
     const huge = await refused(
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.messageBytesMax + 1)] }),
     )
