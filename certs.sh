@@ -1,38 +1,38 @@
 #!/bin/sh
-# Certificates for a cluster and its clients, by openssl: a CA of its own, a certificate for each node (host names and the
-# identity URI that peers check), clients, an admin. What is there and good is kept, so it can be run again at any time;
-# what is missing, expires soon or does not fit is made. Running nodes take new files by themselves.
+# Creates certificates with openssl: a private CA, one certificate per node (with its host names and the identity URI that
+# peers verify), and client and admin certificates. It is idempotent: valid files are kept, and missing, expiring or
+# mismatched ones are created. Running nodes reload the new files automatically.
 set -eu
 
 usage() {
   cat <<'END'
 usage: ./certs.sh [--dir DIR] [--days N] [NAME...]
 
-Writes NAME.crt and NAME.key for each NAME, and the CA that signs them (ca.crt, ca.key), into certs/.
-Without names: the nodes node1 node2 node3 node4, the clients root and nobody, the admin admin.
+Writes NAME.crt and NAME.key for each NAME, and the CA that signs them (ca.crt, ca.key), to certs/.
+The default names are the nodes node1 to node4, the clients "root" and "nobody", and the administrator "admin".
 
-  NAME                  a node; its certificate is good for the host names NAME, localhost and 127.0.0.1
-  NAME=HOST[,HOST...]   a node, and more host names or addresses by which others dial it
-  client:NAME           a client; NAME is the user that access rules speak of
+  NAME                  a node; its certificate is valid for NAME, localhost and 127.0.0.1
+  NAME=HOST[,HOST...]   a node with additional host names or IP addresses
+  client:NAME           a client; NAME is its user name in access rules
   admin:NAME            a client that may use roundhouse.v1.Admin (status, leave, replace, verify …)
 
-  --dir DIR             where to write [certs]
-  --days N              for how long certificates are good [365]; the CA is good for ten years
-  --renew-days N        certificates that expire within N days are renewed [30]
-  -h, --help            this text
+  --dir DIR             output directory [certs]
+  --days N              validity of the certificates in days [365]; the CA is valid for ten years
+  --renew-days N        renew certificates that expire within N days [30]
+  -h, --help            show this help
 
-Good files are kept: run it again to renew what expires, to add names, to mend what is broken; without names it looks
-after all that it made before. Keep ca.key away from the nodes: whoever has it can make any certificate.
+Valid files are kept, so run it again to renew certificates, add names or repair broken files. Without names, it also
+checks every certificate that it created earlier. Keep ca.key off the nodes: anyone who has it can issue certificates.
 
-  ./certs.sh                                 # all that docker-compose.tls.yml needs
+  ./certs.sh                                 # everything that docker-compose.tls.yml needs
   ./certs.sh node5 node6=10.0.0.6,n6.lan     # more nodes
-  ./certs.sh client:ada admin:bob            # more people
+  ./certs.sh client:ada admin:bob            # more users
 END
 }
 
 fail() { printf 'certs.sh: %s\n' "$*" >&2 && exit 1; }
 say() { printf '%s\n' "$*"; }
-# misused MESSAGE…: the command line can't be understood.
+# misused MESSAGE…: reports a usage error.
 misused() { printf 'certs.sh: %s (./certs.sh --help)\n' "$*" >&2 && exit 2; }
 positive() { case $2 in '' | *[!0-9]* | ??????*) misused "$1: '$2' is not a number of days" ;; esac; }
 
@@ -51,22 +51,22 @@ while [ $# -gt 0 ]; do
     --days) positive "$1" "$2" && days=$2 && shift ;;
     --renew-days) positive "$1" "$2" && renew_days=$2 && shift ;;
     -*) misused "unknown option $1" ;;
-    '' | *[[:space:]]*) misused "'$1' is not a name" ;;
+    '' | *[[:space:]]*) misused "'$1' is not a valid name" ;;
     *) names="$names $1" ;;
   esac
   shift
 done
 [ "$days" -gt 0 ] || misused "--days: '$days' is not a number of days"
-# A certificate that is born within the time of renewal would be made anew at each run.
+# Otherwise a new certificate would already be due for renewal, and every run would replace it.
 [ "$renew_days" -lt "$days" ] || renew_days=$((days / 2))
 all=
 [ -n "$names" ] || all=yes
 names=${names:-node1 node2 node3 node4 client:root client:nobody admin:admin}
 command -v openssl >/dev/null || fail 'openssl is not installed (Debian: apt-get install openssl)'
-# `openssl x509` reads all CAs that the system knows, at each call, and needs none of them here.
+# `openssl x509` loads all system CAs on every call, and none of them is needed here.
 export SSL_CERT_FILE=/dev/null
 
-# Checked before anything is written.
+# Validate all names before writing anything.
 for each in $names; do
   name=${each%%=*}
   case $name in client:* | admin:*) case $each in *=*) misused "$each: only nodes have host names" ;; esac ;; esac
@@ -74,14 +74,14 @@ for each in $names; do
   name=${name#admin:}
   case $name in
     ca) misused "'ca' is the name of the CA" ;;
-    '' | [!A-Za-z0-9]* | *[!A-Za-z0-9._-]*) misused "'$name' is not a name: letters, digits, dots, dashes or underscores" ;;
+    '' | [!A-Za-z0-9]* | *[!A-Za-z0-9._-]*) misused "'$name' is not a valid name: use letters, digits, dots, dashes or underscores" ;;
   esac
   [ ${#name} -le 64 ] || misused "'$name' is too long: at most 64 characters"
-  case $each in *=*) case ${each#*=} in '' | *[!A-Za-z0-9.,:_-]*) misused "'$each': host names with commas between them go behind the =" ;; esac ;; esac
+  case $each in *=*) case ${each#*=} in '' | *[!A-Za-z0-9.,:_-]*) misused "'$each': expected comma-separated host names after the =" ;; esac ;; esac
 done
 
 umask 077
-# The directory itself may be looked into: certificates are no secret, and keys have their own rights.
+# The directory is world-readable: certificates are public, and keys have their own permissions.
 [ -d "$dir" ] || { mkdir -p "$dir" && chmod 755 "$dir"; }
 work=$(mktemp -d "$dir/.making.XXXXXX")
 trap 'rm -rf "$work"' EXIT
@@ -92,17 +92,17 @@ seconds=86400
 made=0
 kept=0
 
-# quiet COMMAND…: what it says is shown when it fails.
+# quiet COMMAND…: shows the command's output only if it fails.
 quiet() { "$@" >"$work/output" 2>&1 || { cat "$work/output" >&2 && fail "failed: $*"; }; }
 
-# fits NAME: certificate and key are there, can be read and belong together.
+# fits NAME: true if the certificate and the key exist, are readable and match.
 fits() {
   [ -f "$dir/$1.crt" ] && [ -f "$dir/$1.key" ] &&
     openssl x509 -in "$dir/$1.crt" -noout -pubkey >"$work/a" 2>/dev/null &&
     openssl pkey -in "$dir/$1.key" -pubout >"$work/b" 2>/dev/null && cmp -s "$work/a" "$work/b"
 }
 
-# key NAME: one that can be used is kept, so that old and new certificate fit it alike.
+# key NAME: creates a key unless a usable one exists, so that the old and the new certificate both match it.
 key() {
   if ! openssl pkey -in "$dir/$1.key" -noout 2>/dev/null; then
     quiet openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out "$work/$1.key"
@@ -116,11 +116,11 @@ why=
 if [ ! -f "$dir/ca.crt" ]; then
   why='it is new'
 elif ! openssl x509 -in "$dir/ca.crt" -noout 2>/dev/null; then
-  fail "$dir/ca.crt is not a certificate: mend or remove it (then all certificates are made anew)"
+  fail "$dir/ca.crt is not a certificate: repair it, or remove it to reissue all certificates"
 elif ! openssl x509 -in "$dir/ca.crt" -noout -checkend 0 >/dev/null; then
   why='the old one has expired'
 elif [ -f "$dir/ca.key" ] && ! fits ca; then
-  fail "$dir/ca.key does not fit $dir/ca.crt: remove the wrong one (without ca.crt all certificates are made anew)"
+  fail "$dir/ca.key does not match $dir/ca.crt: remove the wrong one (removing ca.crt reissues all certificates)"
 fi
 if [ -n "$why" ]; then
   key ca
@@ -141,14 +141,14 @@ END
   chmod 644 "$work/ca.crt"
   mv "$work/ca.crt" "$dir/ca.crt"
   made=$((made + 1))
-  say "made     $dir/ca.crt: $why"
+  say "created  $dir/ca.crt: $why"
 else
   kept=$((kept + 1))
 fi
 
 # --- Certificates -------------------------------------------------------------------------------------------------------
 
-# alternatives NAME KIND HOSTS: the subject alternative names, as openssl writes them in a configuration.
+# alternatives NAME KIND HOSTS: prints the subject alternative names in openssl's configuration syntax.
 alternatives() {
   [ "$2" = node ] || return 0
   printf 'DNS:%s,DNS:localhost,IP:127.0.0.1' "$1"
@@ -162,23 +162,23 @@ alternatives() {
   printf ',URI:roundhouse://node/%s' "$1"
 }
 
-# trouble NAME: why its certificate must be made; nothing when it is good.
-trouble() {
+# reason_to_issue NAME: prints why the certificate must be issued, or nothing if it is valid.
+reason_to_issue() {
   name=$1
   if [ ! -f "$dir/$name.crt" ]; then
     echo 'it is new'
   elif ! fits "$name"; then
-    echo 'the old one and its key did not fit'
+    echo 'the old one did not match its key'
   elif ! openssl x509 -in "$dir/$name.crt" -noout -checkend 0 >/dev/null; then
     echo 'the old one had expired'
   elif ! openssl x509 -in "$dir/$name.crt" -noout -checkend $((renew_days * seconds)) >/dev/null; then
     echo "the old one would have expired within $renew_days days"
   elif ! openssl verify -CAfile "$dir/ca.crt" "$dir/$name.crt" >/dev/null 2>&1; then
-    echo 'the old one was of another CA'
+    echo 'the old one was signed by another CA'
   fi
 }
 
-# kind_of NAME: node, client or admin, by its certificate.
+# kind_of NAME: prints node, client, admin or foreign, based on the certificate's subject.
 kind_of() {
   case $(openssl x509 -in "$dir/$1.crt" -noout -subject -nameopt RFC2253 2>/dev/null) in
     *OU=node,O=Roundhouse) echo node ;;
@@ -188,14 +188,14 @@ kind_of() {
   esac
 }
 
-# old_hosts NAME: the host names that were given to it besides those of every node.
+# old_hosts NAME: prints the certificate's host names, except those that every node has.
 old_hosts() {
   openssl x509 -in "$dir/$1.crt" -noout -ext subjectAltName 2>/dev/null | sed 1d | tr ',' '\n' |
     sed -n 's/^ *DNS://p; s/^ *IP Address://p' | grep -vxF -e "$1" -e localhost -e 127.0.0.1 | tr '\n' ',' | sed 's/,$//'
 }
 
-# differs NAME: whether its certificate says something else than the configuration. Compared by what openssl makes of
-# both, for it has its own way to write an address.
+# differs NAME: true if the certificate does not match the configuration. Both are compared in openssl's output, because
+# openssl normalizes addresses.
 differs() {
   openssl x509 -in "$dir/$1.crt" -noout -subject -ext subjectAltName,extendedKeyUsage >"$work/is" 2>/dev/null || true
   openssl req -x509 -new -config "$work/$1.cnf" -extensions usage -key "$dir/$1.key" -days 1 -out "$work/wish.crt" 2>/dev/null &&
@@ -227,13 +227,13 @@ for each in $names; do
     *=*) name=${each%%=*} && hosts=${each#*=} ;;
   esac
   if [ -f "$dir/$name.crt" ]; then
-    # A node's certificate must not become a person's by a slip, nor the other way round.
+    # Never turn a node certificate into a client certificate by accident, or the reverse.
     old=$(kind_of "$name")
     if [ "$old" = foreign ] && openssl x509 -in "$dir/$name.crt" -noout 2>/dev/null; then
-      fail "$dir/$name.crt was not made here: remove it, or write elsewhere with --dir"
+      fail "$dir/$name.crt was not created by this script: remove it, or write elsewhere with --dir"
     fi
     [ "$old" = "$kind" ] || [ "$old" = foreign ] || fail "$dir/$name.crt is of the kind $old, not $kind: remove it first"
-    # Without host names on the command line those of an older run stay.
+    # Without host names on the command line, keep those of the existing certificate.
     [ -n "$hosts" ] || [ "$kind" != node ] || hosts=$(old_hosts "$name")
   fi
   sans=$(alternatives "$name" "$kind" "$hosts")
@@ -248,14 +248,14 @@ for each in $names; do
     fi
     printf 'subjectKeyIdentifier = hash\n'
   } >"$work/$name.cnf"
-  why=$(trouble "$name")
-  if [ -z "$why" ] && differs "$name"; then why='its host names are others now'; fi
+  why=$(reason_to_issue "$name")
+  if [ -z "$why" ] && differs "$name"; then why='its host names changed'; fi
   if [ -z "$why" ]; then
     chmod 600 "$dir/$name.key"
     kept=$((kept + 1))
     continue
   fi
-  [ -f "$dir/ca.key" ] || fail "$dir/$name.crt can't be made: $dir/ca.key, which signs, is not here"
+  [ -f "$dir/ca.key" ] || fail "cannot create $dir/$name.crt: the signing key $dir/ca.key is missing"
   key "$name"
   quiet openssl req -new -sha256 -config "$work/$name.cnf" -key "$dir/$name.key" -out "$work/$name.csr"
   printf 'authorityKeyIdentifier = keyid\n' >>"$work/$name.cnf"
@@ -264,10 +264,10 @@ for each in $names; do
     -extfile "$work/$name.cnf" -extensions usage -out "$work/$name.crt"
   chmod 644 "$work/$name.crt"
   chmod 600 "$dir/$name.key"
-  # In one step: a node that looks just now sees the old one or the new one.
+  # The rename is atomic, so a node reads either the old or the new certificate.
   mv "$work/$name.crt" "$dir/$name.crt"
   made=$((made + 1))
-  say "made     $dir/$name.crt ($kind): $why"
+  say "created  $dir/$name.crt ($kind): $why"
 done
 if [ -f "$dir/ca.key" ]; then chmod 600 "$dir/ca.key"; fi
-say "$made made, $kept kept in $dir/"
+say "$made created, $kept kept in $dir/"

@@ -1,4 +1,4 @@
-/** Bundles src/web into dist/web: index.html and the files that it names, whose names change with what is in them. */
+/** Bundles src/web into dist/web: index.html and its assets, whose names contain a hash of their content. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { basename, join, resolve } from 'node:path'
@@ -6,7 +6,7 @@ import { basename, join, resolve } from 'node:path'
 const root = resolve(import.meta.dirname, '..')
 const folder = join(root, 'dist', 'web')
 const require = createRequire(import.meta.url)
-// The compiler that tsx brings: no version of its own to keep in step.
+// Uses the esbuild that tsx depends on, so there is no second version to maintain.
 const esbuild = createRequire(require.resolve('tsx'))('esbuild')
 
 const { outputFiles, metafile } = await esbuild.build({
@@ -38,5 +38,5 @@ mkdirSync(folder, { recursive: true })
 const names = new Set(['index.html', ...outputFiles.map(({ path }) => basename(path))])
 for (const { path, contents } of outputFiles) if (!existsSync(path)) writeFileSync(path, contents)
 writeFileSync(join(folder, 'index.html'), page)
-// A node that runs from here may still be asked for what it has told already: it has that in memory.
+// Old assets can be deleted, because a running node serves its own from memory.
 for (const name of readdirSync(folder)) if (!names.has(name)) rmSync(join(folder, name))

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Fails when what is generated from proto/ is not what stands in proto/roundhouse and src/gen. Writes nothing outside a
-# temporary directory.
+# Fails if proto/roundhouse or src/gen differs from what "npm run generate" would produce. It writes only to a temporary
+# directory.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)

@@ -1,10 +1,11 @@
-// Writes roundhouse/v1/cluster.proto and log.proto from the files of the first clients, whose names not every language can
-// compile: the same services, messages, numbers and JSON names. `node scripts/write-contracts.mjs [PROTO_FOLDER]`.
+// Generates roundhouse/v1/cluster.proto and log.proto from the original files, some of whose names do not compile in
+// every language. Services, messages, field numbers and JSON names stay the same. Usage: `node
+// scripts/write-contracts.mjs [PROTO_FOLDER]`.
 import { readFileSync, writeFileSync } from 'node:fs'
 
 const folder = process.argv[2] ?? 'proto'
 
-/** Field names that a language can't take: `key_bytes` is Java's accessor of `key`, `from` a keyword of Python. */
+/** `key_bytes` collides with Java's accessor for `key`, and `from` is a Python keyword. */
 const renamed = [
   [/\bkey_bytes = (\d+);/g, 'binary_key = $1 [json_name = "keyBytes"];'],
   [/\bFrom from = (\d+);/g, 'From begin = $1 [json_name = "from"];'],

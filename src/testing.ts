@@ -1,7 +1,8 @@
 /**
- * A whole cluster inside one process, for people's own tests: `import { startCluster } from 'roundhouse/testing'`. These
- * are the nodes that `serve` runs (same disk format, same wire, real sockets), on free ports of 127.0.0.1 and in a
- * temporary directory, with shorter timers. Only what ends a process can't be had here: a node stops, it is not killed.
+ * Runs a whole cluster in one process, for application tests: `import { startCluster } from 'roundhouse/testing'`. The
+ * nodes are the same as those of `serve`, with the same disk format, protocols and real sockets. They use free ports on
+ * 127.0.0.1, a temporary directory and shorter timers. A node can be stopped but not killed, because it shares the
+ * process.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -19,17 +20,17 @@ import { freePort } from './net/free-port.ts'
 import { startNode } from './server/start-node.ts'
 
 export interface ClusterOptions {
-  /** 3 by default. */
+  /** The number of nodes. Defaults to 3. */
   readonly nodes?: number
-  /** A power of two; 8 by default, which starts sooner than a cluster's usual 64. */
+  /** A power of two. Defaults to 8, which starts faster than the usual 64. */
   readonly shardCount?: number
-  /** More settings of the nodes by their keys, such as `{ message_timeout: '1s' }`. */
+  /** Additional node settings by key, such as `{ message_timeout: '1s' }`. */
   readonly settings?: Readonly<Record<string, string>>
-  /** Certificates of the nodes (paths to PEM files), and one of an admin to ask them how they are. */
+  /** Paths of PEM files: the CA, the nodes' certificate, and an admin certificate for status queries. */
   readonly tls?: { readonly ca: string; readonly node: Pair; readonly admin: Pair }
   /** Nodes log nothing by default. */
   readonly logLevel?: 'debug' | 'info' | 'warn' | 'error' | 'silent'
-  /** How long the start may take, ms; 30,000 by default. */
+  /** The startup timeout in milliseconds. Defaults to 30,000. */
   readonly timeout?: number
 }
 
@@ -40,12 +41,12 @@ interface Pair {
 
 export interface ClusterNode {
   readonly id: string
-  /** host:port, for clients. */
+  /** The `host:port` for clients. */
   readonly address: string
   readonly isRunning: boolean
-  /** Hands over what it leads and stops. Its data stays. */
+  /** Transfers leadership and stops the node. Its data is preserved. */
   stop(): Promise<void>
-  /** Starts it again, with its data; resolves when its port is open. */
+  /** Restarts the node with its data. Resolves when its port is open. */
   start(): Promise<void>
 }
 
@@ -53,13 +54,14 @@ const startMsMax = 30_000
 const pollMs = 20
 const askMsMax = 2_000
 const portTriesMax = 5
-/** Enough for an event loop that all nodes and the test share. */
+/** Timers that are long enough for an event loop shared by all nodes and the test. */
 const timers = { heartbeat_interval: '200ms', raft_tick: '25ms', journal_budget: '64MiB' }
 
-/** Resolves when every shard has its voters and a leader. Rejects, with nothing left behind, when that does not come. */
+/** Resolves when every shard has a leader and all its voters. On timeout, it cleans up and rejects. */
 export async function startCluster(options: ClusterOptions = {}): Promise<Cluster> {
   const { nodes = 3, timeout = startMsMax } = options
-  if (!Number.isInteger(nodes) || nodes < 1) throw new RangeError(`nodes: an integer from 1 up, not ${nodes}`)
+  if (!Number.isInteger(nodes) || nodes < 1)
+    throw new RangeError(`nodes: expected a positive integer, got ${nodes}`)
   const cluster = new Cluster(await mkdtemp(join(tmpdir(), 'roundhouse-testing-')), options)
   try {
     for (let count = 0; count < nodes; count++) await cluster.add()
@@ -79,7 +81,7 @@ export class Cluster {
   private readonly security: Security
   private stopped: Promise<void> | null = null
 
-  /** `startCluster` makes one. */
+  /** Use `startCluster` instead. */
   constructor(directory: string, options: ClusterOptions) {
     this.nodes = this.members
     this.directory = directory
@@ -87,12 +89,12 @@ export class Cluster {
     this.security = securityOf(options.tls && { ca: options.tls.ca, ...options.tls.admin })
   }
 
-  /** host:port of each node, for `connect`. */
+  /** The `host:port` of each node, for `connect`. */
   get addresses(): string[] {
     return this.nodes.map(node => node.address)
   }
 
-  /** Starts one more node; it takes its share of the data in the background. */
+  /** Starts another node. Data is rebalanced to it in the background. */
   async add(): Promise<ClusterNode> {
     const id = `node${this.members.length + 1}`
     const seed = this.members.find(each => each.isRunning)?.address
@@ -109,14 +111,14 @@ export class Cluster {
     }
   }
 
-  /** Resolves when all nodes that run are members and every shard has its voters and a leader among them. */
+  /** Resolves when all running nodes are members, and every shard has a leader and all its voters among them. */
   async settled(timeoutMs: number = startMsMax): Promise<void> {
     const deadline = performance.now() + timeoutMs
     for (;;) {
-      const trouble = await this.trouble()
-      if (trouble === null) return
+      const obstacle = await this.obstacle()
+      if (obstacle === null) return
       if (performance.now() > deadline)
-        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${trouble}`)
+        throw new Error(`the cluster is not ready after ${timeoutMs} ms: ${obstacle}`)
       await new Promise(resolve => setTimeout(resolve, pollMs))
     }
   }
@@ -136,8 +138,8 @@ export class Cluster {
     await rm(this.directory, { recursive: true, force: true, maxRetries: 3 })
   }
 
-  /** What is missing; null: nothing. */
-  private async trouble(): Promise<string | null> {
+  /** Returns why the cluster is not ready, or null if it is. */
+  private async obstacle(): Promise<string | null> {
     const running = this.members.filter(member => member.isRunning)
     try {
       const all = await Promise.all(running.map(({ address }) => this.status(address)))
@@ -204,7 +206,7 @@ class Member implements ClusterNode {
   }
 
   async start(): Promise<void> {
-    if (this.running !== null) throw new Error(`${this.id} runs already`)
+    if (this.running !== null) throw new Error(`${this.id} is already running`)
     const settings = readSettings(this.flags, {})
     const level = settings.logLevel
     const log = level === 'silent' ? silentLogger : createLogger({ level, pretty: false })
@@ -218,7 +220,7 @@ class Member implements ClusterNode {
   async stop(): Promise<void> {
     const { running } = this
     this.running = null
-    // A node's own timers don't keep a process alive, and a test that ends with this would end before it.
+    // A node's timers do not keep the process alive, so without this one it could exit before the node has stopped.
     const alive = setInterval(() => {}, startMsMax)
     try {
       await running?.stop()

@@ -283,12 +283,10 @@ describe('settings from files', () => {
   })
 
   it('are missing in a file that is empty, which is worth a word', () => {
-    for (const text of ['', '\ufeff', '# port: 1\n', 'port:\n'])
-      assert.deepEqual(checkFile(file('n.yaml', text)), {
-        mistakes: [],
-        notes: ['n.yaml: the file contains no settings'],
-        count: 0,
-      })
+    for (const text of ['', '\ufeff', '# port: 1\n', 'port:\n']) {
+      const { mistakes, notes, count } = checkFile(file('n.yaml', text))
+      assert.deepEqual([mistakes, notes, count], [[], ['n.yaml: the file contains no settings'], 0])
+    }
     assert.deepEqual(checkFile(file('n.json', '')).notes, ['n.json: the file contains no settings'])
     assert.deepEqual(checkFile(file('.env', 'X=1\n')).notes, [])
   })
@@ -310,9 +308,8 @@ describe('settings from files', () => {
   })
 
   it('are checked alone, without what only a start needs', () => {
-    assert.deepEqual(checkFile(file('n.yaml', 'port: 1\nhost: h\n')), {
-      ...{ mistakes: [], notes: [], count: 2 },
-    })
+    const { mistakes, notes, count } = checkFile(file('n.yaml', 'port: 1\nhost: h\n'))
+    assert.deepEqual([mistakes, notes, count], [[], [], 2])
     assert.match(
       checkFile(file('n.yaml', 'raft_heartbeat_interval: 20\n')).mistakes[0]!,
       /must be greater than/,

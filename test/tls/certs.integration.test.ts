@@ -57,7 +57,7 @@ describe('certs.sh', () => {
     const home = new CertificateDirectory(made)
     const contents = () => readdirSync(home.path).map(name => readFileSync(home.file(name), 'utf8'))
     const before = contents()
-    assert.equal(home.make(), `0 made, 8 kept in ${home.path}/\n`)
+    assert.equal(home.make(), `0 created, 8 kept in ${home.path}/\n`)
     assert.deepEqual(contents(), before)
   })
 
@@ -66,19 +66,19 @@ describe('certs.sh', () => {
     const said = home.make('node5=10.0.0.5,n5.lan,fd00::5', 'client:ada', 'admin:bob')
     assert.match(
       said,
-      /made {5}.*\/node5\.crt \(node\): it is new\n.*\/ada\.crt \(client\).*\n.*\/bob\.crt \(admin\)/,
+      /created {2}.*\/node5\.crt \(node\): it is new\n.*\/ada\.crt \(client\).*\n.*\/bob\.crt \(admin\)/,
     )
     const alternatives =
       'DNS:node5, DNS:localhost, IP Address:127.0.0.1, IP Address:10.0.0.5, DNS:n5.lan, IP Address:FD00:0:0:0:0:0:0:5, ' +
       'URI:roundhouse://node/node5'
     assert.equal(certificate(home, 'node5').subjectAltName, alternatives)
-    assert.equal(home.make('node5'), `0 made, 2 kept in ${home.path}/\n`)
+    assert.equal(home.make('node5'), `0 created, 2 kept in ${home.path}/\n`)
     // Everything that was signed by a CA that is gone is made anew, and stays what it was.
     rmSync(home.file('ca.crt'))
-    assert.match(home.make(), /^11 made, 0 kept/m)
+    assert.match(home.make(), /^11 created, 0 kept/m)
     assert.equal(certificate(home, 'node5').subjectAltName, alternatives)
     assert.deepEqual(subjectOf(certificate(home, 'bob')).units, ['admin'])
-    assert.match(home.make('node5=n5.lan'), /node5\.crt \(node\): its host names are others now/)
+    assert.match(home.make('node5=n5.lan'), /node5\.crt \(node\): its host names changed/)
   })
 
   it('renews what expired or will soon, and mends what does not fit, with the reason', () => {
@@ -90,10 +90,10 @@ describe('certs.sh', () => {
     const said = home.make()
     assert.match(said, /node1\.crt \(node\): the old one had expired/)
     assert.match(said, /node2\.crt \(node\): the old one would have expired within 30 days/)
-    assert.match(said, /node3\.crt \(node\): the old one and its key did not fit/)
-    assert.match(said, /node4\.crt \(node\): the old one and its key did not fit/)
-    assert.match(said, /^4 made, 4 kept/m)
-    assert.match(home.make(), /^0 made, 8 kept/m)
+    assert.match(said, /node3\.crt \(node\): the old one did not match its key/)
+    assert.match(said, /node4\.crt \(node\): the old one did not match its key/)
+    assert.match(said, /^4 created, 4 kept/m)
+    assert.match(home.make(), /^0 created, 8 kept/m)
   })
 
   it('does not make a node of a person, sign without its key, or touch what others made', () => {
@@ -103,12 +103,12 @@ describe('certs.sh', () => {
       /root\.crt is of the kind client, not node: remove it first/,
     )
     home.issue({ name: 'site', subject: '/O=Another/CN=site' })
-    assert.match(run('--dir', home.path, 'site').stderr, /site\.crt was not made here/)
+    assert.match(run('--dir', home.path, 'site').stderr, /site\.crt was not created by this script/)
     rmSync(home.file('ca.key'))
-    assert.match(home.make(), /^0 made, 8 kept/m)
+    assert.match(home.make(), /^0 created, 8 kept/m)
     const refused = run('--dir', home.path, 'node5')
     assert.deepEqual([refused.status, existsSync(home.file('node5.crt'))], [1, false])
-    assert.match(refused.stderr, /node5\.crt can't be made: .*ca\.key, which signs, is not here/)
+    assert.match(refused.stderr, /cannot create .*node5\.crt: the signing key .*ca\.key is missing/)
   })
 
   it('refuses a command line that it does not understand, and writes nothing', () => {
@@ -117,10 +117,10 @@ describe('certs.sh', () => {
       [['--force'], /unknown option --force/],
       [['--days', 'many'], /'many' is not a number of days/],
       [['--days'], /--days needs a value/],
-      [['no de'], /is not a name/],
-      [['../node1'], /is not a name/],
+      [['no de'], /is not a valid name/],
+      [['../node1'], /is not a valid name/],
       [['ca'], /'ca' is the name of the CA/],
-      [['node1='], /host names with commas/],
+      [['node1='], /comma-separated host names/],
       [['client:ada=host'], /only nodes have host names/],
     ] as const) {
       const { status, stderr } = run('--dir', path, ...args)

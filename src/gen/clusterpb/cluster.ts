@@ -35,30 +35,33 @@ export interface CommandRequest {
   command: string;
   key: string;
   args: Buffer[];
-  /** Comes back in the response. */
+  /** Echoed in the response. */
   id: bigint;
-  /** 16 bytes, made by the client: first 6 = creation time in ms, big-endian. Empty: no de-duplication. */
+  /**
+   * A 16-byte ID chosen by the client. The first 6 bytes are its creation time in ms, big-endian. Empty disables
+   * deduplication.
+   */
   session: Buffer;
-  /** From 1 up, one a write of this session. */
+  /** Numbers the writes of the session, starting at 1. */
   sequence: bigint;
-  /** The client has the replies of all sequences below this. */
+  /** The client has received the responses to all sequence numbers below this one. */
   ackedBelow: bigint;
   read: Read;
-  /** Answer NOT_LEADER instead of forwarding. */
+  /** Fail with NOT_LEADER instead of forwarding the request. */
   noForward: boolean;
-  /** How often this call was forwarded; at most 1. */
+  /** The number of times this call was forwarded; at most 1. */
   hops: number;
-  /** A key that is not UTF-8; wins over `key`. */
+  /** For keys that are not valid UTF-8. Takes precedence over `key`. */
   keyBytes: Buffer;
-  /** Peers only, as the first message of a StreamCommand: this stream moves bulk data. */
+  /** For peers only. As the first message of a StreamCommand, it makes the stream a bulk transfer. */
   transfer:
     | Transfer
     | undefined;
-  /** Peers only: the shard that this part of a scattered call is for. */
+  /** For peers only: the target shard of this part of a multi-shard call. */
   shard?: number | undefined;
 }
 
-/** Asks for bytes of a snapshot that the callee holds. Each answer is one chunk in `value` with its CRC-32 in `id`. */
+/** Requests bytes of a snapshot from the callee. Each response holds one chunk in `value` and its CRC-32 in `id`. */
 export interface Transfer {
   shard: bigint;
   snapshot: string;
@@ -68,9 +71,9 @@ export interface Transfer {
 }
 
 export interface AtomicRequest {
-  /** In order; each sees what those before it have done. */
+  /** Applied in order. Each operation sees the effects of the earlier ones. */
   operations: Operation[];
-  /** As in CommandRequest, for the whole. */
+  /** As in CommandRequest. It covers the whole request. */
   session: Buffer;
   sequence: bigint;
   ackedBelow: bigint;
@@ -79,7 +82,7 @@ export interface AtomicRequest {
 export interface Operation {
   operation:
     | //
-    /** Of this only the command, its key and its arguments count. */
+    /** Only the command, its key and its arguments are used. */
     { $case: "command"; value: CommandRequest }
     | { $case: "append"; value: Append }
     | undefined;
@@ -92,9 +95,9 @@ export interface Append {
 }
 
 export interface AtomicResponse {
-  /** In the order of the operations; an append answers the offset of its first record as `count`. */
+  /** One per operation, in order. An append returns the offset of its first record in `count`. */
   responses: CommandResponse[];
-  /** Raft index of the entry. */
+  /** The Raft index of the entry. */
   revision: bigint;
 }
 
@@ -108,28 +111,31 @@ export interface CommandResponse {
     | { $case: "map"; value: KeyValueMap }
     | undefined;
   id: bigint;
-  /** The error's code, e.g. WRONG_TYPE; empty when there is none. */
+  /** The error code, such as WRONG_TYPE. Empty on success. */
   code: string;
-  /** With NOT_LEADER: where to go, of the address kind the caller dialled. */
+  /** With NOT_LEADER: the leader's address, of the same kind (client or peer) as the one that the caller dialed. */
   leader: string;
-  /** The integer that Redis would answer where `success` stands (HSET: fields added). */
+  /**
+   * The integer that Redis would return, for commands that respond with `success` (for HSET, the number of fields
+   * added).
+   */
   affected?: bigint | undefined;
   cursor?:
     | Buffer
     | undefined;
-  /** The Raft index, in the key's shard, of the write; or the applied index a read saw. */
+  /** For a write, its Raft index in the key's shard. For a read, the applied index that it observed. */
   revision: bigint;
-  /** Stale reads: how old the state may be, in milliseconds. */
+  /** For stale reads, an upper bound on the age of the data, in milliseconds. */
   lagMs: number;
 }
 
 export interface KeyValue {
-  /** Absent in lists of values; an empty field of a hash is a field. */
+  /** Absent in lists of values. An empty string is a valid hash field. */
   key?: string | undefined;
   value?:
     | Buffer
     | undefined;
-  /** Set when `key` is not UTF-8 and therefore empty. */
+  /** Set instead of `key` if the key is not valid UTF-8. */
   keyBytes: Buffer;
 }
 
@@ -158,7 +164,7 @@ export interface Node {
   incarnation: bigint;
   heartbeat: bigint;
   zone: string;
-  /** What the node says of itself, JSON: load, shards it leads and their terms. */
+  /** The node's self-reported state as JSON: its load, the shards it leads and their terms. */
   hints: string;
 }
 
@@ -166,9 +172,9 @@ export interface HeartbeatRequest {
   self: Node | undefined;
   peers: Node[];
   clusterId: string;
-  /** The sender's wall clock: the cluster's time is steered towards the median of all. */
+  /** The sender's wall clock. The cluster time is steered toward the median of all nodes' clocks. */
   wallMs: bigint;
-  /** The cluster's time as the sender knows it; 0: it does not. */
+  /** The cluster time according to the sender, or 0 if unknown. */
   clusterMs: bigint;
 }
 
@@ -1769,12 +1775,12 @@ export const HeartbeatResponse: MessageFns<HeartbeatResponse> = {
 };
 
 /**
- * Clients and peers speak to any node through this service. Fields below 16 are those of the systems that Roundhouse
- * replaces: their clients keep working.
+ * The main service for clients and peers, served by every node. Fields numbered below 16 match the systems that
+ * Roundhouse replaces, so their clients keep working.
  */
 export type ClusterNodeService = typeof ClusterNodeService;
 export const ClusterNodeService = {
-  /** Gossip: the caller's view for the callee's. An unregistered caller is answered and never added. */
+  /** Gossip: exchanges membership views. An unregistered caller gets a response but is never added to the cluster. */
   heartbeat: {
     path: "/clusterpb.ClusterNode/Heartbeat" as const,
     requestStream: false as const,
@@ -1784,7 +1790,7 @@ export const ClusterNodeService = {
     responseSerialize: (value: HeartbeatResponse): Buffer => Buffer.from(HeartbeatResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): HeartbeatResponse => HeartbeatResponse.decode(value),
   },
-  /** One command, one reply. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
+  /** Runs one command. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
   runCommand: {
     path: "/clusterpb.ClusterNode/RunCommand" as const,
     requestStream: false as const,
@@ -1794,7 +1800,10 @@ export const ClusterNodeService = {
     responseSerialize: (value: CommandResponse): Buffer => Buffer.from(CommandResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CommandResponse => CommandResponse.decode(value),
   },
-  /** Many commands in flight, answers in request order, errors in band. Between peers also bulk data (`transfer`). */
+  /**
+   * Pipelines commands. Responses arrive in request order and carry errors in band. Peers also use it for bulk data
+   * (`transfer`).
+   */
   streamCommand: {
     path: "/clusterpb.ClusterNode/StreamCommand" as const,
     requestStream: true as const,
@@ -1805,9 +1814,9 @@ export const ClusterNodeService = {
     responseDeserialize: (value: Buffer): CommandResponse => CommandResponse.decode(value),
   },
   /**
-   * Commands and appends on keys of one hash tag as one entry: all are applied, or none. One that is refused, or whose
-   * condition is not met (SET with NX, XX or IFEQ), is the call's error. Streams count by their name and partition: with a
-   * hash tag in its name a stream lies where the tag's keys lie.
+   * Applies commands and appends whose keys share a hash tag as one log entry: all or none. If an operation is rejected
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. A stream is placed by its
+   * name and partition, so a stream with a hash tag in its name is in the same shard as the keys with that tag.
    */
   atomic: {
     path: "/clusterpb.ClusterNode/Atomic" as const,
@@ -1821,22 +1830,25 @@ export const ClusterNodeService = {
 } as const;
 
 export interface ClusterNodeServer extends UntypedServiceImplementation {
-  /** Gossip: the caller's view for the callee's. An unregistered caller is answered and never added. */
+  /** Gossip: exchanges membership views. An unregistered caller gets a response but is never added to the cluster. */
   heartbeat: handleUnaryCall<HeartbeatRequest, HeartbeatResponse>;
-  /** One command, one reply. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
+  /** Runs one command. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
   runCommand: handleUnaryCall<CommandRequest, CommandResponse>;
-  /** Many commands in flight, answers in request order, errors in band. Between peers also bulk data (`transfer`). */
+  /**
+   * Pipelines commands. Responses arrive in request order and carry errors in band. Peers also use it for bulk data
+   * (`transfer`).
+   */
   streamCommand: handleBidiStreamingCall<CommandRequest, CommandResponse>;
   /**
-   * Commands and appends on keys of one hash tag as one entry: all are applied, or none. One that is refused, or whose
-   * condition is not met (SET with NX, XX or IFEQ), is the call's error. Streams count by their name and partition: with a
-   * hash tag in its name a stream lies where the tag's keys lie.
+   * Applies commands and appends whose keys share a hash tag as one log entry: all or none. If an operation is rejected
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. A stream is placed by its
+   * name and partition, so a stream with a hash tag in its name is in the same shard as the keys with that tag.
    */
   atomic: handleUnaryCall<AtomicRequest, AtomicResponse>;
 }
 
 export interface ClusterNodeClient extends Client {
-  /** Gossip: the caller's view for the callee's. An unregistered caller is answered and never added. */
+  /** Gossip: exchanges membership views. An unregistered caller gets a response but is never added to the cluster. */
   heartbeat(
     request: HeartbeatRequest,
     callback: (error: ServiceError | null, response: HeartbeatResponse) => void,
@@ -1852,7 +1864,7 @@ export interface ClusterNodeClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: HeartbeatResponse) => void,
   ): ClientUnaryCall;
-  /** One command, one reply. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
+  /** Runs one command. Errors are gRPC statuses with google.rpc.ErrorInfo in the details. */
   runCommand(
     request: CommandRequest,
     callback: (error: ServiceError | null, response: CommandResponse) => void,
@@ -1868,7 +1880,10 @@ export interface ClusterNodeClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CommandResponse) => void,
   ): ClientUnaryCall;
-  /** Many commands in flight, answers in request order, errors in band. Between peers also bulk data (`transfer`). */
+  /**
+   * Pipelines commands. Responses arrive in request order and carry errors in band. Peers also use it for bulk data
+   * (`transfer`).
+   */
   streamCommand(): ClientDuplexStream<CommandRequest, CommandResponse>;
   streamCommand(options: Partial<CallOptions>): ClientDuplexStream<CommandRequest, CommandResponse>;
   streamCommand(
@@ -1876,9 +1891,9 @@ export interface ClusterNodeClient extends Client {
     options?: Partial<CallOptions>,
   ): ClientDuplexStream<CommandRequest, CommandResponse>;
   /**
-   * Commands and appends on keys of one hash tag as one entry: all are applied, or none. One that is refused, or whose
-   * condition is not met (SET with NX, XX or IFEQ), is the call's error. Streams count by their name and partition: with a
-   * hash tag in its name a stream lies where the tag's keys lie.
+   * Applies commands and appends whose keys share a hash tag as one log entry: all or none. If an operation is rejected
+   * or its condition is not met (SET with NX, XX or IFEQ), the call fails with that error. A stream is placed by its
+   * name and partition, so a stream with a hash tag in its name is in the same shard as the keys with that tag.
    */
   atomic(
     request: AtomicRequest,

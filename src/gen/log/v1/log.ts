@@ -24,9 +24,9 @@ import {
 } from "@grpc/grpc-js";
 
 export const Acks = {
-  /** ALL - On the disks of a majority. */
+  /** ALL - Acknowledged once durable on a majority of replicas. */
   ALL: 0,
-  /** LEADER - These are refused: an answer would promise nothing. */
+  /** LEADER - The following levels are rejected, because their acknowledgment would not guarantee durability. */
   LEADER: 1,
   NONE: 2,
 } as const;
@@ -40,12 +40,12 @@ export namespace Acks {
 }
 
 export const From = {
-  /** OFFSET - `offset`. */
+  /** OFFSET - Start at `offset`. */
   OFFSET: 0,
   EARLIEST: 1,
-  /** LATEST - What is produced from now on. */
+  /** LATEST - Start with the next record that is produced. */
   LATEST: 2,
-  /** TIMESTAMP - The first record of `timestamp_ms` or later. */
+  /** TIMESTAMP - Start at the first record at or after `timestamp_ms`. */
   TIMESTAMP: 3,
 } as const;
 
@@ -66,20 +66,20 @@ export interface Header {
 export interface Record {
   value: Buffer;
   offset: bigint;
-  /** Of the leader that took it. */
+  /** The Raft term of the leader that accepted the record. */
   term: bigint;
-  /** Whatever the producer means by it. */
+  /** An application-defined value. */
   type: number;
   key?: Buffer | undefined;
   headers: Header[];
   /**
-   * Milliseconds since 1970 by the clock of the partition's shard; never less than that of the record before. Not read
-   * when producing.
+   * Milliseconds since the Unix epoch, by the shard's clock. It never decreases within a partition. Ignored when
+   * producing.
    */
   timestampMs: bigint;
   /**
-   * CRC-32 of the record's content as docs/guides/grpc.md draws it, made where it was produced, unchanged since. When
-   * producing: what it must be, where it is given.
+   * CRC-32 of the record's content, as specified in docs/guides/grpc.md. It is computed when the record is produced and
+   * never changes. If a producer sets it, the server verifies it.
    */
   crc?: number | undefined;
 }
@@ -88,26 +88,26 @@ export interface ProduceRequest {
   record:
     | Record
     | undefined;
-  /** Empty: `default`. */
+  /** Defaults to `default`. */
   stream: string;
   /**
-   * Absent: by the hash of the records' key; without key, one after the other (with a session: by its sequence, so that a
-   * retry goes where the first try went).
+   * If absent, the hash of the records' key selects the partition. Records without a key are distributed round-robin,
+   * or by sequence number if there is a session, so that a retry goes to the same partition.
    */
   partition?:
     | number
     | undefined;
-  /** A batch, in place of `record`: one entry, all or none, offsets without a gap. Its records are of one partition. */
+  /** A batch, used instead of `record`. It is appended atomically to one partition and gets consecutive offsets. */
   records: Record[];
   acks: Acks;
-  /** As in CommandRequest: whatever is sent again under the same sequence is appended once. */
+  /** As in CommandRequest: a request that is retried with the same sequence number is appended only once. */
   session: Buffer;
   sequence: bigint;
   ackedBelow: bigint;
 }
 
 export interface ProduceResponse {
-  /** Of the first record. */
+  /** The offset of the first record. */
   offset: bigint;
   partition: number;
   count: number;
@@ -119,26 +119,26 @@ export interface ConsumeRequest {
   partition: number;
   from: From;
   timestampMs: bigint;
-  /** Of one read and one response; 0: the server's choice. At least one record comes. */
+  /** Size limit per response; 0 lets the server choose. One record is returned even if it exceeds the limit. */
   maxBytes: number;
-  /** Of the whole call; 0: no limit. */
+  /** Maximum number of records for the whole call; 0 means no limit. */
   maxRecords: bigint;
-  /** ConsumeStream ends with OK when no record came for so long; 0: at the tail. Absent: never. */
+  /** ConsumeStream ends with OK after this long without a record. 0 ends it at the tail. If absent, it never times out. */
   idleMs?:
     | number
     | undefined;
   /**
-   * All that was acknowledged before the call is seen, for the leader is asked what there is; else what the nearest
-   * replica knows.
+   * If true, the leader is consulted, so the call sees every record acknowledged before it started. Otherwise it reads
+   * from the nearest replica, which may lag.
    */
   linearizable: boolean;
-  /** Responses carry many records in `records`, none in `record`. */
+  /** If true, each response carries a batch in `records` instead of one `record`. */
   batches: boolean;
-  /** A consumer group: without a position of its own the call begins at the group's committed offset. */
+  /** A consumer group. Unless the request specifies a position, the call starts at the group's committed offset. */
   group: string;
   /**
-   * What an earlier answer called the stream. Refused (STREAM_REMADE) where the name stands for another one by now: its
-   * offsets are not those that the caller knows. 0: whichever has the name.
+   * The stream ID from an earlier response. The call fails with STREAM_REMADE if the stream was deleted and re-created
+   * since, because the caller's offsets no longer apply. 0 skips the check.
    */
   streamId: bigint;
 }
@@ -146,17 +146,17 @@ export interface ConsumeRequest {
 export interface ConsumeResponse {
   record: Record | undefined;
   records: Record[];
-  /** Of the partition, as far as the replica that answered knows: the first offset, and the one after the last. */
+  /** The partition's first offset and the offset after its last record, as known to the responding replica. */
   startOffset: bigint;
   endOffset: bigint;
-  /** How old what that replica knows may be. */
+  /** An upper bound on how stale that replica is. */
   lagMs: number;
-  /** Of the stream, its own for ever; one that is made anew under its name has another. */
+  /** The stream's permanent ID. A stream that is re-created under the same name gets a new one. */
   streamId: bigint;
 }
 
 export interface GetServersRequest {
-  /** Empty: `default`. */
+  /** Defaults to `default`. */
   stream: string;
   partition: number;
 }
@@ -168,7 +168,7 @@ export interface GetServersResponse {
 export interface Server {
   id: string;
   rpcAddr: string;
-  /** Of the partition that was asked for. */
+  /** True if this server leads the requested partition. */
   isLeader: boolean;
 }
 
@@ -1184,13 +1184,13 @@ export const Server: MessageFns<Server> = {
 };
 
 /**
- * Records, by stream and partition. Fields below 16 are those of the systems that Roundhouse replaces: their clients keep
- * working, on partition 0 of the stream `default`. What manages streams is in roundhouse.v1.Streams: this service has the
- * methods that it always had.
+ * Produces and consumes records by stream and partition. Fields numbered below 16 match the systems that Roundhouse
+ * replaces, whose clients keep working on partition 0 of the stream `default`. Use roundhouse.v1.Streams to manage
+ * streams.
  */
 export type LogService = typeof LogService;
 export const LogService = {
-  /** Done when the records are on the disks of a majority. */
+  /** Returns once the records are durable on a majority of replicas. */
   produce: {
     path: "/log.v1.Log/Produce" as const,
     requestStream: false as const,
@@ -1200,7 +1200,7 @@ export const LogService = {
     responseSerialize: (value: ProduceResponse): Buffer => Buffer.from(ProduceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ProduceResponse => ProduceResponse.decode(value),
   },
-  /** OUT_OF_RANGE where the offset has no record (yet, or any more). */
+  /** Fails with OUT_OF_RANGE if the offset has not been written yet or was deleted. */
   consume: {
     path: "/log.v1.Log/Consume" as const,
     requestStream: false as const,
@@ -1210,7 +1210,7 @@ export const LogService = {
     responseSerialize: (value: ConsumeResponse): Buffer => Buffer.from(ConsumeResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ConsumeResponse => ConsumeResponse.decode(value),
   },
-  /** From the offset on, then follows the tail. */
+  /** Streams records from the offset, then follows the tail. */
   consumeStream: {
     path: "/log.v1.Log/ConsumeStream" as const,
     requestStream: false as const,
@@ -1221,8 +1221,8 @@ export const LogService = {
     responseDeserialize: (value: Buffer): ConsumeResponse => ConsumeResponse.decode(value),
   },
   /**
-   * Many requests in flight, answers in request order. The first that fails ends the call with its status: those after it
-   * may have been appended, and a session makes it harmless to send them again.
+   * Pipelines requests and responds in request order. The first failure ends the call with its status. Later requests
+   * may still have been appended; with a session, they can safely be sent again.
    */
   produceStream: {
     path: "/log.v1.Log/ProduceStream" as const,
@@ -1245,22 +1245,22 @@ export const LogService = {
 } as const;
 
 export interface LogServer extends UntypedServiceImplementation {
-  /** Done when the records are on the disks of a majority. */
+  /** Returns once the records are durable on a majority of replicas. */
   produce: handleUnaryCall<ProduceRequest, ProduceResponse>;
-  /** OUT_OF_RANGE where the offset has no record (yet, or any more). */
+  /** Fails with OUT_OF_RANGE if the offset has not been written yet or was deleted. */
   consume: handleUnaryCall<ConsumeRequest, ConsumeResponse>;
-  /** From the offset on, then follows the tail. */
+  /** Streams records from the offset, then follows the tail. */
   consumeStream: handleServerStreamingCall<ConsumeRequest, ConsumeResponse>;
   /**
-   * Many requests in flight, answers in request order. The first that fails ends the call with its status: those after it
-   * may have been appended, and a session makes it harmless to send them again.
+   * Pipelines requests and responds in request order. The first failure ends the call with its status. Later requests
+   * may still have been appended; with a session, they can safely be sent again.
    */
   produceStream: handleBidiStreamingCall<ProduceRequest, ProduceResponse>;
   getServers: handleUnaryCall<GetServersRequest, GetServersResponse>;
 }
 
 export interface LogClient extends Client {
-  /** Done when the records are on the disks of a majority. */
+  /** Returns once the records are durable on a majority of replicas. */
   produce(
     request: ProduceRequest,
     callback: (error: ServiceError | null, response: ProduceResponse) => void,
@@ -1276,7 +1276,7 @@ export interface LogClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ProduceResponse) => void,
   ): ClientUnaryCall;
-  /** OUT_OF_RANGE where the offset has no record (yet, or any more). */
+  /** Fails with OUT_OF_RANGE if the offset has not been written yet or was deleted. */
   consume(
     request: ConsumeRequest,
     callback: (error: ServiceError | null, response: ConsumeResponse) => void,
@@ -1292,7 +1292,7 @@ export interface LogClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ConsumeResponse) => void,
   ): ClientUnaryCall;
-  /** From the offset on, then follows the tail. */
+  /** Streams records from the offset, then follows the tail. */
   consumeStream(request: ConsumeRequest, options?: Partial<CallOptions>): ClientReadableStream<ConsumeResponse>;
   consumeStream(
     request: ConsumeRequest,
@@ -1300,8 +1300,8 @@ export interface LogClient extends Client {
     options?: Partial<CallOptions>,
   ): ClientReadableStream<ConsumeResponse>;
   /**
-   * Many requests in flight, answers in request order. The first that fails ends the call with its status: those after it
-   * may have been appended, and a session makes it harmless to send them again.
+   * Pipelines requests and responds in request order. The first failure ends the call with its status. Later requests
+   * may still have been appended; with a session, they can safely be sent again.
    */
   produceStream(): ClientDuplexStream<ProduceRequest, ProduceResponse>;
   produceStream(options: Partial<CallOptions>): ClientDuplexStream<ProduceRequest, ProduceResponse>;

@@ -31,13 +31,13 @@ export interface StatusResponse {
   rebalance:
     | RebalanceStatus
     | undefined;
-  /** What may be written to the logs: what every node's release understands. 0: not known yet. */
+  /** The cluster's feature level, which limits log entries to those that every node understands. 0 if not known yet. */
   featureLevel: number;
-  /** Clients are refused until a restore is over. */
+  /** True while a restore is in progress and client requests are rejected. */
   restoring: boolean;
-  /** Of those that nodes made by themselves, the latest first. */
+  /** Scheduled backups, newest first. */
   backups: Backup[];
-  /** The cluster time, in ms since 1970. 0: not known yet. */
+  /** The cluster time in ms since the Unix epoch, or 0 if not known yet. */
   timeMs?: bigint | undefined;
   replicationFactor?: number | undefined;
 }
@@ -51,15 +51,15 @@ export interface NodeStatus {
   zone: string;
   replicas: number;
   leaders: number;
-  /** ok | nearly_full | full | hung: what the node says of its disk */
+  /** The disk state that the node reports: ok | nearly_full | full | hung */
   disk: string;
-  /** The highest level that it allows: that of its release, unless feature_level_max is lower. */
+  /** The highest level that the node allows: that of its release, unless feature_level_max is lower. */
   featureLevel: number;
   /** The level of its release. Set only while feature_level_max holds the node below it. */
   releaseFeatureLevel?:
     | number
     | undefined;
-  /** Tells the rules for users of two nodes apart; empty: it has none. */
+  /** A fingerprint of the node's access rules. Empty if it has none. */
   rules: string;
   /** The node refuses connections. This is known before gossip suspects the node. */
   unreachable?:
@@ -69,7 +69,7 @@ export interface NodeStatus {
   clockOffsetS?:
     | number
     | undefined;
-  /** When the first of the node's TLS certificates or their issuers expires, in ms since 1970. Absent without TLS. */
+  /** When the first of the node's TLS certificates or their issuers expires, in ms since the Unix epoch. Absent without TLS. */
   certificateExpiresMs?:
     | bigint
     | undefined;
@@ -89,7 +89,7 @@ export interface ShardStatus {
   slotFrom: number;
   slotTo: number;
   term: bigint;
-  /** A node id; empty: none is known. */
+  /** The leader's node ID, or empty if unknown. */
   leader: string;
   voters: string[];
   learners: string[];
@@ -118,16 +118,16 @@ export interface MapResponse {
   epoch: bigint;
   shardCount: number;
   nodes: NodeStatus[];
-  /** leaders[i] is the node id that leads shard i, empty when unknown. */
+  /** leaders[i] is the ID of the node that leads shard i, or empty if unknown. */
   leaders: string[];
-  /** The cluster's time, ms since 1970: what the ids of sessions begin with. 0: the node does not know it. */
+  /** The cluster time in ms since the Unix epoch, or 0 if unknown. Session IDs start with it. */
   timeMs: bigint;
 }
 
 export interface StatsRequest {
 }
 
-/** Of the node that answers, since its start. */
+/** Statistics of the responding node since it started. */
 export interface StatsResponse {
   nodeId: string;
   uptimeS: number;
@@ -151,7 +151,7 @@ export interface LeaveResponse {
 
 export interface ReplaceRequest {
   nodeId: string;
-  /** Itself, or a member that has joined for it. */
+  /** The same node, or a member that has joined to replace it. */
   replacement: string;
 }
 
@@ -165,9 +165,9 @@ export interface VerifyRequest {
 
 export interface VerifyResponse {
   shardId: number;
-  /** The entry at which they were compared. */
+  /** The log index at which the replicas were compared. */
   index: bigint;
-  /** equal | differs | incomplete (those who answered agree) */
+  /** equal | differs | incomplete (the replicas that responded agree) */
   verdict: string;
   replicas: ReplicaDigest[];
 }
@@ -175,10 +175,10 @@ export interface VerifyResponse {
 export interface ReplicaDigest {
   nodeId: string;
   replica: bigint;
-  /** equal | odd | disputed | waiting | silent (its node does not answer) | passed | unknown | quarantined */
+  /** equal | odd | disputed | waiting | silent (its node does not respond) | passed | unknown | quarantined */
   state: string;
   rows: bigint;
-  /** 16 hex digits; empty: it gave none. */
+  /** 16 hex digits, or empty if the replica returned no digest. */
   digest: string;
 }
 
@@ -193,18 +193,18 @@ export interface RebalanceResponse {
 
 export interface CopyShardRequest {
   shardId: number;
-  /** As Cut answered them: the shard as it was then. Absent: as it is now. */
+  /** A position returned by Cut, to copy the shard as of that moment. If absent, the current state is copied. */
   cut?: ShardCut | undefined;
 }
 
 export interface CopyShardResponse {
-  /** The node that has the copy. */
+  /** The node that holds the copy. */
   nodeId: string;
   copyId: string;
-  /** The entry as of which it is. */
+  /** The index of the last entry that the copy includes. */
   index: bigint;
   term: bigint;
-  /** Files in the form of this release's snapshots. */
+  /** The files of the copy, in this release's snapshot format. */
   parts: CopyPart[];
 }
 
@@ -218,9 +218,9 @@ export interface CutRequest {
 }
 
 export interface CutResponse {
-  /** In the order of the shards. */
+  /** In shard order. */
   shards: ShardCut[];
-  /** For how long writes were held. */
+  /** How long writes were paused. */
   heldMs: number;
 }
 
@@ -251,22 +251,22 @@ export interface DropCopyResponse {
 }
 
 export interface RestoreRequest {
-  /** Absent: only asks. Empty: the restore is over, or given up. */
+  /** The progress to record. If absent, the call only queries it. An empty string ends or aborts the restore. */
   note?:
     | string
     | undefined;
-  /** Until it is over clients are refused. */
+  /** If true, client requests are rejected until the restore ends. */
   holdsClients: boolean;
-  /** Streams that it will replace. Refused where a fence writes to one of them. */
+  /** The streams that the restore will replace. The call fails if a fence writes to one of them. */
   replacedStreams: string[];
 }
 
 export interface RestoreResponse {
-  /** Empty: none is under way. */
+  /** The recorded progress, or empty if no restore is in progress. */
   note: string;
 }
 
-/** A backup that a node made by itself. */
+/** A scheduled backup. */
 export interface Backup {
   nodeId: string;
   directory: string;
@@ -275,7 +275,7 @@ export interface Backup {
   keys: bigint;
   records: bigint;
   bytes: bigint;
-  /** Why it failed; empty: it is complete. */
+  /** Why the backup failed, or empty if it is complete. */
   error: string;
 }
 
@@ -3079,10 +3079,10 @@ export const Backup: MessageFns<Backup> = {
   },
 };
 
-/** For operators. */
+/** Cluster administration. */
 export type AdminService = typeof AdminService;
 export const AdminService = {
-  /** What `roundhouse status` prints: works without a meta leader. */
+  /** Returns what `roundhouse status` prints. It works even if the meta shard has no leader. */
   status: {
     path: "/roundhouse.v1.Admin/Status" as const,
     requestStream: false as const,
@@ -3092,7 +3092,7 @@ export const AdminService = {
     responseSerialize: (value: StatusResponse): Buffer => Buffer.from(StatusResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): StatusResponse => StatusResponse.decode(value),
   },
-  /** Shards, their leaders, both kinds of address. Clients ask Shards.Map for it. */
+  /** Returns the shards, their leaders, and the nodes' peer and client addresses. Clients use Shards.Map instead. */
   map: {
     path: "/roundhouse.v1.Admin/Map" as const,
     requestStream: false as const,
@@ -3111,7 +3111,10 @@ export const AdminService = {
     responseSerialize: (value: StatsResponse): Buffer => Buffer.from(StatsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): StatsResponse => StatsResponse.decode(value),
   },
-  /** Starts to drain a node; Status shows the progress. The node's process ends with 0 when it is out. */
+  /**
+   * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
+   * left.
+   */
   leave: {
     path: "/roundhouse.v1.Admin/Leave" as const,
     requestStream: false as const,
@@ -3122,8 +3125,8 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): LeaveResponse => LeaveResponse.decode(value),
   },
   /**
-   * Gives up a dead node's directory: under its own name it may come back with an empty one, under another its replicas
-   * go to the others.
+   * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
+   * replicas are rebuilt on the other nodes.
    */
   replace: {
     path: "/roundhouse.v1.Admin/Replace" as const,
@@ -3134,7 +3137,10 @@ export const AdminService = {
     responseSerialize: (value: ReplaceResponse): Buffer => Buffer.from(ReplaceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ReplaceResponse => ReplaceResponse.decode(value),
   },
-  /** Compares the replicas of one shard at one entry; one that differs from the majority is quarantined and replaced. */
+  /**
+   * Compares the replicas of a shard at one log index. A replica that differs from the majority is quarantined and
+   * replaced.
+   */
   verify: {
     path: "/roundhouse.v1.Admin/Verify" as const,
     requestStream: false as const,
@@ -3154,8 +3160,9 @@ export const AdminService = {
     responseDeserialize: (value: Buffer): RebalanceResponse => RebalanceResponse.decode(value),
   },
   /**
-   * Copies one shard as of one committed entry, for `roundhouse backup`: all that was acknowledged before the call is in it.
-   * The copy stays at its node until it is dropped, or nobody has read of it for a minute.
+   * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
+   * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
+   * of the copy.
    */
   copyShard: {
     path: "/roundhouse.v1.Admin/CopyShard" as const,
@@ -3166,10 +3173,7 @@ export const AdminService = {
     responseSerialize: (value: CopyShardResponse): Buffer => Buffer.from(CopyShardResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CopyShardResponse => CopyShardResponse.decode(value),
   },
-  /**
-   * Any node answers for the one that has the copy.
-   * Holds writes for a moment, at most two seconds, and says how shards can be copied as they all were then.
-   */
+  /** Pauses writes for at most two seconds, and returns positions at which the shards form a consistent snapshot. */
   cut: {
     path: "/roundhouse.v1.Admin/Cut" as const,
     requestStream: false as const,
@@ -3197,7 +3201,7 @@ export const AdminService = {
     responseSerialize: (value: DropCopyResponse): Buffer => Buffer.from(DropCopyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DropCopyResponse => DropCopyResponse.decode(value),
   },
-  /** Says how far a restore is, for whoever goes on with it, or asks. */
+  /** Records or queries the progress of a restore, so that it can be resumed. */
   restore: {
     path: "/roundhouse.v1.Admin/Restore" as const,
     requestStream: false as const,
@@ -3210,39 +3214,43 @@ export const AdminService = {
 } as const;
 
 export interface AdminServer extends UntypedServiceImplementation {
-  /** What `roundhouse status` prints: works without a meta leader. */
+  /** Returns what `roundhouse status` prints. It works even if the meta shard has no leader. */
   status: handleUnaryCall<StatusRequest, StatusResponse>;
-  /** Shards, their leaders, both kinds of address. Clients ask Shards.Map for it. */
+  /** Returns the shards, their leaders, and the nodes' peer and client addresses. Clients use Shards.Map instead. */
   map: handleUnaryCall<MapRequest, MapResponse>;
   stats: handleUnaryCall<StatsRequest, StatsResponse>;
-  /** Starts to drain a node; Status shows the progress. The node's process ends with 0 when it is out. */
+  /**
+   * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
+   * left.
+   */
   leave: handleUnaryCall<LeaveRequest, LeaveResponse>;
   /**
-   * Gives up a dead node's directory: under its own name it may come back with an empty one, under another its replicas
-   * go to the others.
+   * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
+   * replicas are rebuilt on the other nodes.
    */
   replace: handleUnaryCall<ReplaceRequest, ReplaceResponse>;
-  /** Compares the replicas of one shard at one entry; one that differs from the majority is quarantined and replaced. */
+  /**
+   * Compares the replicas of a shard at one log index. A replica that differs from the majority is quarantined and
+   * replaced.
+   */
   verify: handleUnaryCall<VerifyRequest, VerifyResponse>;
   rebalance: handleUnaryCall<RebalanceRequest, RebalanceResponse>;
   /**
-   * Copies one shard as of one committed entry, for `roundhouse backup`: all that was acknowledged before the call is in it.
-   * The copy stays at its node until it is dropped, or nobody has read of it for a minute.
+   * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
+   * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
+   * of the copy.
    */
   copyShard: handleUnaryCall<CopyShardRequest, CopyShardResponse>;
-  /**
-   * Any node answers for the one that has the copy.
-   * Holds writes for a moment, at most two seconds, and says how shards can be copied as they all were then.
-   */
+  /** Pauses writes for at most two seconds, and returns positions at which the shards form a consistent snapshot. */
   cut: handleUnaryCall<CutRequest, CutResponse>;
   readCopy: handleUnaryCall<ReadCopyRequest, ReadCopyResponse>;
   dropCopy: handleUnaryCall<DropCopyRequest, DropCopyResponse>;
-  /** Says how far a restore is, for whoever goes on with it, or asks. */
+  /** Records or queries the progress of a restore, so that it can be resumed. */
   restore: handleUnaryCall<RestoreRequest, RestoreResponse>;
 }
 
 export interface AdminClient extends Client {
-  /** What `roundhouse status` prints: works without a meta leader. */
+  /** Returns what `roundhouse status` prints. It works even if the meta shard has no leader. */
   status(
     request: StatusRequest,
     callback: (error: ServiceError | null, response: StatusResponse) => void,
@@ -3258,7 +3266,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: StatusResponse) => void,
   ): ClientUnaryCall;
-  /** Shards, their leaders, both kinds of address. Clients ask Shards.Map for it. */
+  /** Returns the shards, their leaders, and the nodes' peer and client addresses. Clients use Shards.Map instead. */
   map(request: MapRequest, callback: (error: ServiceError | null, response: MapResponse) => void): ClientUnaryCall;
   map(
     request: MapRequest,
@@ -3286,7 +3294,10 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: StatsResponse) => void,
   ): ClientUnaryCall;
-  /** Starts to drain a node; Status shows the progress. The node's process ends with 0 when it is out. */
+  /**
+   * Starts draining a node. Status shows the progress. By default, the node's process exits with status 0 once it has
+   * left.
+   */
   leave(
     request: LeaveRequest,
     callback: (error: ServiceError | null, response: LeaveResponse) => void,
@@ -3303,8 +3314,8 @@ export interface AdminClient extends Client {
     callback: (error: ServiceError | null, response: LeaveResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Gives up a dead node's directory: under its own name it may come back with an empty one, under another its replicas
-   * go to the others.
+   * Declares a dead node's data lost. If the node replaces itself, it may rejoin with an empty directory. Otherwise its
+   * replicas are rebuilt on the other nodes.
    */
   replace(
     request: ReplaceRequest,
@@ -3321,7 +3332,10 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ReplaceResponse) => void,
   ): ClientUnaryCall;
-  /** Compares the replicas of one shard at one entry; one that differs from the majority is quarantined and replaced. */
+  /**
+   * Compares the replicas of a shard at one log index. A replica that differs from the majority is quarantined and
+   * replaced.
+   */
   verify(
     request: VerifyRequest,
     callback: (error: ServiceError | null, response: VerifyResponse) => void,
@@ -3353,8 +3367,9 @@ export interface AdminClient extends Client {
     callback: (error: ServiceError | null, response: RebalanceResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Copies one shard as of one committed entry, for `roundhouse backup`: all that was acknowledged before the call is in it.
-   * The copy stays at its node until it is dropped, or nobody has read of it for a minute.
+   * Copies a shard as of one committed entry, for `roundhouse backup`. The copy includes every write acknowledged
+   * before the call. It stays on its node until it is dropped or has not been read for a minute. Any node serves reads
+   * of the copy.
    */
   copyShard(
     request: CopyShardRequest,
@@ -3371,10 +3386,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CopyShardResponse) => void,
   ): ClientUnaryCall;
-  /**
-   * Any node answers for the one that has the copy.
-   * Holds writes for a moment, at most two seconds, and says how shards can be copied as they all were then.
-   */
+  /** Pauses writes for at most two seconds, and returns positions at which the shards form a consistent snapshot. */
   cut(request: CutRequest, callback: (error: ServiceError | null, response: CutResponse) => void): ClientUnaryCall;
   cut(
     request: CutRequest,
@@ -3417,7 +3429,7 @@ export interface AdminClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DropCopyResponse) => void,
   ): ClientUnaryCall;
-  /** Says how far a restore is, for whoever goes on with it, or asks. */
+  /** Records or queries the progress of a restore, so that it can be resumed. */
   restore(
     request: RestoreRequest,
     callback: (error: ServiceError | null, response: RestoreResponse) => void,

@@ -24,7 +24,7 @@ import {
 } from "@grpc/grpc-js";
 
 export interface Packed {
-  /** src/peer/call-messages.ts has the form. */
+  /** The format is described in src/peer/call-messages.ts. */
   packed: Buffer;
 }
 
@@ -46,7 +46,7 @@ export interface FramesEnd {
 
 export interface GroupMessage {
   group: number;
-  /** Raft's message kind: the order of the union in raft/types.ts is not on the wire, this number is. */
+  /** The Raft message kind. This number is part of the protocol; the order of the union in raft/types.ts is not. */
   kind: number;
   to: bigint;
   from: bigint;
@@ -62,14 +62,14 @@ export interface GroupMessage {
   snapshot:
     | Snapshot
     | undefined;
-  /** Heartbeats and commits: all that the leader has committed; 0 before it has committed in its own term. */
+  /** In heartbeats and commits: the leader's commit index, or 0 until it has committed an entry in its own term. */
   leaderCommit: bigint;
 }
 
 export interface Entry {
   term: bigint;
   index: bigint;
-  /** 0 normal · 1 a configuration change */
+  /** 0 for a normal entry, 1 for a configuration change. */
   kind: number;
   data: Buffer;
 }
@@ -95,7 +95,7 @@ export interface AskRequest {
   body: string;
 }
 
-/** Refusals are gRPC statuses with google.rpc.ErrorInfo. */
+/** Errors are gRPC statuses with google.rpc.ErrorInfo. */
 export interface AskResponse {
   body: string;
 }
@@ -1131,12 +1131,12 @@ export const AskResponse: MessageFns<AskResponse> = {
   },
 };
 
-/** Node to node, not for clients: it may change with any version. */
+/** The internal node-to-node service. It is not for clients and may change in any version. */
 export type PeerService = typeof PeerService;
 export const PeerService = {
   /**
-   * One long-lived stream a direction, peer and lane; the first frame is the handshake. What arrives is stepped, never
-   * answered: answers travel on the other side's own stream.
+   * One long-lived stream per direction, peer and lane. The first frame is the handshake. Messages are passed to Raft
+   * and get no response on this stream: replies travel on the other node's own stream.
    */
   frames: {
     path: "/roundhouse.v1.Peer/Frames" as const,
@@ -1147,7 +1147,7 @@ export const PeerService = {
     responseSerialize: (value: FramesEnd): Buffer => Buffer.from(FramesEnd.encode(value).finish()),
     responseDeserialize: (value: Buffer): FramesEnd => FramesEnd.decode(value),
   },
-  /** A question to another node, e.g. a joiner's. `body` is JSON; `method` names what is asked. */
+  /** A request to another node, such as a join request. `method` names the operation, and `body` is JSON. */
   ask: {
     path: "/roundhouse.v1.Peer/Ask" as const,
     requestStream: false as const,
@@ -1157,7 +1157,7 @@ export const PeerService = {
     responseSerialize: (value: AskResponse): Buffer => Buffer.from(AskResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AskResponse => AskResponse.decode(value),
   },
-  /** Forwarded calls, many in a message, and their outcomes in any order. */
+  /** Carries batches of forwarded calls, and their results in any order. */
   calls: {
     path: "/roundhouse.v1.Peer/Calls" as const,
     requestStream: true as const,
@@ -1171,20 +1171,20 @@ export const PeerService = {
 
 export interface PeerServer extends UntypedServiceImplementation {
   /**
-   * One long-lived stream a direction, peer and lane; the first frame is the handshake. What arrives is stepped, never
-   * answered: answers travel on the other side's own stream.
+   * One long-lived stream per direction, peer and lane. The first frame is the handshake. Messages are passed to Raft
+   * and get no response on this stream: replies travel on the other node's own stream.
    */
   frames: handleClientStreamingCall<Frame, FramesEnd>;
-  /** A question to another node, e.g. a joiner's. `body` is JSON; `method` names what is asked. */
+  /** A request to another node, such as a join request. `method` names the operation, and `body` is JSON. */
   ask: handleUnaryCall<AskRequest, AskResponse>;
-  /** Forwarded calls, many in a message, and their outcomes in any order. */
+  /** Carries batches of forwarded calls, and their results in any order. */
   calls: handleBidiStreamingCall<Packed, Packed>;
 }
 
 export interface PeerClient extends Client {
   /**
-   * One long-lived stream a direction, peer and lane; the first frame is the handshake. What arrives is stepped, never
-   * answered: answers travel on the other side's own stream.
+   * One long-lived stream per direction, peer and lane. The first frame is the handshake. Messages are passed to Raft
+   * and get no response on this stream: replies travel on the other node's own stream.
    */
   frames(callback: (error: ServiceError | null, response: FramesEnd) => void): ClientWritableStream<Frame>;
   frames(
@@ -1200,7 +1200,7 @@ export interface PeerClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: FramesEnd) => void,
   ): ClientWritableStream<Frame>;
-  /** A question to another node, e.g. a joiner's. `body` is JSON; `method` names what is asked. */
+  /** A request to another node, such as a join request. `method` names the operation, and `body` is JSON. */
   ask(request: AskRequest, callback: (error: ServiceError | null, response: AskResponse) => void): ClientUnaryCall;
   ask(
     request: AskRequest,
@@ -1213,7 +1213,7 @@ export interface PeerClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: AskResponse) => void,
   ): ClientUnaryCall;
-  /** Forwarded calls, many in a message, and their outcomes in any order. */
+  /** Carries batches of forwarded calls, and their results in any order. */
   calls(): ClientDuplexStream<Packed, Packed>;
   calls(options: Partial<CallOptions>): ClientDuplexStream<Packed, Packed>;
   calls(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<Packed, Packed>;

@@ -19,10 +19,10 @@ import {
 } from "@grpc/grpc-js";
 import { MapRequest, MapResponse } from "./admin.js";
 
-/** For clients that route by themselves: where shards are led. Nothing to operate with, so any client may ask. */
+/** The shard map, for clients that route requests themselves. It is read-only, so any client may call it. */
 export type ShardsService = typeof ShardsService;
 export const ShardsService = {
-  /** The same answer as Admin.Map's. */
+  /** Returns the same response as Admin.Map. */
   map: {
     path: "/roundhouse.v1.Shards/Map" as const,
     requestStream: false as const,
@@ -35,12 +35,12 @@ export const ShardsService = {
 } as const;
 
 export interface ShardsServer extends UntypedServiceImplementation {
-  /** The same answer as Admin.Map's. */
+  /** Returns the same response as Admin.Map. */
   map: handleUnaryCall<MapRequest, MapResponse>;
 }
 
 export interface ShardsClient extends Client {
-  /** The same answer as Admin.Map's. */
+  /** Returns the same response as Admin.Map. */
   map(request: MapRequest, callback: (error: ServiceError | null, response: MapResponse) => void): ClientUnaryCall;
   map(
     request: MapRequest,

@@ -22,61 +22,64 @@ import { Record } from "../../log/v1/log.js";
 
 export interface Stream {
   name: string;
-  /** Never used again, also when the name is. */
+  /** Never reused, even if the name is. */
   id: bigint;
   partitions: number;
-  /** Absent: for ever. */
+  /** If absent, there is no age limit. */
   retentionMs?:
     | bigint
     | undefined;
-  /** Of one partition. Absent: any size. */
+  /** The size limit per partition. If absent, there is none. */
   retentionBytes?: bigint | undefined;
   createdMs: bigint;
   /**
-   * Of its partitions, in their order: which shard a partition is in follows from its slot, as for keys. Empty: partition N
-   * is in the slot of the key NAME/N.
+   * The slot of each partition, in order. As for keys, the slot determines the shard. If empty, partition N is in the
+   * slot of the key NAME/N.
    */
   slots: number[];
-  /** Of the records of a key the last stays, and others go when they are so old. Absent: all stay. */
+  /** Compaction keeps the latest record per key and deletes superseded records at this age. If absent, it is disabled. */
   compactAfterMs?: bigint | undefined;
 }
 
 export interface StreamPartition {
   partition: number;
   shardId: number;
-  /** A node id; empty: none is known. */
+  /** The leader's node ID, or empty if unknown. */
   leader: string;
   replicas: string[];
   startOffset: bigint;
   endOffset: bigint;
-  /** Of the last record; 0: there was none. */
+  /** The timestamp of the last record, or 0 if there has been none. */
   timestampMs: bigint;
-  /** On one replica's disk, about. */
+  /** The approximate size on disk of one replica. */
   bytes: bigint;
-  /** Why the offsets are not known; empty: they are. */
+  /** Why the offsets are unavailable. Empty on success. */
   error: string;
-  /** How many there are: fewer than offsets where the partition was compacted. Absent: as many. */
+  /** The number of records, which is less than the offset range after compaction. If absent, the two are equal. */
   records?: bigint | undefined;
 }
 
 export interface CreateStreamRequest {
   name: string;
-  /** 0: one. */
+  /** Defaults to 1. */
   partitions: number;
   retentionMs?: bigint | undefined;
   retentionBytes?:
     | bigint
     | undefined;
-  /** A stream that is there is as good as a new one. */
+  /** Succeed if the stream already exists. */
   ifMissing: boolean;
   /**
-   * Of the records of a key the last stays, and others go when they are so old (1,000 or more). Every record needs a key then,
-   * and one without value deletes its key. Absent: all stay.
+   * Enables compaction, which keeps the latest record per key and deletes superseded records at this age (at least
+   * 1,000). Every record then needs a key, and a record without a value deletes its key.
    */
   compactAfterMs?:
     | bigint
     | undefined;
-  /** Its id is this or a later one. A restore makes streams whose ids no reader of the old ones has. */
+  /**
+   * The minimum ID of the new stream. A restore sets it so that consumers of the old streams cannot mistake the new
+   * ones for them.
+   */
   leastId?: bigint | undefined;
 }
 
@@ -88,7 +91,7 @@ export interface ListStreamsRequest {
 }
 
 export interface ListStreamsResponse {
-  /** By name. */
+  /** Sorted by name. */
   streams: Stream[];
 }
 
@@ -103,11 +106,11 @@ export interface DescribeStreamResponse {
 
 export interface ChangeStreamRequest {
   name: string;
-  /** 0: for ever. */
+  /** 0 removes the age limit. */
   retentionMs?:
     | bigint
     | undefined;
-  /** 0: any size. */
+  /** 0 removes the size limit. */
   retentionBytes?: bigint | undefined;
 }
 
@@ -125,7 +128,7 @@ export interface DeleteStreamResponse {
 export interface TruncateStreamRequest {
   name: string;
   partition: number;
-  /** The first offset that stays. */
+  /** The first offset to retain. */
   beforeOffset: bigint;
 }
 
@@ -136,11 +139,11 @@ export interface TruncateStreamResponse {
 export interface CopyStreamRequest {
   name: string;
   partition: number;
-  /** Of the first record; the others follow without a gap. */
+  /** The offset of the first record. The others follow consecutively. */
   offset: bigint;
-  /** With their times, which stay (but never go back, nor ahead of this cluster's clock). At most 5,000, 7 MiB. */
+  /** Timestamps are preserved, but never decrease or exceed this cluster's clock. At most 5,000 records and 7 MiB. */
   records: Record[];
-  /** Of the records, where there are gaps between them: of a compacted stream. `offset` is where the last copy ended then. */
+  /** The records' offsets, if compaction left gaps between them. `offset` is then where the previous copy ended. */
   offsets: bigint[];
 }
 
@@ -1525,7 +1528,7 @@ export const CopyStreamResponse: MessageFns<CopyStreamResponse> = {
   },
 };
 
-/** The catalogue of streams. Records go by log.v1.Log. */
+/** Manages streams. Use log.v1.Log to produce and consume records. */
 export type StreamsService = typeof StreamsService;
 export const StreamsService = {
   create: {
@@ -1547,7 +1550,7 @@ export const StreamsService = {
     responseSerialize: (value: ListStreamsResponse): Buffer => Buffer.from(ListStreamsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListStreamsResponse => ListStreamsResponse.decode(value),
   },
-  /** With its partitions: where they are, what they hold. */
+  /** Returns a stream with the location and offsets of each partition. */
   describe: {
     path: "/roundhouse.v1.Streams/Describe" as const,
     requestStream: false as const,
@@ -1559,7 +1562,7 @@ export const StreamsService = {
       Buffer.from(DescribeStreamResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DescribeStreamResponse => DescribeStreamResponse.decode(value),
   },
-  /** Changes what is given. */
+  /** Changes the settings that are present in the request. */
   change: {
     path: "/roundhouse.v1.Streams/Change" as const,
     requestStream: false as const,
@@ -1570,7 +1573,7 @@ export const StreamsService = {
       Buffer.from(ChangeStreamResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ChangeStreamResponse => ChangeStreamResponse.decode(value),
   },
-  /** With all its records. A stream that is made anew under the name begins empty. */
+  /** Deletes a stream and all its records. A new stream with the same name starts empty. */
   delete: {
     path: "/roundhouse.v1.Streams/Delete" as const,
     requestStream: false as const,
@@ -1594,9 +1597,9 @@ export const StreamsService = {
     responseDeserialize: (value: Buffer): TruncateStreamResponse => TruncateStreamResponse.decode(value),
   },
   /**
-   * Appends records where they lie in a partition elsewhere, of another cluster; OUT_OF_RANGE with the range that there is
-   * where the partition does not end there (so whatever is sent again, or by two, is appended once). A partition that holds
-   * nothing may begin anywhere.
+   * Appends records at the offsets that they have in a source partition, such as one in another cluster. If the
+   * partition does not end at that offset, the call fails with OUT_OF_RANGE and the current range, so retries and
+   * concurrent copies append each record only once. An empty partition may start at any offset.
    */
   copy: {
     path: "/roundhouse.v1.Streams/Copy" as const,
@@ -1612,18 +1615,18 @@ export const StreamsService = {
 export interface StreamsServer extends UntypedServiceImplementation {
   create: handleUnaryCall<CreateStreamRequest, CreateStreamResponse>;
   list: handleUnaryCall<ListStreamsRequest, ListStreamsResponse>;
-  /** With its partitions: where they are, what they hold. */
+  /** Returns a stream with the location and offsets of each partition. */
   describe: handleUnaryCall<DescribeStreamRequest, DescribeStreamResponse>;
-  /** Changes what is given. */
+  /** Changes the settings that are present in the request. */
   change: handleUnaryCall<ChangeStreamRequest, ChangeStreamResponse>;
-  /** With all its records. A stream that is made anew under the name begins empty. */
+  /** Deletes a stream and all its records. A new stream with the same name starts empty. */
   delete: handleUnaryCall<DeleteStreamRequest, DeleteStreamResponse>;
   /** Removes the records of a partition before an offset. */
   truncate: handleUnaryCall<TruncateStreamRequest, TruncateStreamResponse>;
   /**
-   * Appends records where they lie in a partition elsewhere, of another cluster; OUT_OF_RANGE with the range that there is
-   * where the partition does not end there (so whatever is sent again, or by two, is appended once). A partition that holds
-   * nothing may begin anywhere.
+   * Appends records at the offsets that they have in a source partition, such as one in another cluster. If the
+   * partition does not end at that offset, the call fails with OUT_OF_RANGE and the current range, so retries and
+   * concurrent copies append each record only once. An empty partition may start at any offset.
    */
   copy: handleUnaryCall<CopyStreamRequest, CopyStreamResponse>;
 }
@@ -1659,7 +1662,7 @@ export interface StreamsClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListStreamsResponse) => void,
   ): ClientUnaryCall;
-  /** With its partitions: where they are, what they hold. */
+  /** Returns a stream with the location and offsets of each partition. */
   describe(
     request: DescribeStreamRequest,
     callback: (error: ServiceError | null, response: DescribeStreamResponse) => void,
@@ -1675,7 +1678,7 @@ export interface StreamsClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DescribeStreamResponse) => void,
   ): ClientUnaryCall;
-  /** Changes what is given. */
+  /** Changes the settings that are present in the request. */
   change(
     request: ChangeStreamRequest,
     callback: (error: ServiceError | null, response: ChangeStreamResponse) => void,
@@ -1691,7 +1694,7 @@ export interface StreamsClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ChangeStreamResponse) => void,
   ): ClientUnaryCall;
-  /** With all its records. A stream that is made anew under the name begins empty. */
+  /** Deletes a stream and all its records. A new stream with the same name starts empty. */
   delete(
     request: DeleteStreamRequest,
     callback: (error: ServiceError | null, response: DeleteStreamResponse) => void,
@@ -1724,9 +1727,9 @@ export interface StreamsClient extends Client {
     callback: (error: ServiceError | null, response: TruncateStreamResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Appends records where they lie in a partition elsewhere, of another cluster; OUT_OF_RANGE with the range that there is
-   * where the partition does not end there (so whatever is sent again, or by two, is appended once). A partition that holds
-   * nothing may begin anywhere.
+   * Appends records at the offsets that they have in a source partition, such as one in another cluster. If the
+   * partition does not end at that offset, the call fails with OUT_OF_RANGE and the current range, so retries and
+   * concurrent copies append each record only once. An empty partition may start at any offset.
    */
   copy(
     request: CopyStreamRequest,

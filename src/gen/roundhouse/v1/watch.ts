@@ -22,29 +22,32 @@ export interface WatchRequest {
   target:
     | { $case: "key"; value: Buffer }
     | //
-    /** All keys that begin so; empty: all keys. */
+    /** Watches all keys with this prefix. An empty prefix matches every key. */
     { $case: "prefix"; value: Buffer }
     | //
     /**
-     * Located things of this namespace. A change's key is the thing's id, its type what the thing did: enter, inside or exit, as
-     * seen from `area`; its value is the position, as GEO.GET answers it.
+     * Watches the geo objects of this namespace. In each change, the key is the object's ID, the type is enter, inside
+     * or exit relative to `area`, and the value is the position in the format of GEO.GET.
      */
     { $case: "things"; value: Buffer }
     | undefined;
   /**
-   * By shard the entry after which to begin, each shard that the target may be in. Empty: what comes after all that was
-   * acknowledged before the call.
+   * For each shard that may hold the target, the log index after which to start. If empty, the watch starts after the
+   * writes that were acknowledged before the call.
    */
   cursor: { [key: number]: bigint };
-  /** Of a key, in place of a cursor: what comes after this revision, as a reply told it. */
+  /** For a single key, instead of a cursor: start after this revision, as returned in a response. */
   revision?:
     | bigint
     | undefined;
-  /** The value of each string goes with its change, where the node has it still and it is at most 64 KiB long. */
+  /** Include the value with each change to a string, if the node still has it and it is at most 64 KiB. */
   values: boolean;
-  /** Of things: the words of GEO.WITHIN, such as CIRCLE, latitude, longitude and metres. Empty: the whole earth. */
+  /**
+   * For geo objects: an area in the syntax of GEO.WITHIN, such as CIRCLE, latitude, longitude and meters. Empty means
+   * everywhere.
+   */
   area: Buffer[];
-  /** How often to say where the watch stands when nothing comes. 0: 10,000. From 100 to 600,000. */
+  /** The interval between progress messages while idle, from 100 to 600,000. 0 means 10,000. */
   progressMs: number;
 }
 
@@ -55,9 +58,9 @@ export interface WatchRequest_CursorEntry {
 
 export interface WatchResponse {
   news: { $case: "created"; value: WatchCursor } | { $case: "changes"; value: WatchChanges } | //
-  /** In shards that are not named it has not moved. */
+  /** The cursor is unchanged for shards that are not listed. */
   { $case: "progress"; value: WatchCursor } | //
-  /** The last message: read the keys anew and watch on from here. */
+  /** The final message. Read the keys again, then resume from this cursor. */
   { $case: "compacted"; value: WatchCursor } | undefined;
 }
 
@@ -73,22 +76,22 @@ export interface WatchCursor_PlacesEntry {
 export interface WatchChanges {
   shard: number;
   changes: WatchChange[];
-  /** The cursor of the shard after these. */
+  /** The shard's cursor after these changes. */
   place: bigint;
-  /** The last entry goes on in the next message; until it is whole, the cursor stands before it. */
+  /** True if the last entry continues in the next message. The cursor stays before that entry until it is complete. */
   isCut: boolean;
 }
 
 export interface WatchChange {
-  /** Raft index of the entry: the key's revision. */
+  /** The Raft index of the entry, which is the key's revision. */
   index: bigint;
-  /** Within the entry, from 0. */
+  /** The position of the change within the entry, starting at 0. */
   number: number;
   kind: WatchChange_Kind;
   key: Buffer;
-  /** Of what the key holds now, or held: string, hash, list, set, zset. */
+  /** The key's current or former type: string, hash, list, set or zset. */
   type: string;
-  /** By the shard's log clock. */
+  /** The time of the change, by the shard's log clock. */
   timestampMs: bigint;
   value?: Buffer | undefined;
 }
@@ -96,7 +99,7 @@ export interface WatchChange {
 export const WatchChange_Kind = {
   SET: 0,
   DELETE: 1,
-  /** EXPIRE - Its time was over. */
+  /** EXPIRE - The key's TTL elapsed. */
   EXPIRE: 2,
 } as const;
 
@@ -832,13 +835,13 @@ export const WatchChange: MessageFns<WatchChange> = {
   },
 };
 
-/** What happens to keys, as it is committed. */
+/** Streams changes to keys as they are committed. */
 export type WatchService = typeof WatchService;
 export const WatchService = {
   /**
-   * Opens with `created`, goes on with `changes` in the order of each shard, and says now and then where it stands. Ends with
-   * OUT_OF_RANGE, reason COMPACTED, after a last message with the cursor to go on from, where what came after the cursor is
-   * not kept any more; with UNAVAILABLE where the node stops: go on at another one, from the last cursor.
+   * Sends `created`, then `changes` in each shard's order, with periodic progress messages. If the changes after the
+   * cursor are no longer retained, the last message holds a new cursor, and the call ends with OUT_OF_RANGE (reason
+   * COMPACTED). If the node stops, it ends with UNAVAILABLE: resume on another node from the last cursor.
    */
   watch: {
     path: "/roundhouse.v1.Watch/Watch" as const,
@@ -853,18 +856,18 @@ export const WatchService = {
 
 export interface WatchServer extends UntypedServiceImplementation {
   /**
-   * Opens with `created`, goes on with `changes` in the order of each shard, and says now and then where it stands. Ends with
-   * OUT_OF_RANGE, reason COMPACTED, after a last message with the cursor to go on from, where what came after the cursor is
-   * not kept any more; with UNAVAILABLE where the node stops: go on at another one, from the last cursor.
+   * Sends `created`, then `changes` in each shard's order, with periodic progress messages. If the changes after the
+   * cursor are no longer retained, the last message holds a new cursor, and the call ends with OUT_OF_RANGE (reason
+   * COMPACTED). If the node stops, it ends with UNAVAILABLE: resume on another node from the last cursor.
    */
   watch: handleServerStreamingCall<WatchRequest, WatchResponse>;
 }
 
 export interface WatchClient extends Client {
   /**
-   * Opens with `created`, goes on with `changes` in the order of each shard, and says now and then where it stands. Ends with
-   * OUT_OF_RANGE, reason COMPACTED, after a last message with the cursor to go on from, where what came after the cursor is
-   * not kept any more; with UNAVAILABLE where the node stops: go on at another one, from the last cursor.
+   * Sends `created`, then `changes` in each shard's order, with periodic progress messages. If the changes after the
+   * cursor are no longer retained, the last message holds a new cursor, and the call ends with OUT_OF_RANGE (reason
+   * COMPACTED). If the node stops, it ends with UNAVAILABLE: resume on another node from the last cursor.
    */
   watch(request: WatchRequest, options?: Partial<CallOptions>): ClientReadableStream<WatchResponse>;
   watch(

@@ -1,14 +1,15 @@
 /**
- * What `/metrics` has. Names are in base units with the suffixes that Prometheus expects; labels have few values, and never a
- * key. Which node it is Prometheus knows by `instance`; what else there is to say of it is in `roundhouse_node_info`. Figures
- * of the whole cluster come from the leader of the meta shard alone: else a sum over nodes would count them several times.
+ * The metric families of `/metrics`. Names use base units and the suffixes that Prometheus expects. Labels have low
+ * cardinality and never contain a key. Prometheus identifies the node by `instance`, and `roundhouse_node_info` has its
+ * other attributes. Only the leader of the meta shard reports cluster-wide metrics, so that a sum over nodes counts
+ * them once.
  */
 import type { DurationCounts, Durations } from '../../../lib/durations.ts'
 import type { ClusterStatus, NodeStatus } from '../../../node/ports.ts'
 import type { Measured } from '../../shared/options.ts'
 import type { GroupLag } from './group-lag.ts'
 
-/** What one scrape sees. */
+/** The input of one scrape. */
 export interface Scrape {
   readonly nodeId: string
   readonly isWell: boolean
@@ -16,7 +17,7 @@ export interface Scrape {
   readonly status: ClusterStatus
   readonly own: NodeStatus | undefined
   readonly wallMs: number
-  /** Times that this node began to lead a shard. */
+  /** The number of times that this node became the leader of a shard. */
   readonly leaderChanges: number
   readonly lags: readonly GroupLag[]
   readonly measured: Measured | null
@@ -25,7 +26,7 @@ export interface Scrape {
 export interface Sample {
   readonly value: number
   readonly labels?: Readonly<Record<string, string>>
-  /** Of a histogram's parts. */
+  /** Overrides the name for a histogram's _bucket, _sum and _count series. */
   readonly metricName?: string
 }
 
@@ -33,11 +34,11 @@ export interface Family {
   readonly name: string
   readonly type: 'gauge' | 'counter' | 'histogram'
   readonly help: string
-  /** A number stands for one sample without labels, null for none. */
+  /** A number is one sample without labels. Null means no samples. */
   readonly read: (scrape: Scrape) => readonly Sample[] | number | null
 }
 
-/** `read` may be the name of one of the node's own counters. */
+/** `read` is a function or the name of one of the node's counters. */
 const family =
   (type: 'gauge' | 'counter') =>
   (name: string, help: string, read: Family['read'] | string): Family => ({
@@ -47,7 +48,7 @@ const family =
 const gauge = family('gauge')
 const counter = family('counter')
 
-/** A histogram; `label` tells apart what was timed, where there are several. */
+/** A histogram. `label` names the label that distinguishes the timed operations, if there are several. */
 const timed = (
   name: string,
   help: string,
@@ -63,26 +64,34 @@ const failures =
   ({ measured }) =>
     measured && [...of(measured)].map(([kind, value]) => ({ value, labels: { kind } }))
 
-/** Only where this node leads the meta shard. */
+/** A cluster-wide gauge, reported only by the leader of the meta shard. */
 const ofCluster = (name: string, help: string, read: Family['read']): Family =>
-  gauge(`cluster_${name}`, `${help} Only from the leader of the meta shard.`, scrape =>
+  gauge(`cluster_${name}`, `${help} Reported only by the leader of the meta shard.`, scrape =>
     scrape.status.meta.leader === scrape.nodeId ? read(scrape) : null,
   )
 
 export const families: readonly Family[] = [
-  gauge('node_info', 'What this node is: its value is always 1.', ({ nodeId, own, status, measured }) => [
-    {
-      value: 1,
-      labels: {
-        ...{ node_id: nodeId, zone: own?.zone ?? '', version: measured?.release ?? '' },
-        cluster_id: status.clusterId,
+  gauge(
+    'node_info',
+    'Information about this node, in labels. The value is always 1.',
+    ({ nodeId, own, status, measured }) => [
+      {
+        value: 1,
+        labels: {
+          ...{ node_id: nodeId, zone: own?.zone ?? '', version: measured?.release ?? '' },
+          cluster_id: status.clusterId,
+        },
       },
-    },
-  ]),
-  gauge('ready', 'Whether the node has joined and serves, as /readyz says.', ({ isWell }) => Number(isWell)),
+    ],
+  ),
+  gauge(
+    'ready',
+    'Whether the node has joined the cluster and is serving, as reported by /readyz.',
+    ({ isWell }) => Number(isWell),
+  ),
   gauge(
     'clock_offset_seconds',
-    'How far this machine’s clock is ahead of the cluster’s time.',
+    'How far this machine’s clock is ahead of the cluster time.',
     ({ status, wallMs }) => (status.timeMs === 0 ? null : (wallMs - status.timeMs) / 1_000),
   ),
   gauge(
@@ -91,11 +100,11 @@ export const families: readonly Family[] = [
     ({ own }) => (own?.certificateExpiresMs === undefined ? null : own.certificateExpiresMs / 1_000),
   ),
 
-  gauge('replicas', 'Replicas of shards on this node.', ({ own }) => own?.replicas ?? null),
+  gauge('replicas', 'Shard replicas on this node.', ({ own }) => own?.replicas ?? null),
   gauge('leaders', 'Shards that this node leads.', ({ own }) => own?.leaders ?? null),
   gauge(
     'replicas_without_leader',
-    'Replicas of this node whose shard has no leader that it knows.',
+    'Replicas on this node that know of no leader for their shard.',
     ({ status, nodeId }) =>
       [status.meta, ...status.shards].filter(
         ({ leader, voters, learners }) =>
@@ -104,25 +113,25 @@ export const families: readonly Family[] = [
   ),
   counter(
     'leader_changes_total',
-    'Times that this node began to lead a shard: summed over nodes, all changes of leaders.',
+    'Times this node became the leader of a shard. The sum over all nodes is the total number of leader changes.',
     ({ leaderChanges }) => leaderChanges,
   ),
 
   timed(
     'command_duration_seconds',
-    'Time that commands of clients took at the node that they asked, by command.',
+    'Duration of client commands at the node that received them, by command.',
     ({ commands }) => commands,
     'command',
   ),
   counter(
     'command_failures_total',
-    'Commands of clients that failed, by kind of error; outcome_unknown: a write that may have been applied.',
+    'Failed client commands, by error kind. outcome_unknown is a write that may have been applied.',
     failures(({ failures }) => failures),
   ),
-  gauge('commands_in_flight', 'Commands that are not answered yet.', 'calls_under_way'),
-  counter('commands_forwarded_total', 'Commands sent on to the leader of their shard.', 'calls_forwarded'),
-  counter('commands_retried_total', 'Commands that were tried again.', 'calls_retried'),
-  counter('commands_overloaded_total', 'Commands refused because too many were under way.', 'calls_refused'),
+  gauge('commands_in_flight', 'Commands in flight.', 'calls_under_way'),
+  counter('commands_forwarded_total', 'Commands forwarded to the leader of their shard.', 'calls_forwarded'),
+  counter('commands_retried_total', 'Commands that were retried.', 'calls_retried'),
+  counter('commands_overloaded_total', 'Commands rejected because too many were in flight.', 'calls_refused'),
 
   gauge(
     'session_table_usage_ratio',
@@ -138,66 +147,78 @@ export const families: readonly Family[] = [
   counter('proposals_total', 'Writes that this node proposed as the leader of their shard.', 'proposals'),
   counter(
     'proposal_failures_total',
-    'Proposals that were not committed, by kind of error; outcome_unknown: they may be later.',
+    'Proposals that failed, by error kind. Those with outcome_unknown may still be committed.',
     failures(({ proposalFailures }) => proposalFailures),
   ),
   timed(
     'journal_sync_duration_seconds',
-    'Time that the disk took to make a batch of entries durable.',
+    'Time taken to make a batch of entries durable.',
     ({ syncs }) => syncs,
   ),
   counter('journal_written_bytes_total', 'Bytes written to the journal.', 'journal_bytes_written'),
   gauge('journal_used_bytes', 'Size of the journal.', 'journal_used_bytes'),
-  counter('entries_applied_total', 'Entries of Raft’s logs that were applied.', 'entries_applied'),
+  counter('entries_applied_total', 'Raft log entries applied.', 'entries_applied'),
   timed(
     'apply_duration_seconds',
-    'Time that it took to apply a batch of committed entries.',
+    'Time taken to apply a batch of committed entries.',
     ({ applies }) => applies,
   ),
-  counter('checkpoints_total', 'Checkpoints, which write applied rows to disk.', 'checkpoints'),
+  counter(
+    'checkpoints_total',
+    'Checkpoints completed. A checkpoint writes applied rows to disk.',
+    'checkpoints',
+  ),
   timed(
     'checkpoint_duration_seconds',
-    'Time that a checkpoint of one replica took.',
+    'Duration of a checkpoint of one replica.',
     ({ checkpoints }) => checkpoints,
   ),
-  counter('snapshots_sent_total', 'Copies of replicas sent to other nodes.', 'snapshots_sent'),
-  counter('snapshots_received_total', 'Copies of replicas received.', 'snapshots_received'),
-  counter('snapshot_sent_bytes_total', 'Bytes of copies sent.', 'snapshot_bytes_sent'),
-  counter('snapshot_received_bytes_total', 'Bytes of copies received.', 'snapshot_bytes_received'),
+  counter('snapshots_sent_total', 'Snapshots sent to other nodes.', 'snapshots_sent'),
+  counter('snapshots_received_total', 'Snapshots received from other nodes.', 'snapshots_received'),
+  counter('snapshot_sent_bytes_total', 'Snapshot bytes sent.', 'snapshot_bytes_sent'),
+  counter('snapshot_received_bytes_total', 'Snapshot bytes received.', 'snapshot_bytes_received'),
   timed(
     'snapshot_duration_seconds',
-    'Time that copies of replicas took, by step: make, receive, install.',
+    'Duration of snapshot operations, by step: make, receive or install.',
     ({ snapshots }) => snapshots,
     'step',
   ),
-  counter('messages_received_total', 'Messages of Raft from other nodes.', 'messages_in'),
-  counter('messages_dropped_total', 'Messages of Raft dropped because too many waited.', 'messages_dropped'),
+  counter('messages_received_total', 'Raft messages received from other nodes.', 'messages_in'),
+  counter('messages_dropped_total', 'Raft messages dropped because a queue was full.', 'messages_dropped'),
 
   gauge('disk_free_bytes', 'Free space on the disk of the data directory.', 'disk_free_bytes'),
-  gauge('disk_reserved_bytes', 'Space kept back for votes and compaction.', 'disk_reserved_bytes'),
+  gauge('disk_reserved_bytes', 'Disk space reserved for votes and compaction.', 'disk_reserved_bytes'),
   gauge(
     'disk_nearly_full',
-    'Whether the disk counts as nearly full: with a quorum of such nodes a shard refuses writes.',
+    'Whether the disk is nearly full. A shard rejects writes while this is true for a quorum of its replicas.',
     ({ own }) => (own === undefined ? null : Number((own.disk ?? 'ok') !== 'ok')),
   ),
   ofCluster(
     'backup_last_success_timestamp_seconds',
-    'When the latest complete backup that nodes made by themselves began.',
+    'Start time of the latest complete scheduled backup.',
     ({ status }) => {
       const complete = status.backups.find(({ error }) => error === '')
       return complete === undefined ? null : complete.startedMs / 1_000
     },
   ),
-  ofCluster('backup_failed', 'Whether the latest backup that a node made by itself failed.', ({ status }) =>
+  ofCluster('backup_failed', 'Whether the latest scheduled backup failed.', ({ status }) =>
     status.backups.length === 0 ? null : Number(status.backups[0]!.error !== ''),
   ),
-  counter('scrubs_total', 'Scrubs that read everything on disk.', 'scrub_rounds'),
-  counter('scrub_damage_total', 'Damaged states and entries that scrubs found.', 'scrub_broken'),
+  counter('scrubs_total', 'Completed scrubs. A scrub reads all data on disk.', 'scrub_rounds'),
+  counter('scrub_damage_total', 'Corrupt replica states and log entries found by scrubs.', 'scrub_broken'),
 
   gauge('connections', 'Open connections.', 'connections'),
-  gauge('connections_limit', 'Connections that are accepted at one time.', 'connections_max'),
-  counter('connections_refused_total', 'Connections beyond that limit.', 'connections_refused'),
-  counter('connections_cut_total', 'Connections cut for what they made this node hold.', 'connections_cut'),
+  gauge('connections_limit', 'Maximum number of concurrent connections.', 'connections_max'),
+  counter(
+    'connections_refused_total',
+    'Connections rejected at the connection limit.',
+    'connections_refused',
+  ),
+  counter(
+    'connections_cut_total',
+    'Connections closed because they buffered too much data.',
+    'connections_cut',
+  ),
   counter(
     'slow_subscribers_total',
     'Subscribers that were disconnected because they did not read their messages.',
@@ -205,25 +226,25 @@ export const families: readonly Family[] = [
   ),
   counter(
     'connections_slow_total',
-    'Connections that did not begin to speak in time.',
+    'Connections closed because they sent no request in time.',
     'connections_too_slow',
   ),
   gauge(
     'connection_buffer_bytes',
-    'Requests and answers that connections make this node hold.',
+    'Bytes of requests and responses buffered for connections.',
     'calls_bytes',
   ),
   counter(
     'commands_waited_total',
-    'Commands that waited because their client read no answers.',
+    'Commands delayed because their client was not reading responses.',
     'calls_waited',
   ),
 
   counter('stream_batches_total', 'Batches appended to streams.', 'stream_batches'),
   counter('stream_records_total', 'Records appended to streams.', 'stream_records'),
-  counter('stream_reads_total', 'Reads of streams.', 'stream_reads'),
-  gauge('stream_followers', 'Readers that wait at the end of a partition.', 'stream_waiting'),
-  gauge('blocked_pops', 'Blocking pops that wait for an element.', 'blocked_pops'),
+  counter('stream_reads_total', 'Stream reads.', 'stream_reads'),
+  gauge('stream_followers', 'Consumers waiting at the end of a partition.', 'stream_waiting'),
+  gauge('blocked_pops', 'Blocking pops waiting for an element.', 'blocked_pops'),
   gauge('watches', 'Open watches.', 'watches'),
 
   ofCluster('nodes', 'Nodes by state.', ({ status }) => {
@@ -236,7 +257,7 @@ export const families: readonly Family[] = [
   }),
   ofCluster(
     'shards_without_leader',
-    'Shards without a leader: their keys can’t be read or written.',
+    'Shards without a leader, whose keys cannot be read or written.',
     ({ status }) => status.shards.filter(({ leader }) => leader === null).length,
   ),
   ofCluster('shards_degraded', 'Shards with a voter on a node that is down.', ({ status }) => {
@@ -245,18 +266,18 @@ export const families: readonly Family[] = [
   }),
   ofCluster(
     'replicas_to_move',
-    'Replicas that are to move to another node.',
+    'Replicas that still have to move to another node.',
     ({ status: { rebalance } }) => rebalance.movesTotal - rebalance.movesDone,
   ),
   ofCluster(
     'consumer_lag_records',
-    'Records that a consumer group has not committed yet, of each stream that it reads.',
+    'Records that a consumer group has not committed yet, by stream.',
     ({ lags }) => lags.map(({ stream, group, records }) => ({ value: records, labels: { stream, group } })),
   ),
 ]
 
 function histogram(name: string, { counts, boundsMs }: Durations, label: string | null): Sample[] {
-  // One that is always there has zeros from the start: a rate needs something to begin with.
+  // An unlabeled histogram reports zeros from the start, because rate() needs an initial sample.
   const none: DurationCounts = { buckets: new Float64Array(boundsMs.length + 1), sumMs: 0 }
   const all = label === null && counts.size === 0 ? [['', none] as const] : [...counts]
   return all.flatMap(([of, each]) => partsOf(name, each, boundsMs, label === null ? {} : { [label]: of }))

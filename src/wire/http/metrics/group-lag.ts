@@ -1,6 +1,6 @@
 /**
- * How far consumer groups are behind. That is to be asked of many shards, so a scrape never waits for it: it gets what was
- * found last, and has it looked up again.
+ * Tracks the lag of consumer groups. Computing it queries many shards, so a scrape never waits: it gets the cached
+ * result and triggers a refresh.
  */
 import { partitionLag, totalLag } from '../../../api/group-lag.ts'
 import { toUtf8 } from '../../../lib/bytes.ts'
@@ -27,13 +27,13 @@ export class GroupLags {
     this.clock = clock
   }
 
-  /** As of the last look. */
+  /** Returns the result of the last refresh. */
   read(): readonly GroupLag[] {
     if (!this.isLooking && this.clock.now() - this.lookedMs >= lagLimits.freshMs) void this.look()
     return this.found
   }
 
-  /** Never rejects: without an answer of all shards the last one stands. */
+  /** Never rejects. Unless all shards respond, the previous result stays in place. */
   async look(): Promise<void> {
     this.isLooking = true
     try {
@@ -58,7 +58,7 @@ export class GroupLags {
       }
       this.found = found
     } catch {
-      // A shard without leader has alerts of its own.
+      // A shard without a leader has its own alerts.
     } finally {
       this.isLooking = false
       this.lookedMs = this.clock.now()

@@ -1,4 +1,4 @@
-/** `/metrics`: prom-client writes what the node has counted, and what it knows of the process. Nothing is done between scrapes. */
+/** Serves `/metrics`: the node's counters and prom-client's process metrics. No work is done between scrapes. */
 
 import type { Metric, Registry } from 'prom-client'
 import type { Service } from '../../../node/ports.ts'
@@ -7,7 +7,7 @@ import type { Route } from '../service.ts'
 import { families, type Scrape } from './families.ts'
 import { GroupLags } from './group-lag.ts'
 
-/** Gauges of prom-client whose names say that they are counters: Prometheus’ own linter refuses them. */
+/** prom-client gauges that are named like counters, which the Prometheus linter rejects. */
 const misnamed = [
   'nodejs_active_handles_total',
   'nodejs_active_requests_total',
@@ -39,7 +39,7 @@ class Metrics {
   private readonly lags: GroupLags
   private registry: Promise<Registry> | null = null
   private current: Scrape
-  /** By shard: its term when it was looked at last. */
+  /** The term of each shard at the last check. */
   private readonly terms = new Map<number, number>()
   private leaderChanges = 0
 
@@ -51,7 +51,7 @@ class Metrics {
   }
 
   async scrape(): Promise<{ readonly text: string; readonly contentType: string }> {
-    // A node that is never scraped loads and observes nothing.
+    // Set up lazily, so that a node that is never scraped pays nothing.
     this.registry ??= this.register()
     const registry = await this.registry
     this.current = this.look()

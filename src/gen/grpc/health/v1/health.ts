@@ -156,7 +156,7 @@ export const HealthCheckResponse: MessageFns<HealthCheckResponse> = {
   },
 };
 
-/** The standard health contract (grpc/health-checking). Here so that reflection can describe it. */
+/** The standard gRPC health checking protocol. It is included so that reflection can describe it. */
 export type HealthService = typeof HealthService;
 export const HealthService = {
   check: {
