@@ -17,7 +17,7 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runCli } from './cli/core/cli.ts'
 import { whenNpxEnds } from './cli/core/npx.ts'
 import { Interrupted, type Output, type Shell } from './cli/core/shell.ts'
-import { type Parts, verbsFor } from './cli/core/subcommands.ts'
+import { type Parts, subcommandsFor } from './cli/core/subcommands.ts'
 
 // Node.js 22.1 and later cache the compiled code of modules loaded after this call.
 ;(module as { enableCompileCache?: () => unknown }).enableCompileCache?.()
@@ -154,7 +154,7 @@ const shell: Shell = {
 }
 
 const args = process.argv.slice(2)
-const code = await runCli(args, shell, await verbsFor(args[0], parts))
+const code = await runCli(args, shell, await subcommandsFor(args[0], parts))
 await Promise.all([drained(process.stdout), drained(process.stderr)])
 // Exit explicitly, so that an open socket cannot keep a finished command alive.
 process.exit(code)

@@ -126,7 +126,7 @@ describe('architecture', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('loads for a get no other verb, no commands, and nothing that parses, logs or draws', () => {
+  it('loads for a get no other subcommand, no commands, and nothing that parses, logs or draws', () => {
     const loaded = new Set<string>()
     const load = (name: string) => {
       if (loaded.has(name)) return

@@ -4,7 +4,7 @@ import { Metadata, status } from '@grpc/grpc-js'
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { runBench } from '../../src/bench/bench.ts'
 import { runVerify } from '../../src/bench/verify/verify.ts'
-import { benchVerb } from '../../src/cli/bench/bench.ts'
+import { benchSubcommand } from '../../src/cli/bench/bench.ts'
 import { planOf } from '../../src/cli/bench/plan.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
 import { Interrupted } from '../../src/cli/core/shell.ts'
@@ -14,7 +14,7 @@ import { type FakeNode, fakeNode, fakeShell, nil, refusal, success } from '../cl
 import { Cluster } from '../lib/cluster-harness.ts'
 
 const shardCount = 4
-const verb = benchVerb(
+const subcommand = benchSubcommand(
   async () => runBench,
   async () => runVerify,
 )
@@ -73,7 +73,7 @@ async function bench(
     if ((command === 'SET' || command === 'GET') && --left === 0) shell.controller.abort()
   }
   const small = ['-d', '60s', '--warm-up', '0', '--keys', '300', '-c', '4']
-  const code = await runCli(['bench', ...args, ...small], shell, [verb])
+  const code = await runCli(['bench', ...args, ...small], shell, [subcommand])
   assert.equal(shell.stderr.text(), '')
   return { code, out: shell.stdout.text() }
 }
@@ -182,7 +182,7 @@ describe('the bench', () => {
       }
       try {
         const args = ['bench', 'set', '-d', '20s', '--warm-up', '0', '--keys', '300', '--rate', '200']
-        assert.equal(await runCli([...args, '-o', 'json'], shell, [verb]), 0)
+        assert.equal(await runCli([...args, '-o', 'json'], shell, [subcommand]), 0)
         const { duration_s: seconds } = JSON.parse(shell.stdout.text()).cases[0]
         assert.ok(seconds < 19, 'it went on asking the old leader')
       } finally {
@@ -243,7 +243,10 @@ describe('the bench', () => {
       })
       try {
         const args = ['bench', 'set', '-d', isSignalled ? '60s' : '100ms', '--warm-up', '0', '--keys', '300']
-        assert.equal(await runCli([...args, '--node', node.address], shell, [verb]), isSignalled ? 143 : 75)
+        assert.equal(
+          await runCli([...args, '--node', node.address], shell, [subcommand]),
+          isSignalled ? 143 : 75,
+        )
         assert.match(shell.stdout.text(), /\nset +unary /)
         assert.equal(
           shell.stderr.text(),
@@ -271,7 +274,7 @@ describe('the bench', () => {
       },
     })
     try {
-      await runCli(['bench', 'get', '--keys', '300', '--node', node.address], shell, [verb])
+      await runCli(['bench', 'get', '--keys', '300', '--node', node.address], shell, [subcommand])
       assert.equal(shell.stderr.text(), '')
     } finally {
       node.close()
@@ -311,8 +314,8 @@ describe('the bench', () => {
         '--calls',
         'unary,pipelined',
       ]
-      const verbs = [verb]
-      assert.equal(await runCli(['bench', 'mixed', 'mset', ...small, '-o', 'json'], shell, verbs), 0)
+      const subcommands = [subcommand]
+      assert.equal(await runCli(['bench', 'mixed', 'mset', ...small, '-o', 'json'], shell, subcommands), 0)
       const { cases } = JSON.parse(shell.stdout.text())
       assert.equal(cases.length, 4)
       for (const each of cases) {

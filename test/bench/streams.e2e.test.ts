@@ -5,16 +5,16 @@ import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { readArrived } from '../../src/bench/arrived.ts'
 import { runBench } from '../../src/bench/bench.ts'
 import { runVerify } from '../../src/bench/verify/verify.ts'
-import { benchVerb } from '../../src/cli/bench/bench.ts'
+import { benchSubcommand } from '../../src/cli/bench/bench.ts'
 import { planOf } from '../../src/cli/bench/plan.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
-import { streamVerbs } from '../../src/cli/streams/streams.ts'
+import { streamSubcommands } from '../../src/cli/streams/streams.ts'
 import { ConsumeResponse, type Record } from '../../src/gen/log/v1/log.ts'
 import { fakeShell, refusal } from '../cli/fake-cluster.ts'
 import { Cluster } from '../lib/cluster-harness.ts'
 import { type FakeBehaviour, type FakeStreams, shardCount, withStreams } from './fake-streams.ts'
 
-const verb = benchVerb(
+const subcommand = benchSubcommand(
   async () => runBench,
   async () => runVerify,
 )
@@ -34,7 +34,7 @@ async function bench(
     }, 2)
     try {
       const given = ['-d', '20s', '--warm-up', '0', '--keys', '300', '-n', streams.addresses[0]!]
-      const code = await runCli(['bench', ...args, ...given], shell, [verb])
+      const code = await runCli(['bench', ...args, ...given], shell, [subcommand])
       assert.equal(shell.stderr.text(), '')
       found = { ...streams, code, out: shell.stdout.text() }
     } finally {
@@ -313,9 +313,9 @@ describe('a real node', () => {
         '--batch',
         '5',
       ]
-      const verbs = [verb, ...streamVerbs]
+      const subcommands = [subcommand, ...streamSubcommands]
       const args = ['bench', 'produce', 'consume', 'end-to-end', '--calls', 'unary,pipelined', ...small]
-      assert.equal(await runCli([...args, '-o', 'json'], shell, verbs), 0)
+      assert.equal(await runCli([...args, '-o', 'json'], shell, subcommands), 0)
       const { cases } = JSON.parse(shell.stdout.text())
       assert.deepEqual(
         cases.map((each: { workload: string; calls: string }) => `${each.workload} ${each.calls}`),
@@ -330,7 +330,7 @@ describe('a real node', () => {
         assert.ok(each.latency_ms.p50 > 0)
       }
       const list = fakeShell({ ROUNDHOUSE_NODE: cluster.node(1).address })
-      assert.equal(await runCli(['stream', 'list', '-o', 'json'], list, verbs), 0)
+      assert.equal(await runCli(['stream', 'list', '-o', 'json'], list, subcommands), 0)
       assert.deepEqual(JSON.parse(list.stdout.text()), [])
     })
   })

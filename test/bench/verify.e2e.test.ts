@@ -11,7 +11,7 @@ import type { RunVerify, VerifyCluster, VerifyResult } from '../../src/bench/por
 import { Ledger } from '../../src/bench/verify/ledger.ts'
 import { judge } from '../../src/bench/verify/verdict.ts'
 import { runVerify } from '../../src/bench/verify/verify.ts'
-import { benchVerb } from '../../src/cli/bench/bench.ts'
+import { benchSubcommand } from '../../src/cli/bench/bench.ts'
 import { verifyPlanOf } from '../../src/cli/bench/verify.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
 import { CommandRequest, type CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
@@ -103,12 +103,12 @@ async function verify(teller: Liar, ...more: string[]): Promise<{ code: number; 
     }
     return runVerify(plan, { map: () => cluster.map(), run }, onProgress, signal)
   }
-  const verb = benchVerb(
+  const subcommand = benchSubcommand(
     async () => runBench,
     async () => load,
   )
   const args = ['bench', '--verify', '-d', '60s', '--clients', '4', '-o', 'json', ...more]
-  const code = await runCli(args, shell, [verb])
+  const code = await runCli(args, shell, [subcommand])
   assert.equal(shell.stderr.text(), '')
   return { code, found: JSON.parse(shell.stdout.text()) }
 }
@@ -159,11 +159,11 @@ describe('bench --verify', () => {
 
   it('says so at once where no node answers', async () => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: '127.0.0.1:1' })
-    const verb = benchVerb(
+    const subcommand = benchSubcommand(
       async () => runBench,
       async () => runVerify,
     )
-    assert.equal(await runCli(['bench', '--verify', '--timeout', '1s'], shell, [verb]), 75)
+    assert.equal(await runCli(['bench', '--verify', '--timeout', '1s'], shell, [subcommand]), 75)
     assert.match(shell.stderr.text(), /no response from 127\.0\.0\.1:1/)
   })
 
@@ -174,11 +174,11 @@ describe('bench --verify', () => {
   ] as const) {
     it(`ends with ${expected} where the verdict is ${verdict}`, async () => {
       const shell = fakeShell()
-      const verb = benchVerb(
+      const subcommand = benchSubcommand(
         async () => runBench,
         async () => async () => resultOf(verdict),
       )
-      assert.equal(await runCli(['bench', '--verify'], shell, [verb]), expected)
+      assert.equal(await runCli(['bench', '--verify'], shell, [subcommand]), expected)
       assert.match(shell.stdout.text(), text)
       assert.match(shell.stdout.text(), /^get +10 +- +2$/m)
     })

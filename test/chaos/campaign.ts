@@ -68,7 +68,7 @@ const callsMax = 1_000_000
 const settleMsMax = 180_000
 const checkMsMax = 120_000
 const replicationFactor = 3
-/** Exit status of a verb that may succeed later. */
+/** Exit status of a subcommand that may succeed later. */
 const tryAgain = 75
 const verifyTriesMax = 3
 /** More say nothing new. */

@@ -4,9 +4,9 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it } from 'node:test'
 import { runCli } from '../../src/cli/core/cli.ts'
-import { configCheckVerb } from '../../src/cli/server/config-check.ts'
-import { configShowVerb, connectionsNote } from '../../src/cli/server/config-show.ts'
-import { serveVerb } from '../../src/cli/server/serve.ts'
+import { configCheckSubcommand } from '../../src/cli/server/config-check.ts'
+import { configShowSubcommand, connectionsNote } from '../../src/cli/server/config-show.ts'
+import { serveSubcommand } from '../../src/cli/server/serve.ts'
 import type { Settings } from '../../src/config/table.ts'
 import { type LogFields, type RootLogger, silentLogger } from '../../src/lib/logger.ts'
 import { fakeShell } from './fake-cluster.ts'
@@ -21,7 +21,7 @@ function write(name: string, text: string): string {
 
 async function run(args: readonly string[], env: Record<string, string> = {}) {
   const shell = { ...fakeShell(), env, directory }
-  const code = await runCli(args, shell, [configCheckVerb, configShowVerb])
+  const code = await runCli(args, shell, [configCheckSubcommand, configShowSubcommand])
   return { code, out: shell.stdout.text(), err: shell.stderr.text() }
 }
 
@@ -152,7 +152,7 @@ describe('serve', () => {
       child: () => silentLogger,
     }
     let given: Settings | undefined
-    const serve = serveVerb(
+    const serve = serveSubcommand(
       settings => {
         given = settings
         return Promise.resolve({ stop: () => Promise.resolve(), finished: Promise.resolve({ code: 0 }) })

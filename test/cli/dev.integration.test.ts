@@ -6,11 +6,11 @@ import { join, resolve } from 'node:path'
 import { after, afterEach, describe, it } from 'node:test'
 import { runCli } from '../../src/cli/core/cli.ts'
 import { colorsFor } from '../../src/cli/core/colors.ts'
-import { devAddNodeVerb } from '../../src/cli/dev/add-node.ts'
+import { devAddNodeSubcommand } from '../../src/cli/dev/add-node.ts'
 import { DevCluster } from '../../src/cli/dev/cluster.ts'
 import { shortOf } from '../../src/cli/dev/echo.ts'
 import { socketPath } from '../../src/cli/dev/socket.ts'
-import { devStartVerb } from '../../src/cli/dev/start.ts'
+import { devStartSubcommand } from '../../src/cli/dev/start.ts'
 import { Lines, LogFile } from '../../src/cli/server/log-file.ts'
 import { pause } from '../../src/lib/clock.ts'
 import { programArguments } from '../lib/program.ts'
@@ -37,7 +37,10 @@ const folder = () => {
 
 function run(...args: string[]): { shell: FakeShell; ended: Promise<number> } {
   const shell = { ...fakeShell({ PATH: process.env.PATH! }), program }
-  const started = { shell, ended: runCli(['dev', ...args], shell, [devStartVerb, devAddNodeVerb]) }
+  const started = {
+    shell,
+    ended: runCli(['dev', ...args], shell, [devStartSubcommand, devAddNodeSubcommand]),
+  }
   running.push(started)
   return started
 }
@@ -50,7 +53,7 @@ async function until(what: string, isTrue: () => boolean): Promise<void> {
   }
 }
 
-/** The exit code; a verb that does not end fails its test and is told to by `afterEach`. */
+/** The exit code; a subcommand that does not end fails its test and is told to by `afterEach`. */
 async function endOf({ ended }: { readonly ended: Promise<number> }): Promise<number> {
   const abort = new AbortController()
   const late = pause(deadlineMs, abort.signal).then(() => assert.fail(`no end within ${deadlineMs} ms`))
@@ -164,7 +167,7 @@ describe('a development cluster', () => {
     const directory = folder()
     writeFileSync(join(directory, '.env'), 'TLS_CERT_PATH=app.crt\nTLS_KEY_PATH=app.key\n')
     const shell = { ...fakeShell(), directory }
-    assert.equal(await runCli(['dev', 'start', '--data', folder()], shell, [devStartVerb]), 2)
+    assert.equal(await runCli(['dev', 'start', '--data', folder()], shell, [devStartSubcommand]), 2)
     assert.match(shell.stderr.text(), /TLS_CERT_PATH or TLS_KEY_PATH is set without TLS_CA_PATH/)
   })
 

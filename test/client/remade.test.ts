@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { afterEach, beforeEach, describe, it } from 'node:test'
 import { runCli } from '../../src/cli/core/cli.ts'
-import { consumeVerb } from '../../src/cli/streams/consume.ts'
+import { consumeSubcommand } from '../../src/cli/streams/consume.ts'
 import type { Client, ConsumeOptions } from '../../src/client/entry.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
@@ -74,7 +74,7 @@ describe('a consumer whose stream is deleted and made anew while its node is awa
         // Whoever asks begins at the first one.
         await second!.close()
         const shell = fakeShell({ ROUNDHOUSE_NODE: both.nodes.map(({ address }) => address).join(',') })
-        const ended = runCli(['consume', 's', '--follow', '--from', from], shell, [consumeVerb])
+        const ended = runCli(['consume', 's', '--follow', '--from', from], shell, [consumeSubcommand])
         await waits(first!)
         await second!.listen()
         await first!.close()

@@ -80,7 +80,7 @@ console.log(String(await client.get('by client')), String(await client.get('by s
 await client.close()
 `
 
-/** Starts a node by its verb, sets and gets by the shell and by the client, and stops it by the pid that a script has. */
+/** Starts a node by its subcommand, sets and gets by the shell and by the client, and stops it by the pid that a script has. */
 async function tryIt(app: string): Promise<void> {
   const port = await freePort()
   const address = `127.0.0.1:${port}`

@@ -9,7 +9,7 @@ import { programPath } from '../lib/cluster-program.ts'
 const soon = () => Date.now() + 20_000
 const patienceMs = 90_000
 
-/** Runs a verb of the program; the answer is its exit code and what it printed. */
+/** Runs a subcommand of the program; the answer is its exit code and what it printed. */
 async function cli(...args: readonly string[]): Promise<{ code: number | null; text: string }> {
   const child = spawn(process.execPath, [programPath(), ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
   let text = ''

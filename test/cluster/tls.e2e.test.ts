@@ -3,11 +3,11 @@ import { X509Certificate } from 'node:crypto'
 import { readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, describe, it } from 'node:test'
-import { healthVerb } from '../../src/cli/cluster/health.ts'
-import { statusVerb } from '../../src/cli/cluster/status.ts'
+import { healthSubcommand } from '../../src/cli/cluster/health.ts'
+import { statusSubcommand } from '../../src/cli/cluster/status.ts'
 import { runCli } from '../../src/cli/core/cli.ts'
-import { getVerb } from '../../src/cli/keys/get.ts'
-import { setVerb } from '../../src/cli/keys/set.ts'
+import { getSubcommand } from '../../src/cli/keys/get.ts'
+import { setSubcommand } from '../../src/cli/keys/set.ts'
 import { fakeShell } from '../cli/fake-cluster.ts'
 import { eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
@@ -30,7 +30,7 @@ describe('three nodes with TLS', () => {
   }
   const roundhouse = async (env: Record<string, string>, ...args: string[]): Promise<Said> => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: nodes.map(each => each.address).join(','), ...env })
-    const code = await runCli(args, shell, [setVerb, getVerb, statusVerb, healthVerb])
+    const code = await runCli(args, shell, [setSubcommand, getSubcommand, statusSubcommand, healthSubcommand])
     return { code, out: shell.stdout.text(), err: shell.stderr.text() }
   }
   const flagsOf = (id: string) => {
@@ -166,7 +166,7 @@ describe('a node without TLS', () => {
       ]
       const found = await eventually('it listens', 20_000, async () => {
         const shell = fakeShell({})
-        const code = await runCli(['get', 'a', ...flags], shell, [getVerb])
+        const code = await runCli(['get', 'a', ...flags], shell, [getSubcommand])
         return code === 75 ? null : { code, err: shell.stderr.text() }
       })
       assert.equal(found.code, 1)

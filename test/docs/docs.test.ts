@@ -53,11 +53,13 @@ function deadLinks(page: string): string[] {
     .map(link => `${page}: ${link}`)
 }
 
-/** The verbs that `roundhouse --help` lists. */
-function verbsOf(): string[] {
+/** The subcommands that `roundhouse --help` lists. */
+function subcommandsOf(): string[] {
   const program = compiledMain === null ? programArguments(join(root, 'src/main.ts')) : [compiledMain]
   const help = execFileSync(process.execPath, [...program, '--help'], { encoding: 'utf8' })
-  return [...help.split('\nMore:')[0]!.matchAll(/^ {2}([a-z][a-z -]*?) {2,}/gm)].map(([, verb]) => verb!)
+  return [...help.split('\nMore:')[0]!.matchAll(/^ {2}([a-z][a-z -]*?) {2,}/gm)].map(
+    ([, subcommand]) => subcommand!,
+  )
 }
 
 describe('the documentation', () => {
@@ -86,10 +88,10 @@ describe('the documentation', () => {
     assert.deepEqual(missing, [])
   })
 
-  it('shows only verbs and scripts that exist, and names every verb in docs/reference/cli.md', () => {
-    const verbs = verbsOf()
-    assert.ok(verbs.length > 20)
-    const words = new Set(verbs.flatMap(verb => [verb, verb.split(' ')[0]!]))
+  it('shows only subcommands and scripts that exist, and names every subcommand in docs/reference/cli.md', () => {
+    const subcommands = subcommandsOf()
+    assert.ok(subcommands.length > 20)
+    const words = new Set(subcommands.flatMap(subcommand => [subcommand, subcommand.split(' ')[0]!]))
     const unknown = pages.flatMap(page => [
       ...[...read(page).matchAll(/(?:^|npx |`|\()roundhouse ([a-z]+)/gm)]
         .filter(([, word]) => !words.has(word!))
@@ -101,7 +103,7 @@ describe('the documentation', () => {
     assert.deepEqual(unknown, [])
     const reference = read('docs/reference/cli.md')
     assert.deepEqual(
-      verbs.filter(verb => !reference.includes(`\`${verb}\``)),
+      subcommands.filter(subcommand => !reference.includes(`\`${subcommand}\``)),
       [],
     )
   })

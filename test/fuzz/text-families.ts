@@ -3,41 +3,41 @@
 import { Readable } from 'node:stream'
 import { HistoryError } from '../../src/bench/linearizability/event.ts'
 import { eventLine, headerLine } from '../../src/bench/linearizability/json-lines.ts'
-import { benchVerb } from '../../src/cli/bench/bench.ts'
-import { getServersVerb } from '../../src/cli/cluster/get-servers.ts'
-import { healthVerb } from '../../src/cli/cluster/health.ts'
-import { leaveVerb } from '../../src/cli/cluster/leave.ts'
-import { nodesVerb } from '../../src/cli/cluster/nodes.ts'
-import { rebalanceVerb } from '../../src/cli/cluster/rebalance.ts'
-import { recoverVerb } from '../../src/cli/cluster/recover.ts'
-import { replaceVerb } from '../../src/cli/cluster/replace.ts'
-import { shardsVerb } from '../../src/cli/cluster/shards.ts'
-import { statusVerb } from '../../src/cli/cluster/status.ts'
-import { verifyVerb } from '../../src/cli/cluster/verify.ts'
+import { benchSubcommand } from '../../src/cli/bench/bench.ts'
+import { getServersSubcommand } from '../../src/cli/cluster/get-servers.ts'
+import { healthSubcommand } from '../../src/cli/cluster/health.ts'
+import { leaveSubcommand } from '../../src/cli/cluster/leave.ts'
+import { nodesSubcommand } from '../../src/cli/cluster/nodes.ts'
+import { rebalanceSubcommand } from '../../src/cli/cluster/rebalance.ts'
+import { recoverSubcommand } from '../../src/cli/cluster/recover.ts'
+import { replaceSubcommand } from '../../src/cli/cluster/replace.ts'
+import { shardsSubcommand } from '../../src/cli/cluster/shards.ts'
+import { statusSubcommand } from '../../src/cli/cluster/status.ts'
+import { verifySubcommand } from '../../src/cli/cluster/verify.ts'
 import { inputOf, runCli } from '../../src/cli/core/cli.ts'
-import { completionVerb } from '../../src/cli/core/completion.ts'
-import { helpVerb } from '../../src/cli/core/help-subcommand.ts'
+import { completionSubcommand } from '../../src/cli/core/completion.ts'
+import { helpSubcommand } from '../../src/cli/core/help-subcommand.ts'
 import { plainLine } from '../../src/cli/core/plain-line.ts'
-import { promptVerb } from '../../src/cli/core/prompt.ts'
-import { exitCodes, UsageError, type Verb } from '../../src/cli/core/shell.ts'
-import { versionVerb } from '../../src/cli/core/version.ts'
+import { promptSubcommand } from '../../src/cli/core/prompt.ts'
+import { exitCodes, type Subcommand, UsageError } from '../../src/cli/core/shell.ts'
+import { versionSubcommand } from '../../src/cli/core/version.ts'
 import { type FoundLine, yargsLine } from '../../src/cli/core/yargs-line.ts'
-import { devAddNodeVerb } from '../../src/cli/dev/add-node.ts'
-import { devStartVerb } from '../../src/cli/dev/start.ts'
-import { groupsVerb } from '../../src/cli/groups/groups.ts'
-import { getVerb } from '../../src/cli/keys/get.ts'
-import { runVerb } from '../../src/cli/keys/run.ts'
+import { devAddNodeSubcommand } from '../../src/cli/dev/add-node.ts'
+import { devStartSubcommand } from '../../src/cli/dev/start.ts'
+import { groupsSubcommand } from '../../src/cli/groups/groups.ts'
+import { getSubcommand } from '../../src/cli/keys/get.ts'
+import { runSubcommand } from '../../src/cli/keys/run.ts'
 import { parseLines } from '../../src/cli/keys/run-atomic.ts'
-import { setVerb } from '../../src/cli/keys/set.ts'
-import { configCheckVerb } from '../../src/cli/server/config-check.ts'
-import { configShowVerb } from '../../src/cli/server/config-show.ts'
-import { serveVerb } from '../../src/cli/server/serve.ts'
-import { consumeVerb } from '../../src/cli/streams/consume.ts'
-import { mirrorVerb } from '../../src/cli/streams/mirror.ts'
-import { produceVerb } from '../../src/cli/streams/produce.ts'
+import { setSubcommand } from '../../src/cli/keys/set.ts'
+import { configCheckSubcommand } from '../../src/cli/server/config-check.ts'
+import { configShowSubcommand } from '../../src/cli/server/config-show.ts'
+import { serveSubcommand } from '../../src/cli/server/serve.ts'
+import { consumeSubcommand } from '../../src/cli/streams/consume.ts'
+import { mirrorSubcommand } from '../../src/cli/streams/mirror.ts'
+import { produceSubcommand } from '../../src/cli/streams/produce.ts'
 import { headersOf, recordOfLine } from '../../src/cli/streams/record-text.ts'
-import { streamVerbs } from '../../src/cli/streams/streams.ts'
-import { watchVerb } from '../../src/cli/watch/watch.ts'
+import { streamSubcommands } from '../../src/cli/streams/streams.ts'
+import { watchSubcommand } from '../../src/cli/watch/watch.ts'
 import { parseSettingsFile } from '../../src/config/file.ts'
 import { entries, flagOf } from '../../src/config/table.ts'
 import { checkFile, readSettings } from '../../src/config.ts'
@@ -84,47 +84,67 @@ const settingsFiles: Family = {
 }
 
 const neverCalled = (): never => {
-  throw new Error('a verb ran')
+  throw new Error('a subcommand ran')
 }
 
-/** All verbs as they describe themselves; none of them does anything here. */
-function inertVerbs(): Verb[] {
-  const verbs: readonly Verb[] = [
+/** All subcommands as they describe themselves; none of them does anything here. */
+function inertSubcommands(): Subcommand[] {
+  const subcommands: readonly Subcommand[] = [
     ...[
-      devStartVerb,
-      devAddNodeVerb,
-      serveVerb(neverCalled),
-      setVerb,
-      getVerb,
-      runVerb,
-      statusVerb,
-      nodesVerb,
+      devStartSubcommand,
+      devAddNodeSubcommand,
+      serveSubcommand(neverCalled),
+      setSubcommand,
+      getSubcommand,
+      runSubcommand,
+      statusSubcommand,
+      nodesSubcommand,
     ],
-    ...[shardsVerb, rebalanceVerb, leaveVerb, replaceVerb, recoverVerb(neverCalled), verifyVerb, healthVerb],
-    ...[configCheckVerb, configShowVerb, versionVerb],
-    ...[...streamVerbs, groupsVerb, produceVerb, consumeVerb, getServersVerb, mirrorVerb, watchVerb],
-    ...[benchVerb(neverCalled, neverCalled), promptVerb(neverCalled), completionVerb(() => verbs)],
+    ...[
+      shardsSubcommand,
+      rebalanceSubcommand,
+      leaveSubcommand,
+      replaceSubcommand,
+      recoverSubcommand(neverCalled),
+      verifySubcommand,
+      healthSubcommand,
+    ],
+    ...[configCheckSubcommand, configShowSubcommand, versionSubcommand],
+    ...[
+      ...streamSubcommands,
+      groupsSubcommand,
+      produceSubcommand,
+      consumeSubcommand,
+      getServersSubcommand,
+      mirrorSubcommand,
+      watchSubcommand,
+    ],
+    ...[
+      benchSubcommand(neverCalled, neverCalled),
+      promptSubcommand(neverCalled),
+      completionSubcommand(() => subcommands),
+    ],
   ]
-  const inert = verbs.map(
-    (verb): Verb => ({
-      ...verb,
+  const inert = subcommands.map(
+    (subcommand): Subcommand => ({
+      ...subcommand,
       run: (input, shell) => {
         // `serve` reads its settings itself.
-        if (verb.path[0] === 'serve') readSettings(input.options, shell.env, input.mistakes)
+        if (subcommand.path[0] === 'serve') readSettings(input.options, shell.env, input.mistakes)
         return Promise.resolve(0)
       },
     }),
   )
-  return [...inert, helpVerb(() => inert)]
+  return [...inert, helpSubcommand(() => inert)]
 }
 
-/** The verb with its arguments and options, or what is wrong with them. */
+/** The subcommand with its arguments and options, or what is wrong with them. */
 function meaningOf(found: FoundLine): string {
   if ('help' in found) return found.help
-  const { verb, parsed } = found
+  const { subcommand, parsed } = found
   try {
-    const { positionals, options } = inputOf(verb, parsed)
-    return JSON.stringify([verb.path, positionals, Object.entries(options).sort()])
+    const { positionals, options } = inputOf(subcommand, parsed)
+    return JSON.stringify([subcommand.path, positionals, Object.entries(options).sort()])
   } catch (error) {
     return String(error)
   }
@@ -136,14 +156,14 @@ const argv: Family = {
   refuses: `exit status ${exitCodes.usage}`,
   share: 0.01,
   open: async () => {
-    const verbs = inertVerbs()
+    const subcommands = inertSubcommands()
     const flags = entries.map(([name]) => `--${flagOf(name)}`)
-    const options = [...new Set(verbs.flatMap(verb => Object.keys(verb.options ?? {})))].map(
-      each => `--${each}`,
-    )
+    const options = [
+      ...new Set(subcommands.flatMap(subcommand => Object.keys(subcommand.options ?? {}))),
+    ].map(each => `--${each}`)
     const words = [
       ...[
-        ...verbs.flatMap(verb => verb.path),
+        ...subcommands.flatMap(subcommand => subcommand.path),
         ...options,
         ...flags,
         '-o',
@@ -197,12 +217,12 @@ const argv: Family = {
       run: async (each): Promise<Outcome> => {
         const args = Array.from({ length: each.below(7) }, () => word(each))
         // Half of them begin as they should.
-        if (each.below(2) === 0) args.unshift(...verbs[each.below(verbs.length)]!.path)
-        const plain = plainLine(args, verbs)
-        if (plain !== null && meaningOf(plain) !== meaningOf(yargsLine(args, verbs, 80)))
+        if (each.below(2) === 0) args.unshift(...subcommands[each.below(subcommands.length)]!.path)
+        const plain = plainLine(args, subcommands)
+        if (plain !== null && meaningOf(plain) !== meaningOf(yargsLine(args, subcommands, 80)))
           throw new Error(`yargs understands ${JSON.stringify(args)} otherwise`)
         const shell = fakeShell()
-        const code = await runCli(args, shell, verbs)
+        const code = await runCli(args, shell, subcommands)
         if (code !== exitCodes.done && code !== exitCodes.usage)
           throw new Error(`exit ${code} for ${JSON.stringify(args)}: ${shell.stderr.text()}`)
         const said = shell.stdout.text() + shell.stderr.text()

@@ -23,8 +23,8 @@ import {
   interrupted,
   type Output,
   type Shell,
+  type Subcommand,
   UsageError,
-  type Verb,
 } from '../core/shell.ts'
 
 /** Opens a temporary state store in the given directory. */
@@ -33,7 +33,7 @@ export type OpenCopies = (directory: string) => Promise<StateStore>
 const stepMs = 300_000
 const retryMs = 200
 
-export const backupVerb = (openState: OpenCopies): Verb => ({
+export const backupSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['backup'],
   summary: 'Back up the keys, streams and consumer groups of a running cluster',
   positionals: [

@@ -8,12 +8,12 @@ import { Puller } from '../../backup/dump/pull.ts'
 import { ExportFile } from '../../backup/format/export-file.ts'
 import type { StreamLine } from '../../backup/format/lines.ts'
 import { connectionOptions, withNodes } from '../core/connection.ts'
-import type { Output, Verb } from '../core/shell.ts'
+import type { Output, Subcommand } from '../core/shell.ts'
 import { type OpenCopies, sourceOf } from './backup.ts'
 
 const blockChars = 256 * 1024
 
-export const exportVerb = (openState: OpenCopies): Verb => ({
+export const exportSubcommand = (openState: OpenCopies): Subcommand => ({
   path: ['export'],
   summary: 'Print all or selected keys and records as JSON lines',
   group: 'data',

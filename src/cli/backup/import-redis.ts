@@ -68,8 +68,8 @@ function report(
     left_out: Array.from(leftOut, ([why, { keys, example }]) => ({ why, keys, example: jsonOf(example) })),
     other_databases: Array.from(others, ([database, keys]) => ({ database, keys })),
   }
-  const verbs = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
-  const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${verbs}` : ''
+  const subcommands = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
+  const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${subcommands}` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
   printAnswer(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
   for (const [why, { keys, example }] of leftOut)

@@ -8,7 +8,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { textLinesOf } from '../../lib/saved-text.ts'
 import { connectionOptions, type Nodes, outputOption, timeoutOption, withNodes } from '../core/connection.ts'
 import { countText, printAnswer } from '../core/print.ts'
-import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
 import { importRedis, isRedisUrl } from './import-redis.ts'
@@ -18,7 +18,7 @@ const stepMs = 60_000
 /** Fits the largest value even if JSON needs six characters for each byte. */
 const lineBytesMax = 64 * 2 ** 20
 
-export const importVerb: Verb = {
+export const importSubcommand: Subcommand = {
   path: ['import'],
   summary: 'Import keys and records from JSON lines, or keys from Redis',
   group: 'data',

@@ -16,12 +16,12 @@ import { connectionOptions, Nodes, outputOption, timeoutOption, withNodes } from
 import { countText, printJson } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
-import { exitCodes, type Input, interrupted, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { exitCodes, type Input, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { streamsOf, withBackup } from './backup.ts'
 
 const stepMs = 60_000
 
-export const restoreVerb: Verb = {
+export const restoreSubcommand: Subcommand = {
   path: ['restore'],
   summary: 'Restore a backup into a new cluster, or selected keys and streams into any cluster',
   isWrite: true,

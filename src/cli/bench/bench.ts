@@ -9,7 +9,7 @@ import { fetchStats } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, Nodes, outputOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
-import { exitCodeOf, exitCodes, type Input, interrupted, type Shell, type Verb } from '../core/shell.ts'
+import { exitCodeOf, exitCodes, type Input, interrupted, type Shell, type Subcommand } from '../core/shell.ts'
 import { againstNotes, againstOptions, benchAgainst } from './against.ts'
 import { BenchBar } from './bar.ts'
 import { benchOptions, planOf, workloads } from './plan.ts'
@@ -18,7 +18,10 @@ import { benchVerify, verifyNotes, verifyOptions } from './verify.ts'
 
 const statsTimeout = '3s'
 
-export function benchVerb(loadBench: () => Promise<RunBench>, loadVerify: () => Promise<RunVerify>): Verb {
+export function benchSubcommand(
+  loadBench: () => Promise<RunBench>,
+  loadVerify: () => Promise<RunVerify>,
+): Subcommand {
   return {
     path: ['bench'],
     group: 'tools',

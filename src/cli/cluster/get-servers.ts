@@ -2,10 +2,10 @@
 import { LogClient } from '../../gen/log/v1/log.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printAnswer } from '../core/print.ts'
-import type { Verb } from '../core/shell.ts'
+import type { Subcommand } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 
-export const getServersVerb: Verb = {
+export const getServersSubcommand: Subcommand = {
   path: ['getservers'],
   summary: 'List the nodes and their addresses, and mark the leader of a partition',
   group: 'streams',

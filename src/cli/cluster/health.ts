@@ -12,8 +12,8 @@ import {
   interrupted,
   reportOf,
   type Shell,
+  type Subcommand,
   UsageError,
-  type Verb,
 } from '../core/shell.ts'
 import { nodeCountOf, pollMs } from './waiting.ts'
 
@@ -30,7 +30,7 @@ interface Result {
   readonly why?: string
 }
 
-export const healthVerb: Verb = {
+export const healthSubcommand: Subcommand = {
   path: ['health'],
   summary: 'Check that a node is serving (exit status 0 or 1), or wait for the cluster',
   options: {

@@ -4,10 +4,10 @@ import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
 import { detailOf, Progress } from '../core/progress.ts'
-import { exitCodes, type Shell, type Verb } from '../core/shell.ts'
+import { exitCodes, type Shell, type Subcommand } from '../core/shell.ts'
 import { pollMs } from './waiting.ts'
 
-export const leaveVerb: Verb = {
+export const leaveSubcommand: Subcommand = {
   path: ['leave'],
   summary: 'Move the replicas of a node to the other nodes, then remove it',
   positionals: [{ name: 'node', kind: 'required', describe: 'The node ID, as shown by status' }],

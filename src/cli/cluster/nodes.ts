@@ -4,14 +4,14 @@ import { fetchStats, fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { bytesText, printAnswer, secondsText } from '../core/print.ts'
-import type { Input, Shell, Verb } from '../core/shell.ts'
+import type { Input, Shell, Subcommand } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { nodeCells, nodeHeads, sortedByName } from './status-view.ts'
 
 /** A node that does not respond within this time is listed without its metrics. */
 const statsMsMax = 2_000
 
-export const nodesVerb: Verb = {
+export const nodesSubcommand: Subcommand = {
   path: ['nodes'],
   summary: 'List the nodes: state, zone, replicas, leaders, memory, CPU time',
   options: { ...outputOption, ...connectionOptions },

@@ -10,14 +10,14 @@ import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { isJson, printAnswer, secondsText } from '../core/print.ts'
 import { detailOf, Progress } from '../core/progress.ts'
-import { exitCodes, type Input, interrupted, type Shell, type Verb } from '../core/shell.ts'
+import { exitCodes, type Input, interrupted, type Shell, type Subcommand } from '../core/shell.ts'
 import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
 import { nodeCountOf, pollMs } from './waiting.ts'
 
 /** A new node is a member before the plan includes it, so an uneven cluster must stay idle this long to count as balanced. */
 const settledMs = 4_000
 
-export const rebalanceVerb: Verb = {
+export const rebalanceSubcommand: Subcommand = {
   path: ['rebalance'],
   summary: 'Show, watch, pause or resume rebalancing',
   positionals: [

@@ -2,7 +2,7 @@ import { createInterface } from 'node:readline/promises'
 import { colorsFor } from '../core/colors.ts'
 import { outputOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
-import { exitCodes, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { exitCodes, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
 /** The replicas in a stopped node's data directory, whose groups may have lost their majority. */
@@ -35,7 +35,7 @@ export type SurvivingGroup = {
 /** With `wins`, groups that still have voters on other nodes are forced too. Throws DATA_DIR and storage errors. */
 export type OpenSurvivors = (path: string, lost: ReadonlySet<string>, wins: boolean) => Promise<Survivors>
 
-export function recoverVerb(open: OpenSurvivors): Verb {
+export function recoverSubcommand(open: OpenSurvivors): Subcommand {
   return {
     path: ['recover'],
     summary: 'Let one surviving node continue alone after the majority is permanently lost',

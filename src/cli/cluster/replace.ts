@@ -2,11 +2,11 @@ import { AdminClient } from '../../gen/roundhouse/v1/admin.ts'
 import { fetchStatus } from '../core/calls.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { isJson } from '../core/print.ts'
-import type { Verb } from '../core/shell.ts'
+import type { Subcommand } from '../core/shell.ts'
 import { watchLeaving } from './leave.ts'
 import { watchRebalance } from './rebalance.ts'
 
-export const replaceVerb: Verb = {
+export const replaceSubcommand: Subcommand = {
   path: ['replace'],
   summary: 'Replace a dead node whose data is lost, and rebuild its replicas',
   positionals: [

@@ -4,10 +4,10 @@ import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
-import { exitCodes, type Verb } from '../core/shell.ts'
+import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { shardsTable } from './status-view.ts'
 
-export const shardsVerb: Verb = {
+export const shardsSubcommand: Subcommand = {
   path: ['shards'],
   summary: 'List the shards: slots, leader, term, applied index, voters, learners',
   options: {

@@ -4,13 +4,13 @@ import { fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { isJson } from '../core/print.ts'
-import type { Verb } from '../core/shell.ts'
+import type { Subcommand } from '../core/shell.ts'
 import { statusText } from './status-view.ts'
 
 const watchMs = 1_000
 const clearScreen = '\x1b[H\x1b[2J'
 
-export const statusVerb: Verb = {
+export const statusSubcommand: Subcommand = {
   path: ['status'],
   summary: 'Show the health of the cluster, its nodes, shards and rebalancing',
   options: {

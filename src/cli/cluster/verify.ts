@@ -5,14 +5,14 @@ import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, Nodes, outputOption, timeoutOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
-import { exitCodes, UsageError, type Verb } from '../core/shell.ts'
+import { exitCodes, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
 const metaShard = 4096
 /** The timeout per shard. A node waits up to 30 s for a lagging replica. */
 const stepMs = 60_000
 
-export const verifyVerb: Verb = {
+export const verifySubcommand: Subcommand = {
   path: ['verify'],
   summary: 'Compare the replicas of each shard; quarantine and rebuild any that differ',
   positionals: [{ name: 'shard', kind: 'many', describe: 'Shard numbers or meta (default: all shards)' }],
@@ -58,7 +58,7 @@ export const verifyVerb: Verb = {
 
 const nameOf = (shard: number) => (shard === metaShard ? 'meta' : String(shard))
 
-function textOf(found: readonly VerifyResponse[], shell: Parameters<Verb['run']>[1]): string {
+function textOf(found: readonly VerifyResponse[], shell: Parameters<Subcommand['run']>[1]): string {
   const unequal = found.filter(each => each.verdict !== 'equal')
   const rows = found
     .filter(each => each.verdict === 'equal')

@@ -13,52 +13,56 @@ import {
   type Positional,
   reportOf,
   type Shell,
+  type Subcommand,
   UsageError,
-  type Verb,
 } from './shell.ts'
 import { pageColumns, programName, suggest, usageOf } from './usage.ts'
 
 /** Runs `roundhouse ...args`. It never throws: errors go to stderr, or to stdout with `-o json`. */
-export async function runCli(args: readonly string[], shell: Shell, verbs: readonly Verb[]): Promise<number> {
-  let verb: Verb | undefined
+export async function runCli(
+  args: readonly string[],
+  shell: Shell,
+  subcommands: readonly Subcommand[],
+): Promise<number> {
+  let subcommand: Subcommand | undefined
   let json = false
   try {
-    const line = meant(args, shell, verbs)
-    const found = plainLine(line, verbs) ?? (await parseLine(line, shell, verbs))
+    const line = meant(args, shell, subcommands)
+    const found = plainLine(line, subcommands) ?? (await parseLine(line, shell, subcommands))
     if ('help' in found) {
       shell.stdout.write(`${found.help}\n`)
       return exitCodes.done
     }
-    verb = found.verb
+    subcommand = found.subcommand
     json = found.parsed.output === 'json'
-    return await verb.run(inputOf(verb, found.parsed), shell)
+    return await subcommand.run(inputOf(subcommand, found.parsed), shell)
   } catch (error) {
-    if (json) shell.stdout.write(`${JSON.stringify(reportOf(error, verb?.isWrite === true))}\n`)
-    else shell.stderr.write(describeError(colorsFor(shell.stderr, shell.env), error, verb))
+    if (json) shell.stdout.write(`${JSON.stringify(reportOf(error, subcommand?.isWrite === true))}\n`)
+    else shell.stderr.write(describeError(colorsFor(shell.stderr, shell.env), error, subcommand))
     return exitCodeOf(error)
   }
 }
 
-async function parseLine(line: readonly string[], shell: Shell, verbs: readonly Verb[]) {
+async function parseLine(line: readonly string[], shell: Shell, subcommands: readonly Subcommand[]) {
   const { yargsLine } = await import('./yargs-line.ts')
-  return yargsLine(line, verbs, pageColumns(shell.stdout.columns))
+  return yargsLine(line, subcommands, pageColumns(shell.stdout.columns))
 }
 
 /** Without arguments, opens the prompt if stdin is a terminal or a pipe, and shows the help otherwise. */
-function meant(args: readonly string[], shell: Shell, verbs: readonly Verb[]): readonly string[] {
+function meant(args: readonly string[], shell: Shell, subcommands: readonly Subcommand[]): readonly string[] {
   if (args.length === 1 && (args[0] === '--version' || args[0] === '-v')) return ['version']
   const { stdin, stdout } = shell
   const hasLines = stdin.isTerminal ? stdout.isTerminal : stdin.isPiped === true
-  const hasPrompt = verbs.some(verb => verb.path[0] === 'prompt')
+  const hasPrompt = subcommands.some(subcommand => subcommand.path[0] === 'prompt')
   return args.length === 0 && hasLines && hasPrompt ? ['prompt'] : args
 }
 
 /** Formats an error for display. A usage error also points to the help. */
-export function describeError(colors: Colors, error: unknown, verb?: Verb): string {
+export function describeError(colors: Colors, error: unknown, subcommand?: Subcommand): string {
   const label = `${colors.red('error')}: `
   if (error instanceof UsageError) {
-    const path = verb === undefined ? '' : ` ${verb.path.join(' ')}`
-    const usage = verb === undefined ? [] : [`usage: ${usageOf(verb)}`]
+    const path = subcommand === undefined ? '' : ` ${subcommand.path.join(' ')}`
+    const usage = subcommand === undefined ? [] : [`usage: ${usageOf(subcommand)}`]
     const lines = [
       ...error.mistakes.map(each => `${label}${each}`),
       ...usage,
@@ -75,8 +79,8 @@ export function describeError(colors: Colors, error: unknown, verb?: Verb): stri
 // --- Checking -------------------------------------------------------------------------------------------------------
 
 /** Throws UsageError with all errors, unless the subcommand reports option errors together with its own. */
-export function inputOf(verb: Verb, parsed: ParsedLine): Input {
-  const specs = verb.options ?? {}
+export function inputOf(subcommand: Subcommand, parsed: ParsedLine): Input {
+  const specs = subcommand.options ?? {}
   const aliases = Object.values(specs).flatMap(spec => (spec.alias === undefined ? [] : [spec.alias]))
   const known = new Set([...Object.keys(specs), ...aliases, 'help', 'h', '_', '$0'])
   const mistakes: string[] = []
@@ -86,19 +90,19 @@ export function inputOf(verb: Verb, parsed: ParsedLine): Input {
       const dashes = option.length === 1 ? '-' : '--'
       const meant = meantBy(option, specs)
       const dashHint =
-        verb.positionals === undefined ? '' : '; put an argument that starts with a dash after --'
+        subcommand.positionals === undefined ? '' : '; put an argument that starts with a dash after --'
       mistakes.push(`unknown option ${dashes}${option}${meant === '' ? dashHint : meant}`)
     } else if (option in specs && value !== undefined) {
       options[option] = value
     }
   }
-  if (verb.collectsMistakes !== true) {
+  if (subcommand.collectsMistakes !== true) {
     for (const [option, spec] of Object.entries(specs))
       mistakes.push(...optionMistakes(option, spec, options[option]))
   }
-  const positionals = parsed._.slice(verb.path.length).map(String)
-  mistakes.push(...positionalMistakes(verb.positionals ?? [], positionals))
-  if (mistakes.length > 0 && verb.collectsMistakes !== true) throw new UsageError(mistakes)
+  const positionals = parsed._.slice(subcommand.path.length).map(String)
+  mistakes.push(...positionalMistakes(subcommand.positionals ?? [], positionals))
+  if (mistakes.length > 0 && subcommand.collectsMistakes !== true) throw new UsageError(mistakes)
   return { positionals, options, mistakes }
 }
 

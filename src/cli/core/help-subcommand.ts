@@ -1,9 +1,9 @@
 import { topicHelp } from './help.ts'
-import { exitCodes, type Verb } from './shell.ts'
+import { exitCodes, type Subcommand } from './shell.ts'
 import { pageColumns } from './usage.ts'
 
-/** `verbs` returns all subcommands, including this one. */
-export function helpVerb(verbs: () => readonly Verb[]): Verb {
+/** `subcommands` returns all subcommands, including this one. */
+export function helpSubcommand(subcommands: () => readonly Subcommand[]): Subcommand {
   return {
     path: ['help'],
     group: 'tools',
@@ -22,7 +22,9 @@ export function helpVerb(verbs: () => readonly Verb[]): Verb {
       ['help commands', 'list all database commands'],
     ],
     async run(input, shell) {
-      shell.stdout.write(`${topicHelp(input.positionals, verbs(), pageColumns(shell.stdout.columns))}\n`)
+      shell.stdout.write(
+        `${topicHelp(input.positionals, subcommands(), pageColumns(shell.stdout.columns))}\n`,
+      )
       return exitCodes.done
     },
   }

@@ -5,20 +5,27 @@
 import type { Command } from '../../commands/command.ts'
 import type { RedisGroup } from '../../commands/redis/facts.ts'
 import { commands } from '../../commands/table.ts'
-import { exitCodesText, type OptionSpec, UsageError, type Verb, type VerbGroup, verbGroups } from './shell.ts'
+import {
+  exitCodesText,
+  type OptionSpec,
+  type Subcommand,
+  type SubcommandGroup,
+  subcommandGroups,
+  UsageError,
+} from './shell.ts'
 import { label, programName, suggest, usageOf } from './usage.ts'
 
 // --- Pages ----------------------------------------------------------------------------------------------------------
 
 /** What `roundhouse --help` prints. */
-export function overview(verbs: readonly Verb[], columns: number): string {
-  const groups = Object.keys(verbGroups) as VerbGroup[]
+export function overview(subcommands: readonly Subcommand[], columns: number): string {
+  const groups = Object.keys(subcommandGroups) as SubcommandGroup[]
   const lists = groups.map(group => {
-    const members = verbs.filter(verb => (verb.group ?? 'cluster') === group)
+    const members = subcommands.filter(subcommand => (subcommand.group ?? 'cluster') === group)
     return [
-      `${verbGroups[group]}:`,
+      `${subcommandGroups[group]}:`,
       ...rows(
-        members.map(verb => [verb.path.join(' '), verb.summary]),
+        members.map(subcommand => [subcommand.path.join(' '), subcommand.summary]),
         columns,
       ),
     ].join('\n')
@@ -58,12 +65,12 @@ export function overview(verbs: readonly Verb[], columns: number): string {
 }
 
 /** What `roundhouse SUBCOMMAND --help` prints. */
-export function verbHelp(verb: Verb, columns: number): string {
-  const options = Object.entries(verb.options ?? {}).filter(([, spec]) => spec.isHidden !== true)
-  const positionals = verb.positionals ?? []
+export function subcommandHelp(subcommand: Subcommand, columns: number): string {
+  const options = Object.entries(subcommand.options ?? {}).filter(([, spec]) => spec.isHidden !== true)
+  const positionals = subcommand.positionals ?? []
   return [
-    `Usage: ${usageOf(verb)}`,
-    ...wrap(verb.summary, columns),
+    `Usage: ${usageOf(subcommand)}`,
+    ...wrap(subcommand.summary, columns),
     ...section(
       'Arguments',
       rows(
@@ -72,21 +79,23 @@ export function verbHelp(verb: Verb, columns: number): string {
       ),
     ),
     ...section('Options', rows([...options.map(optionRow), ['-h, --help', 'Show this help']], columns)),
-    ...section('Examples', examplesOf([verb])),
-    ...(verb.notes === undefined ? [] : [notesText(verb.notes, columns)]),
+    ...section('Examples', examplesOf([subcommand])),
+    ...(subcommand.notes === undefined ? [] : [notesText(subcommand.notes, columns)]),
     ...(positionals.some(each => each.offers === 'commands') ? [commandList(columns)] : []),
     exitStatus(columns),
   ].join('\n\n')
 }
 
 /** What `roundhouse dev --help` prints: the subcommands that share a first word. */
-export function groupHelp(word: string, verbs: readonly Verb[], columns: number): string {
-  const members = verbs.filter(verb => verb.path.length > 1 && verb.path[0] === word)
-  const notes = new Set(members.flatMap(verb => (verb.notes === undefined ? [] : [verb.notes])))
+export function groupHelp(word: string, subcommands: readonly Subcommand[], columns: number): string {
+  const members = subcommands.filter(subcommand => subcommand.path.length > 1 && subcommand.path[0] === word)
+  const notes = new Set(
+    members.flatMap(subcommand => (subcommand.notes === undefined ? [] : [subcommand.notes])),
+  )
   return [
     `Usage: ${programName} ${word} SUBCOMMAND [arguments] [options]`,
     rows(
-      members.map(verb => [verb.path.join(' '), verb.summary]),
+      members.map(subcommand => [subcommand.path.join(' '), subcommand.summary]),
       columns,
     ).join('\n'),
     ...section('Examples', examplesOf(members)),
@@ -172,25 +181,29 @@ export function familyOf({ name, redis }: Command): string {
  * Returns the page for `words`: the overview if empty, a subcommand, a group of subcommands, `commands`, or a command.
  * Case breaks ties: SET is the command and set is the subcommand. Throws UsageError.
  */
-export function topicHelp(words: readonly string[], verbs: readonly Verb[], columns: number): string {
+export function topicHelp(
+  words: readonly string[],
+  subcommands: readonly Subcommand[],
+  columns: number,
+): string {
   const [first] = words
-  if (first === undefined) return overview(verbs, columns)
-  const verb = verbs.find(each => each.path.join(' ') === words.join(' '))
-  if (verb !== undefined) {
+  if (first === undefined) return overview(subcommands, columns)
+  const subcommand = subcommands.find(each => each.path.join(' ') === words.join(' '))
+  if (subcommand !== undefined) {
     const command = commands.get(first.toUpperCase())
-    const page = verbHelp(verb, columns)
+    const page = subcommandHelp(subcommand, columns)
     return command === undefined || words.length > 1
       ? page
       : `${page}\n\nFor the underlying command: ${programName} help ${command.name}`
   }
   if (words.length === 1) {
-    if (verbs.some(each => each.path.length > 1 && each.path[0] === first))
-      return groupHelp(first, verbs, columns)
+    if (subcommands.some(each => each.path.length > 1 && each.path[0] === first))
+      return groupHelp(first, subcommands, columns)
     if (first.toLowerCase() === 'commands') return commandSummaries(columns)
     const command = commands.get(first.toUpperCase())
     if (command !== undefined && command.isInternal !== true) return commandHelp(command)
   }
-  const known = [...verbs.map(each => each.path.join(' ')), 'commands', ...commands.keys()]
+  const known = [...subcommands.map(each => each.path.join(' ')), 'commands', ...commands.keys()]
   throw new UsageError([`no help on ${JSON.stringify(words.join(' '))}${suggest(words.join(' '), known)}`])
 }
 
@@ -216,9 +229,9 @@ function section(title: string, lines: readonly string[]): string[] {
   return lines.length === 0 ? [] : [[`${title}:`, ...lines].join('\n')]
 }
 
-function examplesOf(verbs: readonly Verb[]): string[] {
-  return verbs
-    .flatMap(verb => verb.examples ?? [])
+function examplesOf(subcommands: readonly Subcommand[]): string[] {
+  return subcommands
+    .flatMap(subcommand => subcommand.examples ?? [])
     .map(([line, meaning]) => `  ${programName} ${line}\n      ${meaning}`)
 }
 

@@ -3,7 +3,7 @@
  * because loading yargs takes longer than running a `get`. Any other line falls back to yargs. A test checks that the
  * two agree.
  */
-import type { OptionSpec, Verb } from './shell.ts'
+import type { OptionSpec, Subcommand } from './shell.ts'
 
 /** Values by option name. `_` holds the words of the subcommand, followed by its arguments. */
 export type ParsedLine = Record<string, unknown> & { readonly _: readonly unknown[] }
@@ -11,14 +11,14 @@ export type ParsedLine = Record<string, unknown> & { readonly _: readonly unknow
 /** Returns null if the line needs the full parser. */
 export function plainLine(
   args: readonly string[],
-  verbs: readonly Verb[],
-): { readonly verb: Verb; readonly parsed: ParsedLine } | null {
-  const verb = verbs.find(({ path }) => path.every((word, place) => args[place] === word))
-  if (verb === undefined) return null
-  const specs = verb.options ?? {}
-  const words = [...verb.path]
+  subcommands: readonly Subcommand[],
+): { readonly subcommand: Subcommand; readonly parsed: ParsedLine } | null {
+  const subcommand = subcommands.find(({ path }) => path.every((word, place) => args[place] === word))
+  if (subcommand === undefined) return null
+  const specs = subcommand.options ?? {}
+  const words = [...subcommand.path]
   const options: Record<string, unknown> = {}
-  for (let at = verb.path.length; at < args.length; at++) {
+  for (let at = subcommand.path.length; at < args.length; at++) {
     const arg = args[at]!
     if (arg === '--') {
       words.push(...args.slice(at + 1))
@@ -33,7 +33,7 @@ export function plainLine(
     if (name === undefined || name in options) return null
     if (specs[name]!.kind === 'boolean') {
       // A subcommand that validates its own options receives whatever value follows.
-      const isValue = verb.collectsMistakes === true ? /^(?!--)/ : /^(true|false)$/
+      const isValue = subcommand.collectsMistakes === true ? /^(?!--)/ : /^(true|false)$/
       if (next !== undefined && isValue.test(next)) return null
       options[name] = true
       continue
@@ -42,7 +42,7 @@ export function plainLine(
     options[name] = next
     at += 1
   }
-  return { verb, parsed: { ...options, _: words } }
+  return { subcommand, parsed: { ...options, _: words } }
 }
 
 /** Matches `-33.4`. No short option is a digit, so this is unambiguous. */

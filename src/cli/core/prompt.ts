@@ -23,8 +23,8 @@ import {
   interrupted,
   reportOf,
   type Shell,
+  type Subcommand,
   UsageError,
-  type Verb,
 } from './shell.ts'
 import { suggest } from './usage.ts'
 
@@ -32,8 +32,8 @@ const endWords = ['exit', 'quit']
 /** Longest line of piped input, enough for a quoted 8 MiB request. */
 const lineBytesMax = 16 * 2 ** 20
 
-/** `verbs` returns all subcommands, including this one. */
-export function promptVerb(verbs: () => readonly Verb[]): Verb {
+/** `subcommands` returns all subcommands, including this one. */
+export function promptSubcommand(subcommands: () => readonly Subcommand[]): Subcommand {
   return {
     path: ['prompt'],
     group: 'tools',
@@ -51,7 +51,7 @@ export function promptVerb(verbs: () => readonly Verb[]): Verb {
       new Prompt(
         input,
         shell,
-        verbs().filter(each => each.path[0] !== 'prompt'),
+        subcommands().filter(each => each.path[0] !== 'prompt'),
       ).run(),
   }
 }
@@ -59,7 +59,7 @@ export function promptVerb(verbs: () => readonly Verb[]): Verb {
 class Prompt {
   private readonly input: Input
   private readonly shell: Shell
-  private readonly verbs: readonly Verb[]
+  private readonly subcommands: readonly Subcommand[]
   private readonly isTerminal: boolean
   private readonly colors: Colors
   private readonly history: HistoryFile | null
@@ -71,10 +71,10 @@ class Prompt {
   private code: number = exitCodes.done
   private finish: () => void = () => {}
 
-  constructor(input: Input, shell: Shell, verbs: readonly Verb[]) {
+  constructor(input: Input, shell: Shell, subcommands: readonly Subcommand[]) {
     this.input = input
     this.shell = shell
-    this.verbs = verbs
+    this.subcommands = subcommands
     this.isTerminal = shell.stdin.isTerminal && shell.stdout.stream !== null
     this.colors = colorsFor(shell.stdout, shell.env)
     const path = historyPath(shell.env)
@@ -136,7 +136,7 @@ class Prompt {
       history: this.loadHistory(),
       historySize: historyLinesMax,
       removeHistoryDuplicates: true,
-      completer: (line: string) => completeLine(tableOf(this.verbs), line),
+      completer: (line: string) => completeLine(tableOf(this.subcommands), line),
     })
     const finished = new Promise<void>(resolve => {
       this.finish = resolve
@@ -215,13 +215,17 @@ class Prompt {
         return exitCodes.done
       }
       if (this.isCommand(words)) return await this.runCommand(first.toUpperCase(), words.slice(1), controller)
-      if (!this.verbs.some(verb => verb.path[0] === first)) {
-        const known = [...this.verbs.map(verb => verb.path[0]!), ...commands.keys(), ...endWords]
+      if (!this.subcommands.some(subcommand => subcommand.path[0] === first)) {
+        const known = [
+          ...this.subcommands.map(subcommand => subcommand.path[0]!),
+          ...commands.keys(),
+          ...endWords,
+        ]
         throw new UnknownLine(
           `${JSON.stringify(first)} is not a command or a subcommand${suggest(first, known)}`,
         )
       }
-      return await runCli(words, this.shellOf(controller), this.verbs)
+      return await runCli(words, this.shellOf(controller), this.subcommands)
     } catch (error) {
       const { stderr, env } = this.shell
       const colors = colorsFor(stderr, env)
@@ -240,8 +244,8 @@ class Prompt {
   /** `set` and `get` are both commands and subcommands. They count as subcommands if an option is given. */
   private isCommand([first = '', ...rest]: readonly string[]): boolean {
     if (!commands.has(first.toUpperCase())) return false
-    const isVerb = this.verbs.some(verb => verb.path[0] === first)
-    return !(isVerb && rest.some(word => word.startsWith('--') || word === '-h'))
+    const isSubcommand = this.subcommands.some(subcommand => subcommand.path[0] === first)
+    return !(isSubcommand && rest.some(word => word.startsWith('--') || word === '-h'))
   }
 
   private async runCommand(
@@ -327,19 +331,20 @@ function offered(table: CompletionTable, words: readonly string[], typed: string
   const [first] = words
   if (first === undefined) return [...table.first, ...inCase(table.commands), ...endWords]
   const path = table.groups.includes(first) ? words.slice(0, 2) : words.slice(0, 1)
-  const verb = table.verbs.find(each => each.name === path.join(' '))
-  if (verb === undefined) {
+  const subcommand = table.subcommands.find(each => each.name === path.join(' '))
+  if (subcommand === undefined) {
     if (words.length > 1) return []
-    return table.verbs
+    return table.subcommands
       .filter(each => each.name.startsWith(`${first} `))
       .map(each => each.name.slice(first.length + 1))
   }
-  const option = verb.options.find(each => each.takesValue && isSpelled(each, words.at(-1)!))
+  const option = subcommand.options.find(each => each.takesValue && isSpelled(each, words.at(-1)!))
   if (option !== undefined) return option.spec.choices ?? []
-  if (typed.startsWith('-')) return verb.options.map(each => `--${each.long}`)
+  if (typed.startsWith('-')) return subcommand.options.map(each => `--${each.long}`)
   const place = words.length - path.length
-  const positional = verb.positionals[place] ?? verb.positionals.at(-1)
-  if (positional === undefined || (place >= verb.positionals.length && positional.kind !== 'many')) return []
+  const positional = subcommand.positionals[place] ?? subcommand.positionals.at(-1)
+  if (positional === undefined || (place >= subcommand.positionals.length && positional.kind !== 'many'))
+    return []
   const offer = offerOf(table, positional)
   if (offer?.kind !== 'words') return []
   return offer.isUpper ? inCase(offer.words) : offer.words

@@ -46,12 +46,12 @@ export interface Output {
   onClosed?(listener: () => void): void
 }
 
-export interface Verb {
+export interface Subcommand {
   /** `['dev', 'start']` for `roundhouse dev start`. */
   readonly path: readonly string[]
   readonly summary: string
   /** The heading under which the help lists it. Defaults to `cluster`. */
-  readonly group?: VerbGroup
+  readonly group?: SubcommandGroup
   readonly positionals?: readonly Positional[]
   readonly options?: Readonly<Record<string, OptionSpec>>
   /** Pairs of a command line, without `roundhouse`, and its explanation. */
@@ -67,14 +67,14 @@ export interface Verb {
 }
 
 /** The headings of the subcommand list, in display order. */
-export const verbGroups = {
+export const subcommandGroups = {
   data: 'Keys and values',
   streams: 'Streams',
   cluster: 'Cluster',
   node: 'Running nodes',
   tools: 'Tools',
 } as const
-export type VerbGroup = keyof typeof verbGroups
+export type SubcommandGroup = keyof typeof subcommandGroups
 
 export interface Positional {
   readonly name: string

@@ -6,7 +6,7 @@ import type { RunBench, RunVerify } from '../../bench/ports.ts'
 import type { OpenCopies } from '../backup/backup.ts'
 import type { OpenSurvivors } from '../cluster/recover.ts'
 import type { StartNode } from '../server/serve.ts'
-import type { Verb } from './shell.ts'
+import type { Subcommand } from './shell.ts'
 
 /** Dependencies from the layers above the CLI, loaded on demand. */
 export interface Parts {
@@ -18,64 +18,66 @@ export interface Parts {
 }
 
 /** Loads the subcommands that share a first word. */
-type Loader = (parts: Parts, all: () => readonly Verb[]) => Promise<readonly Verb[]>
+type Loader = (parts: Parts, all: () => readonly Subcommand[]) => Promise<readonly Subcommand[]>
 
 const loaders: Readonly<Record<string, Loader>> = {
   dev: async () => [
-    (await import('../dev/start.ts')).devStartVerb,
-    (await import('../dev/add-node.ts')).devAddNodeVerb,
+    (await import('../dev/start.ts')).devStartSubcommand,
+    (await import('../dev/add-node.ts')).devAddNodeSubcommand,
   ],
-  serve: async ({ startNode }) => [(await import('../server/serve.ts')).serveVerb(startNode)],
-  set: async () => [(await import('../keys/set.ts')).setVerb],
-  get: async () => [(await import('../keys/get.ts')).getVerb],
-  run: async () => [(await import('../keys/run.ts')).runVerb],
-  geo: async () => (await import('../geo/geo.ts')).geoVerbs,
-  watch: async () => [(await import('../watch/watch.ts')).watchVerb],
-  publish: async () => [(await import('../pubsub/pubsub.ts')).publishVerb],
-  subscribe: async () => [(await import('../pubsub/pubsub.ts')).subscribeVerb],
+  serve: async ({ startNode }) => [(await import('../server/serve.ts')).serveSubcommand(startNode)],
+  set: async () => [(await import('../keys/set.ts')).setSubcommand],
+  get: async () => [(await import('../keys/get.ts')).getSubcommand],
+  run: async () => [(await import('../keys/run.ts')).runSubcommand],
+  geo: async () => (await import('../geo/geo.ts')).geoSubcommands,
+  watch: async () => [(await import('../watch/watch.ts')).watchSubcommand],
+  publish: async () => [(await import('../pubsub/pubsub.ts')).publishSubcommand],
+  subscribe: async () => [(await import('../pubsub/pubsub.ts')).subscribeSubcommand],
   stream: async () => [
-    ...(await import('../streams/streams.ts')).streamVerbs,
-    (await import('../groups/groups.ts')).groupsVerb,
+    ...(await import('../streams/streams.ts')).streamSubcommands,
+    (await import('../groups/groups.ts')).groupsSubcommand,
   ],
-  produce: async () => [(await import('../streams/produce.ts')).produceVerb],
-  consume: async () => [(await import('../streams/consume.ts')).consumeVerb],
-  mirror: async () => [(await import('../streams/mirror.ts')).mirrorVerb],
-  'get-servers': async () => [(await import('../cluster/get-servers.ts')).getServersVerb],
-  status: async () => [(await import('../cluster/status.ts')).statusVerb],
-  nodes: async () => [(await import('../cluster/nodes.ts')).nodesVerb],
-  shards: async () => [(await import('../cluster/shards.ts')).shardsVerb],
-  rebalance: async () => [(await import('../cluster/rebalance.ts')).rebalanceVerb],
-  leave: async () => [(await import('../cluster/leave.ts')).leaveVerb],
-  replace: async () => [(await import('../cluster/replace.ts')).replaceVerb],
-  recover: async ({ openSurvivors }) => [(await import('../cluster/recover.ts')).recoverVerb(openSurvivors)],
-  verify: async () => [(await import('../cluster/verify.ts')).verifyVerb],
-  backup: async ({ openCopies }) => [(await import('../backup/backup.ts')).backupVerb(openCopies)],
-  export: async ({ openCopies }) => [(await import('../backup/export.ts')).exportVerb(openCopies)],
-  import: async () => [(await import('../backup/import.ts')).importVerb],
-  restore: async () => [(await import('../backup/restore.ts')).restoreVerb],
-  health: async () => [(await import('../cluster/health.ts')).healthVerb],
+  produce: async () => [(await import('../streams/produce.ts')).produceSubcommand],
+  consume: async () => [(await import('../streams/consume.ts')).consumeSubcommand],
+  mirror: async () => [(await import('../streams/mirror.ts')).mirrorSubcommand],
+  'get-servers': async () => [(await import('../cluster/get-servers.ts')).getServersSubcommand],
+  status: async () => [(await import('../cluster/status.ts')).statusSubcommand],
+  nodes: async () => [(await import('../cluster/nodes.ts')).nodesSubcommand],
+  shards: async () => [(await import('../cluster/shards.ts')).shardsSubcommand],
+  rebalance: async () => [(await import('../cluster/rebalance.ts')).rebalanceSubcommand],
+  leave: async () => [(await import('../cluster/leave.ts')).leaveSubcommand],
+  replace: async () => [(await import('../cluster/replace.ts')).replaceSubcommand],
+  recover: async ({ openSurvivors }) => [
+    (await import('../cluster/recover.ts')).recoverSubcommand(openSurvivors),
+  ],
+  verify: async () => [(await import('../cluster/verify.ts')).verifySubcommand],
+  backup: async ({ openCopies }) => [(await import('../backup/backup.ts')).backupSubcommand(openCopies)],
+  export: async ({ openCopies }) => [(await import('../backup/export.ts')).exportSubcommand(openCopies)],
+  import: async () => [(await import('../backup/import.ts')).importSubcommand],
+  restore: async () => [(await import('../backup/restore.ts')).restoreSubcommand],
+  health: async () => [(await import('../cluster/health.ts')).healthSubcommand],
   config: async () => [
-    (await import('../server/config-check.ts')).configCheckVerb,
-    (await import('../server/config-show.ts')).configShowVerb,
+    (await import('../server/config-check.ts')).configCheckSubcommand,
+    (await import('../server/config-show.ts')).configShowSubcommand,
   ],
-  user: async () => [(await import('../server/user-add.ts')).userAddVerb],
+  user: async () => [(await import('../server/user-add.ts')).userAddSubcommand],
   bench: async ({ loadBench, loadVerify }) => [
-    (await import('../bench/bench.ts')).benchVerb(loadBench, loadVerify),
+    (await import('../bench/bench.ts')).benchSubcommand(loadBench, loadVerify),
   ],
-  prompt: async (_, all) => [(await import('./prompt.ts')).promptVerb(all)],
-  completion: async (_, all) => [(await import('./completion.ts')).completionVerb(all)],
-  help: async (_, all) => [(await import('./help-subcommand.ts')).helpVerb(all)],
-  version: async () => [(await import('./version.ts')).versionVerb],
+  prompt: async (_, all) => [(await import('./prompt.ts')).promptSubcommand(all)],
+  completion: async (_, all) => [(await import('./completion.ts')).completionSubcommand(all)],
+  help: async (_, all) => [(await import('./help-subcommand.ts')).helpSubcommand(all)],
+  version: async () => [(await import('./version.ts')).versionSubcommand],
 }
 
 /** These subcommands describe or run the others. */
 const wantsAll = ['prompt', 'completion', 'help']
 
 /** Loads the subcommands that a command line starting with `word` may need. */
-export async function verbsFor(word: string | undefined, parts: Parts): Promise<readonly Verb[]> {
+export async function subcommandsFor(word: string | undefined, parts: Parts): Promise<readonly Subcommand[]> {
   const isOne = word !== undefined && Object.hasOwn(loaders, word) && !wantsAll.includes(word)
   if (isOne) return await loaders[word]!(parts, () => [])
-  const all: Verb[] = []
+  const all: Subcommand[] = []
   for (const load of Object.values(loaders)) all.push(...(await load(parts, () => all)))
   return all
 }

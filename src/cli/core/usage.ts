@@ -1,18 +1,18 @@
 /** The help functions that every invocation needs. They are separate from the help pages, which import all commands. */
 import { nearest } from '../../lib/nearest.ts'
-import type { Positional, Verb } from './shell.ts'
+import type { Positional, Subcommand } from './shell.ts'
 
 export const programName = 'roundhouse'
 /** Lines longer than this are hard to read, however wide the terminal is. */
 const columnsMax = 110
 const columnsMin = 40
 
-export function usageOf(verb: Verb): string {
-  const hasOptions = Object.keys(verb.options ?? {}).length > 0
+export function usageOf(subcommand: Subcommand): string {
+  const hasOptions = Object.keys(subcommand.options ?? {}).length > 0
   return [
     programName,
-    ...verb.path,
-    ...(verb.positionals ?? []).map(label),
+    ...subcommand.path,
+    ...(subcommand.positionals ?? []).map(label),
     ...(hasOptions ? ['[options]'] : []),
   ].join(' ')
 }

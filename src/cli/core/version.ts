@@ -1,9 +1,9 @@
 import { programVersion } from '../../lib/version.ts'
 import { outputOption } from './connection.ts'
 import { printAnswer } from './print.ts'
-import { exitCodes, type Verb } from './shell.ts'
+import { exitCodes, type Subcommand } from './shell.ts'
 
-export const versionVerb: Verb = {
+export const versionSubcommand: Subcommand = {
   path: ['version'],
   summary: 'Print the version',
   group: 'tools',

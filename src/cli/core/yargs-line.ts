@@ -4,13 +4,15 @@
  */
 import yargs, { type Argv, type Options } from 'yargs'
 import { commands } from '../../commands/table.ts'
-import { groupHelp, overview, topicHelp, verbHelp } from './help.ts'
+import { groupHelp, overview, subcommandHelp, topicHelp } from './help.ts'
 import { isNumberList, type ParsedLine } from './plain-line.ts'
-import { type OptionSpec, UsageError, type Verb } from './shell.ts'
+import { type OptionSpec, type Subcommand, UsageError } from './shell.ts'
 import { programName, suggest } from './usage.ts'
 
 /** Either a help page or a subcommand to run. */
-export type FoundLine = { readonly help: string } | { readonly verb: Verb; readonly parsed: ParsedLine }
+export type FoundLine =
+  | { readonly help: string }
+  | { readonly subcommand: Subcommand; readonly parsed: ParsedLine }
 
 /** Joins values such as `--circle -33.4,151.2,6km` to their option, because yargs would read them as short options. */
 function withNumberLists(args: readonly string[]): string[] {
@@ -25,8 +27,12 @@ function withNumberLists(args: readonly string[]): string[] {
 }
 
 /** Throws UsageError. */
-export function yargsLine(args: readonly string[], verbs: readonly Verb[], columns: number): FoundLine {
-  let chosen: { verb: Verb; parsed: ParsedLine } | undefined
+export function yargsLine(
+  args: readonly string[],
+  subcommands: readonly Subcommand[],
+  columns: number,
+): FoundLine {
+  let chosen: { subcommand: Subcommand; parsed: ParsedLine } | undefined
   // Results come from the callback below, so yargs must not print or exit.
   const parser = yargs()
     .scriptName(programName)
@@ -41,19 +47,20 @@ export function yargsLine(args: readonly string[], verbs: readonly Verb[], colum
     .version(false)
     .help(false)
     .option('help', { alias: 'h', type: 'boolean' })
-  const add = (to: Argv, verb: Verb) =>
+  const add = (to: Argv, subcommand: Subcommand) =>
     to.command(
-      verb.path.at(-1)!,
-      verb.summary,
-      builder => acceptOptions(builder, verb),
+      subcommand.path.at(-1)!,
+      subcommand.summary,
+      builder => acceptOptions(builder, subcommand),
       parsed => {
-        chosen = { verb, parsed: parsed as unknown as ParsedLine }
+        chosen = { subcommand, parsed: parsed as unknown as ParsedLine }
       },
     )
-  for (const verb of verbs) if (verb.path.length === 1) add(parser, verb)
-  for (const group of groupsOf(verbs)) {
+  for (const subcommand of subcommands) if (subcommand.path.length === 1) add(parser, subcommand)
+  for (const group of groupsOf(subcommands)) {
     parser.command(group, group, builder => {
-      for (const verb of verbs) if (verb.path.length > 1 && verb.path[0] === group) add(builder, verb)
+      for (const subcommand of subcommands)
+        if (subcommand.path.length > 1 && subcommand.path[0] === group) add(builder, subcommand)
       return builder
     })
   }
@@ -72,16 +79,16 @@ export function yargsLine(args: readonly string[], verbs: readonly Verb[], colum
       failure.message.replace(/^Not enough arguments following: (.*)$/, '--$1 needs a value'),
     ])
   }
-  if (chosen === undefined) return { help: helpOf(args, verbs, columns) }
-  const { verb, parsed } = chosen
-  if (parsed.help !== true) return { verb, parsed }
-  const topic = parsed._.slice(verb.path.length).map(String)
-  const offers = verb.positionals?.[0]?.offers
+  if (chosen === undefined) return { help: helpOf(args, subcommands, columns) }
+  const { subcommand, parsed } = chosen
+  if (parsed.help !== true) return { subcommand, parsed }
+  const topic = parsed._.slice(subcommand.path.length).map(String)
+  const offers = subcommand.positionals?.[0]?.offers
   // `run --help set` refers to the command, even though there is a subcommand of that name.
   if (topic.length > 0 && offers === 'commands')
-    return { help: topicHelp([topic[0]!.toUpperCase()], verbs, columns) }
-  if (topic.length > 0 && offers === 'topics') return { help: topicHelp(topic, verbs, columns) }
-  return { help: verbHelp(verb, columns) }
+    return { help: topicHelp([topic[0]!.toUpperCase()], subcommands, columns) }
+  if (topic.length > 0 && offers === 'topics') return { help: topicHelp(topic, subcommands, columns) }
+  return { help: subcommandHelp(subcommand, columns) }
 }
 
 /** True for dashes without a name, or for the name of an Object.prototype property. */
@@ -90,17 +97,17 @@ function isOdd(arg: string): boolean {
   return arg.startsWith('-') && (name === '' ? arg.trim().length > 2 : name in Object.prototype)
 }
 
-function groupsOf(verbs: readonly Verb[]): Set<string> {
-  return new Set(verbs.filter(each => each.path.length > 1).map(each => each.path[0]!))
+function groupsOf(subcommands: readonly Subcommand[]): Set<string> {
+  return new Set(subcommands.filter(each => each.path.length > 1).map(each => each.path[0]!))
 }
 
 /** Handles a line that selects no subcommand: none was given, a group lacks its second word, or the word is unknown. */
-function helpOf(args: readonly string[], verbs: readonly Verb[], columns: number): string {
+function helpOf(args: readonly string[], subcommands: readonly Subcommand[], columns: number): string {
   const words = args.filter(arg => !arg.startsWith('-'))
   const isHelp = args.includes('--help') || args.includes('-h')
-  const inGroup = words[0] !== undefined && groupsOf(verbs).has(words[0])
+  const inGroup = words[0] !== undefined && groupsOf(subcommands).has(words[0])
   const word = inGroup ? words[1] : words[0]
-  const known = verbs
+  const known = subcommands
     .filter(each => !inGroup || each.path[0] === words[0])
     .map(each => (inGroup ? each.path[1]! : each.path[0]!))
   if (word !== undefined) {
@@ -110,11 +117,11 @@ function helpOf(args: readonly string[], verbs: readonly Verb[], columns: number
       `unknown subcommand ${JSON.stringify(asked)}${commandHint(word) || suggest(word, known) || list}`,
     ])
   }
-  if (inGroup && isHelp) return groupHelp(words[0]!, verbs, columns)
+  if (inGroup && isHelp) return groupHelp(words[0]!, subcommands, columns)
   if (inGroup) throw new UsageError([`${words[0]} needs a subcommand: ${known.join(' or ')}`])
   const unknown = args.find(arg => arg.startsWith('-') && arg !== '--help' && arg !== '-h')
   if (unknown !== undefined) throw new UsageError([`expected a subcommand before ${unknown}`])
-  return overview(verbs, columns)
+  return overview(subcommands, columns)
 }
 
 /** Suggests `run` if the word is a database command, as in `roundhouse hget …`. */
@@ -123,16 +130,20 @@ function commandHint(word: string): string {
   return commands.has(name) ? `: to run the command, use "${programName} run ${name} …"` : ''
 }
 
-function acceptOptions(builder: Argv, verb: Verb): Argv {
-  for (const [option, spec] of Object.entries(verb.options ?? {})) {
-    builder.option(option, yargsOption(spec, verb.collectsMistakes === true))
+function acceptOptions(builder: Argv, subcommand: Subcommand): Argv {
+  for (const [option, spec] of Object.entries(subcommand.options ?? {})) {
+    builder.option(option, yargsOption(spec, subcommand.collectsMistakes === true))
   }
   return builder
 }
 
-function yargsOption(spec: OptionSpec, isReadByVerb: boolean): Options {
+function yargsOption(spec: OptionSpec, isReadBySubcommand: boolean): Options {
   // yargs parses `--bootstrap=perhaps` as false. A subcommand that validates its own options needs the original text.
   const form: Options =
-    spec.kind !== 'boolean' ? { type: 'string', requiresArg: true } : isReadByVerb ? {} : { type: 'boolean' }
+    spec.kind !== 'boolean'
+      ? { type: 'string', requiresArg: true }
+      : isReadBySubcommand
+        ? {}
+        : { type: 'boolean' }
   return { ...form, ...(spec.alias === undefined ? {} : { alias: spec.alias }) }
 }

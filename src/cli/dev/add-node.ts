@@ -1,11 +1,11 @@
 import { RoundhouseError } from '../../errors.ts'
 import { outputOption } from '../core/connection.ts'
 import { isJson, printAnswer } from '../core/print.ts'
-import { exitCodes, type Verb } from '../core/shell.ts'
+import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { ask, socketPath } from './socket.ts'
 import { dataOption } from './start.ts'
 
-export const devAddNodeVerb: Verb = {
+export const devAddNodeSubcommand: Subcommand = {
   path: ['dev', 'add-node'],
   summary: 'Add a node to the local cluster that npm start is running',
   group: 'node',

@@ -14,8 +14,8 @@ import {
   type OptionSpec,
   type Output,
   type Shell,
+  type Subcommand,
   UsageError,
-  type Verb,
 } from '../core/shell.ts'
 import { DevCluster, type DevOptions } from './cluster.ts'
 import { listen, type SupervisorHandler, socketPath } from './socket.ts'
@@ -29,7 +29,7 @@ export const dataOption: Readonly<Record<string, OptionSpec>> = {
   data: { kind: 'text', describe: 'Directory for the data of all nodes', fallback: defaults.data },
 }
 
-export const devStartVerb: Verb = {
+export const devStartSubcommand: Subcommand = {
   path: ['dev', 'start'],
   summary: 'Run a cluster on this machine until Ctrl-C (npm start)',
   group: 'node',

@@ -2,12 +2,12 @@
 import type { GeoArea, GeoFence, GeoFenceEvent } from '../../client/geo/geo.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
 import { isJson, printAnswer, printJson } from '../core/print.ts'
-import { type Input, UsageError, type Verb } from '../core/shell.ts'
+import { type Input, type Subcommand, UsageError } from '../core/shell.ts'
 import { areaOf, areaOptions } from './text.ts'
 
 const events: readonly GeoFenceEvent[] = ['enter', 'exit', 'inside']
 
-export const fence: Verb = {
+export const fence: Subcommand = {
   path: ['geo', 'fence'],
   summary: 'Write events to a stream when objects enter, leave or move within an area',
   group: 'data',

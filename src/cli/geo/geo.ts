@@ -10,7 +10,14 @@ import { systemReason } from '../../lib/system-reason.ts'
 import { parseAge } from '../../lib/units.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
 import { countText, isJson, printAnswer, printJson } from '../core/print.ts'
-import { exitCodes, type Input, type OptionSpec, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import {
+  exitCodes,
+  type Input,
+  type OptionSpec,
+  type Shell,
+  type Subcommand,
+  UsageError,
+} from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 import { fence } from './fence.ts'
 import { areaOf, areaOptions, idText, metersOf, positionOf } from './text.ts'
@@ -26,7 +33,7 @@ const position = [
 const common = { ...outputOption, ...connectionOptions }
 const errorsShownMax = 20
 
-const save: Verb = {
+const save: Subcommand = {
   path: ['geo', 'save'],
   summary: 'Save the position of an object',
   group,
@@ -50,7 +57,7 @@ const save: Verb = {
     }),
 }
 
-const get: Verb = {
+const get: Subcommand = {
   path: ['geo', 'get'],
   summary: 'Print the position of an object',
   group,
@@ -63,7 +70,7 @@ const get: Verb = {
     }),
 }
 
-const within: Verb = {
+const within: Subcommand = {
   path: ['geo', 'within'],
   summary: 'List the objects in an area',
   group,
@@ -80,7 +87,7 @@ const within: Verb = {
   },
 }
 
-const nearest: Verb = {
+const nearest: Subcommand = {
   path: ['geo', 'nearest'],
   summary: 'List the objects nearest to a position, with distances in meters',
   group,
@@ -102,7 +109,7 @@ const nearest: Verb = {
     }),
 }
 
-const exportAll: Verb = {
+const exportAll: Subcommand = {
   path: ['geo', 'export'],
   summary: 'Write all objects of a namespace to standard output',
   group,
@@ -131,7 +138,7 @@ const importOptions: Readonly<Record<string, OptionSpec>> = {
   ...common,
 }
 
-const importAll: Verb = {
+const importAll: Subcommand = {
   path: ['geo', 'import'],
   summary: 'Save the objects in a CSV, GeoJSON or JSON lines file',
   group,
@@ -170,7 +177,16 @@ const importAll: Verb = {
   },
 }
 
-export const geoVerbs: readonly Verb[] = [save, get, within, nearest, watch, fence, importAll, exportAll]
+export const geoSubcommands: readonly Subcommand[] = [
+  save,
+  get,
+  within,
+  nearest,
+  watch,
+  fence,
+  importAll,
+  exportAll,
+]
 
 function show(input: Input, shell: Shell, thing: GeoThing<Buffer>, meters?: number): void {
   const { id, latitude, longitude } = thing

@@ -4,11 +4,11 @@ import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
 import { isJson, printJson } from '../core/print.ts'
-import { UsageError, type Verb } from '../core/shell.ts'
+import { type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf, timeText } from '../streams/streams.ts'
 import { areaOf, areaOptions, idText } from './text.ts'
 
-export const watch: Verb = {
+export const watch: Subcommand = {
   path: ['geo', 'watch'],
   summary: 'Print objects as they enter, leave or move within an area',
   group: 'data',

@@ -9,11 +9,11 @@ import { RemoteError } from '../../errors.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
 import { printAnswer } from '../core/print.ts'
-import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf, streamOf } from '../streams/streams.ts'
 
-export const groupsVerb: Verb = {
+export const groupsSubcommand: Subcommand = {
   path: ['stream', 'groups'],
   summary: 'Show the members, offsets and lag of consumer groups, or reset their offsets',
   group: 'streams',

@@ -1,9 +1,9 @@
 import { jsonOf } from '../../api/json/bytes.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
-import { exitCodes, type Verb } from '../core/shell.ts'
+import { exitCodes, type Subcommand } from '../core/shell.ts'
 
-export const getVerb: Verb = {
+export const getSubcommand: Subcommand = {
   path: ['get'],
   summary: 'Print the value of a key',
   group: 'data',

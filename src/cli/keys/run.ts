@@ -2,10 +2,10 @@ import { replyJson } from '../../api/json/reply.ts'
 import { withSuggestion } from '../core/calls.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
-import { UsageError, type Verb } from '../core/shell.ts'
+import { type Subcommand, UsageError } from '../core/shell.ts'
 import { readLines, runAtomic } from './run-atomic.ts'
 
-export const runVerb: Verb = {
+export const runSubcommand: Subcommand = {
   path: ['run'],
   summary: 'Run any command: SET, HGETALL, INCR, …',
   group: 'data',

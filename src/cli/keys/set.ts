@@ -4,9 +4,9 @@ import { isUtf16, textOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import { type Argument, connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
-import { type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 
-export const setVerb: Verb = {
+export const setSubcommand: Subcommand = {
   path: ['set'],
   summary: 'Set a key; returns once the value is durable on a majority of replicas',
   group: 'data',

@@ -2,10 +2,10 @@
 import { messageJson } from '../../api/json/message.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { countText, isJson, printAnswer, printJson, quoted } from '../core/print.ts'
-import { UsageError, type Verb } from '../core/shell.ts'
+import { type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 
-export const publishVerb: Verb = {
+export const publishSubcommand: Subcommand = {
   path: ['publish'],
   summary: 'Send a message to the current subscribers of a channel',
   group: 'data',
@@ -25,7 +25,7 @@ export const publishVerb: Verb = {
     }),
 }
 
-export const subscribeVerb: Verb = {
+export const subscribeSubcommand: Subcommand = {
   path: ['subscribe'],
   summary: 'Print the messages that are published to channels',
   group: 'data',

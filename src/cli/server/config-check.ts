@@ -4,10 +4,10 @@ import { checkFile, tlsFilesOf } from '../../config.ts'
 import { loadNodeCertificates } from '../../net/tls/node-certificates.ts'
 import { outputOption } from '../core/connection.ts'
 import { printAnswer } from '../core/print.ts'
-import { exitCodes, type Verb } from '../core/shell.ts'
+import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { filesNote } from './config-show.ts'
 
-export const configCheckVerb: Verb = {
+export const configCheckSubcommand: Subcommand = {
   path: ['config', 'check'],
   summary: 'Validate a settings file and the files it names; exits with status 78 on errors',
   group: 'node',

@@ -6,7 +6,7 @@ import { connectionsWithin } from '../../wire/shared/options.ts'
 import { colorsFor } from '../core/colors.ts'
 import { outputOption } from '../core/connection.ts'
 import { printJson } from '../core/print.ts'
-import { exitCodes, type Verb } from '../core/shell.ts'
+import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { settingOptions } from './serve.ts'
 
@@ -28,7 +28,7 @@ An empty value counts as unset. Unknown keys are errors, except in .env, which o
 
 "roundhouse config show" lists all settings, and "roundhouse serve --help" describes them.`
 
-export const configShowVerb: Verb = {
+export const configShowSubcommand: Subcommand = {
   path: ['config', 'show'],
   summary: 'Show the effective value and the source of every setting',
   group: 'node',

@@ -9,7 +9,7 @@ import { readFiles, readSettings, settingFlags, tlsFilesOf } from '../../config.
 import { RoundhouseError } from '../../errors.ts'
 import { createLogger, type Logger, type LoggerOptions, type RootLogger } from '../../lib/logger.ts'
 import { colorsFor } from '../core/colors.ts'
-import { exitCodes, type OptionSpec, type Verb } from '../core/shell.ts'
+import { exitCodes, type OptionSpec, type Subcommand } from '../core/shell.ts'
 import { setAside, standBy } from './stand-by.ts'
 
 /**
@@ -35,10 +35,10 @@ export interface NodeExit {
 /** Container runtimes wait 10 s between SIGTERM and SIGKILL. */
 export const stopMsMax = 8_000
 
-export function serveVerb(
+export function serveSubcommand(
   startNode: StartNode,
   makeLogger: (options: LoggerOptions) => RootLogger = createLogger,
-): Verb {
+): Subcommand {
   return {
     path: ['serve'],
     summary: 'Run a node in the foreground',

@@ -1,11 +1,11 @@
 import { randomBytes, scryptSync } from 'node:crypto'
 import { existsSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs'
 import { newHash, readUsers, userLine, userName, userNameForm } from '../../auth/rules/users.ts'
-import { exitCodes, interrupted, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { exitCodes, interrupted, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 
 const passwordBytesMax = 1_024
 
-export const userAddVerb: Verb = {
+export const userAddSubcommand: Subcommand = {
   path: ['user', 'add'],
   summary: 'Add a user to a users file, or change a password',
   group: 'node',

@@ -5,7 +5,7 @@ import { parseStartPosition } from '../../api/streams/start-position.ts'
 import type { ConsumeOptions } from '../../client/streams/consumer.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson, printValue } from '../core/print.ts'
-import { UsageError, type Verb } from '../core/shell.ts'
+import { type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf, streamOf } from './streams.ts'
 
 const fromAccepted =
@@ -13,7 +13,7 @@ const fromAccepted =
 /** The amount of output between checks for back-pressure. */
 const unseenBytesMax = 64 * 1024
 
-export const consumeVerb: Verb = {
+export const consumeSubcommand: Subcommand = {
   path: ['consume'],
   summary: 'Print the records of a stream, and optionally follow it',
   group: 'streams',

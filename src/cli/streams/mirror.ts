@@ -12,7 +12,7 @@ import { pause } from '../../lib/clock.ts'
 import { connectionOptions, delayedSignal, Nodes, outputOption, parseNodes } from '../core/connection.ts'
 import { bytesText, countText, printJson } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
-import { exitCodes, type Input, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { exitCodes, type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOf, sourceTlsOptionSpecs } from '../core/tls.ts'
 import { PartitionMirror, type RangesOfBoth, recreatedText } from './mirror-partition.ts'
 import { StreamRanges } from './stream-ranges.ts'
@@ -24,7 +24,7 @@ const lookMs = 5_000
 const progressMs = 500
 const endingMsMax = 3_000
 
-export const mirrorVerb: Verb = {
+export const mirrorSubcommand: Subcommand = {
   path: ['mirror'],
   summary: 'Copy streams from another cluster, and follow them',
   group: 'streams',

@@ -15,7 +15,7 @@ import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes }
 import { bytesText, isJson, printAnswer, printJson } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
-import { exitCodeOf, type Input, reportOf, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { exitCodeOf, type Input, reportOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { headersOf, recordOfLine } from './record-text.ts'
 import { integerOf, streamOf } from './streams.ts'
 
@@ -29,7 +29,7 @@ const limits = {
   jsonLineBytes: 6 * produceLimits.recordBytesMax,
 } as const
 
-export const produceVerb: Verb = {
+export const produceSubcommand: Subcommand = {
   path: ['produce'],
   summary: 'Append lines from standard input to a stream, one record per line',
   group: 'streams',

@@ -6,7 +6,7 @@ import { formatDuration, formatSize, parseAge, parseSize } from '../../lib/units
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { bytesText, printAnswer } from '../core/print.ts'
-import { type Input, type OptionSpec, type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { type Input, type OptionSpec, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
 const name = { name: 'stream', kind: 'required', describe: 'Stream name' } as const
@@ -24,7 +24,7 @@ const retentionOptions: Readonly<Record<string, OptionSpec>> = {
 }
 const group = 'streams'
 
-const create: Verb = {
+const create: Subcommand = {
   path: ['stream', 'create'],
   summary: 'Create a stream',
   group,
@@ -71,7 +71,7 @@ const create: Verb = {
     }),
 }
 
-const list: Verb = {
+const list: Subcommand = {
   path: ['stream', 'list'],
   summary: 'List all streams',
   group,
@@ -89,7 +89,7 @@ const list: Verb = {
     }),
 }
 
-const describe: Verb = {
+const describe: Subcommand = {
   path: ['stream', 'describe'],
   summary: 'Show a stream and the location and contents of its partitions',
   group,
@@ -115,7 +115,7 @@ const describe: Verb = {
     }),
 }
 
-const change: Verb = {
+const change: Subcommand = {
   path: ['stream', 'change'],
   summary: 'Change how long a stream keeps its records',
   group,
@@ -134,7 +134,7 @@ const change: Verb = {
     }),
 }
 
-const remove: Verb = {
+const remove: Subcommand = {
   path: ['stream', 'delete'],
   summary: 'Delete a stream and all its records',
   group,
@@ -149,7 +149,7 @@ const remove: Verb = {
     }),
 }
 
-const truncate: Verb = {
+const truncate: Subcommand = {
   path: ['stream', 'truncate'],
   summary: 'Delete the records of a partition before an offset',
   group,
@@ -175,7 +175,7 @@ const truncate: Verb = {
     }),
 }
 
-export const streamVerbs: readonly Verb[] = [create, list, describe, change, remove, truncate]
+export const streamSubcommands: readonly Subcommand[] = [create, list, describe, change, remove, truncate]
 
 function withStreams(input: Input, shell: Shell, work: (streams: Streams) => Promise<void>): Promise<number> {
   return withNodes(input, shell, async nodes => work((await nodes.client()).streams))

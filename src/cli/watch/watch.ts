@@ -9,10 +9,10 @@ import { CompactedError, type WatchEvent } from '../../client/watch/watch.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
 import { printJson, quoted } from '../core/print.ts'
-import { type Shell, UsageError, type Verb } from '../core/shell.ts'
+import { type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf, timeText } from '../streams/streams.ts'
 
-export const watchVerb: Verb = {
+export const watchSubcommand: Subcommand = {
   path: ['watch'],
   summary: 'Print changes to a key, or to all keys with a prefix, as they happen',
   group: 'data',

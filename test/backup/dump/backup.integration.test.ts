@@ -10,7 +10,7 @@ import { after, before, describe, it } from 'node:test'
 import { readManifest, writeManifest } from '../../../src/backup/format/manifest.ts'
 import { readLines } from '../../../src/backup/format/shard-file.ts'
 import { openArchive, unpack } from '../../../src/backup/format/tar.ts'
-import { backupVerb } from '../../../src/cli/backup/backup.ts'
+import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
@@ -18,7 +18,9 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 import { compiledMain } from '../../lib/program.ts'
 
-const verbs = [backupVerb(async directory => new LmdbStateStore({ directory, isTemporary: true }))]
+const subcommands = [
+  backupSubcommand(async directory => new LmdbStateStore({ directory, isTemporary: true })),
+]
 
 describe('a backup', () => {
   let cluster: Cluster
@@ -37,7 +39,7 @@ describe('a backup', () => {
 
   const run = async (...args: string[]) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
-    const exit = await runCli([...args, '--full-speed'], shell, verbs)
+    const exit = await runCli([...args, '--full-speed'], shell, subcommands)
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
   const linesOf = async (directory: string) => {
@@ -150,12 +152,12 @@ describe('a backup', () => {
 
   it('goes through a pipe, and no part of it passes for the whole', async () => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
-    assert.equal(await runCli(['backup', '-'], shell, verbs), 0)
+    assert.equal(await runCli(['backup', '-'], shell, subcommands), 0)
     assert.match(shell.stderr.text(), /^backed up: /)
     const archive = shell.stdout.bytes()
     const verify = async (bytes: Buffer) => {
       const reader = fakeShell({}, false, Readable.from([bytes]))
-      const exit = await runCli(['backup', 'verify', '-'], reader, verbs)
+      const exit = await runCli(['backup', 'verify', '-'], reader, subcommands)
       return { exit, text: reader.stdout.text() + reader.stderr.text() }
     }
     assert.deepEqual([(await verify(archive)).exit, archive.length % 512], [0, 0])

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { after, before, describe, it, type TestContext } from 'node:test'
-import { importVerb } from '../../../src/cli/backup/import.ts'
+import { importSubcommand } from '../../../src/cli/backup/import.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
@@ -75,7 +75,7 @@ describe('an import from a Redis', () => {
   const all = (commands: readonly string[][]) => Promise.all(commands.map(words => source.call(words)))
   const attempt = async (args: readonly string[], env: Record<string, string> = {}) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]!, ...env })
-    const exit = await runCli(['import', ...args], shell, [importVerb])
+    const exit = await runCli(['import', ...args], shell, [importSubcommand])
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
   const url = () => `redis://127.0.0.1:${redis!.port}`
@@ -225,7 +225,7 @@ describe('an import from a Redis', () => {
         // The bar has been drawn.
         if (String(text).includes('import')) shell.controller.abort()
       }
-      assert.equal(await runCli(['import', url()], shell, [importVerb]), 130)
+      assert.equal(await runCli(['import', url()], shell, [importSubcommand]), 130)
       assert.ok(Number(await target.call(['DBSIZE'])) < 5_000)
     }),
   )

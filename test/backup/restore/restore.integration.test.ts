@@ -9,11 +9,11 @@ import { promisify } from 'node:util'
 import { credentials } from '@grpc/grpc-js'
 import { readManifest } from '../../../src/backup/format/manifest.ts'
 import { readLines } from '../../../src/backup/format/shard-file.ts'
-import { backupVerb } from '../../../src/cli/backup/backup.ts'
-import { exportVerb } from '../../../src/cli/backup/export.ts'
-import { importVerb } from '../../../src/cli/backup/import.ts'
-import { restoreVerb } from '../../../src/cli/backup/restore.ts'
-import { statusVerb } from '../../../src/cli/cluster/status.ts'
+import { backupSubcommand } from '../../../src/cli/backup/backup.ts'
+import { exportSubcommand } from '../../../src/cli/backup/export.ts'
+import { importSubcommand } from '../../../src/cli/backup/import.ts'
+import { restoreSubcommand } from '../../../src/cli/backup/restore.ts'
+import { statusSubcommand } from '../../../src/cli/cluster/status.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
@@ -23,7 +23,13 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 
 const openState = async (directory: string) => new LmdbStateStore({ directory, isTemporary: true })
-const verbs = [backupVerb(openState), restoreVerb, exportVerb(openState), importVerb, statusVerb]
+const subcommands = [
+  backupSubcommand(openState),
+  restoreSubcommand,
+  exportSubcommand(openState),
+  importSubcommand,
+  statusSubcommand,
+]
 
 describe('a restore', () => {
   let from: Cluster
@@ -50,7 +56,7 @@ describe('a restore', () => {
 
   const attempt = async (cluster: Cluster, ...args: string[]) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
-    const exit = await runCli(args, shell, verbs)
+    const exit = await runCli(args, shell, subcommands)
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
   const run = async (cluster: Cluster, ...args: string[]) => {
@@ -105,7 +111,7 @@ describe('a restore', () => {
     }
     const exported = () =>
       runCli(['export', '--file', path], fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! }), [
-        exportVerb(failing),
+        exportSubcommand(failing),
       ])
     assert.notEqual(await exported(), 0)
     await assert.rejects(readFile(path), { code: 'ENOENT' })
@@ -273,11 +279,11 @@ describe('a restore', () => {
   it('comes through a pipe, and no part of it is written where that is cut off', async () => {
     await clear(target)
     const written = fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! })
-    assert.equal(await runCli(['backup', '-'], written, verbs), 0)
+    assert.equal(await runCli(['backup', '-'], written, subcommands), 0)
     const archive = written.stdout.bytes()
     const piped = async (bytes: Buffer) => {
       const shell = fakeShell({ ROUNDHOUSE_NODE: to.addresses[0]! }, false, Readable.from([bytes]))
-      const exit = await runCli(['restore', '-'], shell, verbs)
+      const exit = await runCli(['restore', '-'], shell, subcommands)
       return { exit, text: shell.stdout.text() + shell.stderr.text() }
     }
     const cut = await piped(archive.subarray(0, -2_000))

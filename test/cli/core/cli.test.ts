@@ -2,17 +2,17 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { connectionOptions } from '../../../src/cli/core/connection.ts'
-import type { Input, Verb } from '../../../src/cli/core/shell.ts'
+import type { Input, Subcommand } from '../../../src/cli/core/shell.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
-/** Runs a command line against a verb that only remembers what it was given. */
+/** Runs a command line against a subcommand that only remembers what it was given. */
 async function parse(
   args: readonly string[],
-  verb: Partial<Verb> = {},
+  subcommand: Partial<Subcommand> = {},
 ): Promise<{ code: number; input: Input | undefined; out: string; err: string }> {
   const shell = fakeShell()
   let input: Input | undefined
-  const probe: Verb = {
+  const probe: Subcommand = {
     path: ['put'],
     summary: 'Put something somewhere',
     positionals: [
@@ -29,7 +29,7 @@ async function parse(
       input = given
       return Promise.resolve(0)
     },
-    ...verb,
+    ...subcommand,
   }
   const code = await runCli(args, shell, [probe])
   return { code, input, out: shell.stdout.text(), err: shell.stderr.text() }
@@ -54,7 +54,7 @@ describe('a command line', () => {
     assert.deepEqual(input?.options, { node: ['a:1', 'b:2'], output: 'json' })
   })
 
-  it('takes any number of arguments where a verb has many', async () => {
+  it('takes any number of arguments where a subcommand has many', async () => {
     const positionals = [
       { name: 'command', kind: 'required', describe: 'the command' },
       { name: 'args', kind: 'many', describe: 'its arguments' },
@@ -92,13 +92,13 @@ describe('a command line', () => {
     assert.match((await parse(['put', 'a', 'b', '--output'])).err, /--output needs a value/)
   })
 
-  it('suggests a verb for one that does not exist', async () => {
+  it('suggests a subcommand for one that does not exist', async () => {
     const { code, err } = await parse(['putt', 'a', 'b'])
     assert.equal(code, 2)
     assert.match(err, /unknown subcommand "putt": did you mean put\?/)
   })
 
-  it('prints help without a verb, and for a verb its arguments and examples', async () => {
+  it('prints help without a subcommand, and for a subcommand its arguments and examples', async () => {
     const bare = await parse([])
     assert.equal(bare.code, 0)
     assert.match(bare.out, /^ {2}put +Put something somewhere$/m)
@@ -146,13 +146,13 @@ describe('a command line', () => {
     )
   })
 
-  it('leaves mistakes to a verb that reports them with its own', async () => {
+  it('leaves mistakes to a subcommand that reports them with its own', async () => {
     const { input } = await parse(['put', '--what', 'x', '--fast=perhaps'], { collectsMistakes: true })
     assert.deepEqual(input?.options, { fast: 'perhaps' })
     assert.equal(input?.mistakes.length, 3)
   })
 
-  it('ends with 1 where a verb breaks, and shows where', async () => {
+  it('ends with 1 where a subcommand breaks, and shows where', async () => {
     const { code, err } = await parse(['put', 'a', 'b'], {
       run: () => Promise.reject(new TypeError('a bug')),
     })

@@ -1,36 +1,43 @@
 import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { describe, it } from 'node:test'
-import { benchVerb } from '../../../src/cli/bench/bench.ts'
-import { leaveVerb } from '../../../src/cli/cluster/leave.ts'
-import { rebalanceVerb } from '../../../src/cli/cluster/rebalance.ts'
-import { shardsVerb } from '../../../src/cli/cluster/shards.ts'
-import { statusVerb } from '../../../src/cli/cluster/status.ts'
+import { benchSubcommand } from '../../../src/cli/bench/bench.ts'
+import { leaveSubcommand } from '../../../src/cli/cluster/leave.ts'
+import { rebalanceSubcommand } from '../../../src/cli/cluster/rebalance.ts'
+import { shardsSubcommand } from '../../../src/cli/cluster/shards.ts'
+import { statusSubcommand } from '../../../src/cli/cluster/status.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { completionScript, completionVerb } from '../../../src/cli/core/completion.ts'
-import type { Verb } from '../../../src/cli/core/shell.ts'
-import { devAddNodeVerb } from '../../../src/cli/dev/add-node.ts'
-import { devStartVerb } from '../../../src/cli/dev/start.ts'
-import { getVerb } from '../../../src/cli/keys/get.ts'
-import { runVerb } from '../../../src/cli/keys/run.ts'
-import { setVerb } from '../../../src/cli/keys/set.ts'
-import { configCheckVerb } from '../../../src/cli/server/config-check.ts'
-import { serveVerb } from '../../../src/cli/server/serve.ts'
+import { completionScript, completionSubcommand } from '../../../src/cli/core/completion.ts'
+import type { Subcommand } from '../../../src/cli/core/shell.ts'
+import { devAddNodeSubcommand } from '../../../src/cli/dev/add-node.ts'
+import { devStartSubcommand } from '../../../src/cli/dev/start.ts'
+import { getSubcommand } from '../../../src/cli/keys/get.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
+import { setSubcommand } from '../../../src/cli/keys/set.ts'
+import { configCheckSubcommand } from '../../../src/cli/server/config-check.ts'
+import { serveSubcommand } from '../../../src/cli/server/serve.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
-const verbs: readonly Verb[] = [
-  ...[setVerb, runVerb, statusVerb, devStartVerb, devAddNodeVerb, configCheckVerb],
-  benchVerb(
+const subcommands: readonly Subcommand[] = [
+  ...[
+    setSubcommand,
+    runSubcommand,
+    statusSubcommand,
+    devStartSubcommand,
+    devAddNodeSubcommand,
+    configCheckSubcommand,
+  ],
+  benchSubcommand(
     () => assert.fail('not to be run'),
     () => assert.fail('not to be run'),
   ),
-  completionVerb(() => verbs),
+  completionSubcommand(() => subcommands),
 ]
 const has = (shell: string) => spawnSync(shell, ['--version']).status === 0
 
 /** What Tab offers behind each of these lines. */
 function offers(shell: 'bash' | 'fish', lines: readonly string[]): Record<string, string[]> {
-  const script = completionScript(shell, verbs)
+  const script = completionScript(shell, subcommands)
   const asked =
     shell === 'bash'
       ? lines.map(line => {
@@ -62,7 +69,7 @@ const expected: Record<string, string[]> = {
 describe('completion', () => {
   for (const shell of ['bash', 'fish'] as const) {
     const skip = has(shell) ? false : `no ${shell} here`
-    it(`in ${shell} offers verbs, options, their values, and commands`, { skip }, () => {
+    it(`in ${shell} offers subcommands, options, their values, and commands`, { skip }, () => {
       assert.deepEqual(offers(shell, Object.keys(expected)), expected)
     })
 
@@ -83,16 +90,16 @@ describe('completion', () => {
 
   it('is a script that zsh can read', { skip: has('zsh') ? false : 'no zsh here' }, () => {
     const { stderr, status } = spawnSync('zsh', ['-f', '-n'], {
-      input: completionScript('zsh', verbs),
+      input: completionScript('zsh', subcommands),
       encoding: 'utf8',
     })
     assert.deepEqual([status, stderr], [0, ''])
   })
 
-  it('has every verb and option in every shell', () => {
+  it('has every subcommand and option in every shell', () => {
     for (const shell of ['bash', 'zsh', 'fish'] as const) {
-      const script = completionScript(shell, verbs)
-      for (const { path, options = {} } of verbs) {
+      const script = completionScript(shell, subcommands)
+      for (const { path, options = {} } of subcommands) {
         for (const word of path) assert.match(script, new RegExp(`\\b${word}\\b`))
         for (const option of Object.keys(options))
           assert.ok(
@@ -103,16 +110,16 @@ describe('completion', () => {
     }
   })
 
-  it('knows no option that takes a value with one verb and none with another', () => {
+  it('knows no option that takes a value with one subcommand and none with another', () => {
     const kinds = new Map<string, boolean>()
     const more = [
-      serveVerb(() => assert.fail('not to be run')),
-      getVerb,
-      shardsVerb,
-      leaveVerb,
-      rebalanceVerb,
+      serveSubcommand(() => assert.fail('not to be run')),
+      getSubcommand,
+      shardsSubcommand,
+      leaveSubcommand,
+      rebalanceSubcommand,
     ]
-    for (const { options = {} } of [...verbs, ...more]) {
+    for (const { options = {} } of [...subcommands, ...more]) {
       for (const [name, { kind, alias }] of Object.entries(options)) {
         for (const spelling of [name, ...(alias === undefined ? [] : [alias])]) {
           const takesValue = kind !== 'boolean'
@@ -123,10 +130,10 @@ describe('completion', () => {
     }
   })
 
-  it('is printed by its verb, for the shells that there are', async () => {
+  it('is printed by its subcommand, for the shells that there are', async () => {
     const shell = fakeShell()
-    assert.equal(await runCli(['completion', 'bash'], shell, verbs), 0)
-    assert.equal(shell.stdout.text(), completionScript('bash', verbs))
-    assert.equal(await runCli(['completion', 'tcsh'], shell, verbs), 2)
+    assert.equal(await runCli(['completion', 'bash'], shell, subcommands), 0)
+    assert.equal(shell.stdout.text(), completionScript('bash', subcommands))
+    assert.equal(await runCli(['completion', 'tcsh'], shell, subcommands), 2)
   })
 })

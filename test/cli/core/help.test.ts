@@ -2,18 +2,18 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { commandList } from '../../../src/cli/core/help.ts'
-import { helpVerb } from '../../../src/cli/core/help-subcommand.ts'
-import type { Verb } from '../../../src/cli/core/shell.ts'
-import { runVerb } from '../../../src/cli/keys/run.ts'
-import { setVerb } from '../../../src/cli/keys/set.ts'
+import { helpSubcommand } from '../../../src/cli/core/help-subcommand.ts'
+import type { Subcommand } from '../../../src/cli/core/shell.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
+import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
-const verbs: readonly Verb[] = [setVerb, runVerb, helpVerb(() => verbs)]
+const subcommands: readonly Subcommand[] = [setSubcommand, runSubcommand, helpSubcommand(() => subcommands)]
 
 async function help(...args: string[]): Promise<{ code: number; out: string; err: string }> {
   const shell = fakeShell()
-  const code = await runCli(args, shell, verbs)
+  const code = await runCli(args, shell, subcommands)
   return { code, out: shell.stdout.text(), err: shell.stderr.text() }
 }
 
@@ -44,7 +44,7 @@ describe('help', () => {
     assert.match((await help('help', 'hgetall')).out, /^Usage: roundhouse run HGETALL key\n/)
   })
 
-  it('tells the verb from the command of one name by its letters, and names the other', async () => {
+  it('tells the subcommand from the command of one name by its letters, and names the other', async () => {
     assert.match((await help('help', 'set')).out, /^Usage: roundhouse set [\s\S]*help SET\n$/)
   })
 

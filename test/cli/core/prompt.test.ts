@@ -6,17 +6,17 @@ import { PassThrough } from 'node:stream'
 import { after, describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
 import fc from 'fast-check'
-import { statusVerb } from '../../../src/cli/cluster/status.ts'
+import { statusSubcommand } from '../../../src/cli/cluster/status.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { tableOf } from '../../../src/cli/core/completion.ts'
-import { helpVerb } from '../../../src/cli/core/help-subcommand.ts'
+import { helpSubcommand } from '../../../src/cli/core/help-subcommand.ts'
 import { HistoryFile, historyLinesMax, historyPath } from '../../../src/cli/core/history-file.ts'
-import { completeLine, promptVerb } from '../../../src/cli/core/prompt.ts'
-import type { Shell, Verb } from '../../../src/cli/core/shell.ts'
-import { devAddNodeVerb } from '../../../src/cli/dev/add-node.ts'
-import { devStartVerb } from '../../../src/cli/dev/start.ts'
-import { getVerb } from '../../../src/cli/keys/get.ts'
-import { setVerb } from '../../../src/cli/keys/set.ts'
+import { completeLine, promptSubcommand } from '../../../src/cli/core/prompt.ts'
+import type { Shell, Subcommand } from '../../../src/cli/core/shell.ts'
+import { devAddNodeSubcommand } from '../../../src/cli/dev/add-node.ts'
+import { devStartSubcommand } from '../../../src/cli/dev/start.ts'
+import { getSubcommand } from '../../../src/cli/keys/get.ts'
+import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { splitWords, UnfinishedLine } from '../../../src/lib/words.ts'
 import {
   count,
@@ -30,10 +30,10 @@ import {
   value,
 } from '../fake-cluster.ts'
 
-const verbs: readonly Verb[] = [
-  ...[setVerb, getVerb, statusVerb, devStartVerb, devAddNodeVerb],
-  helpVerb(() => verbs),
-  promptVerb(() => verbs),
+const subcommands: readonly Subcommand[] = [
+  ...[setSubcommand, getSubcommand, statusSubcommand, devStartSubcommand, devAddNodeSubcommand],
+  helpSubcommand(() => subcommands),
+  promptSubcommand(() => subcommands),
 ]
 const folder = mkdtempSync(join(tmpdir(), 'roundhouse-prompt-'))
 const open: FakeNode[] = []
@@ -79,7 +79,7 @@ class Person {
       stdin: { isTerminal: true, stream: this.keys },
       ...{ stdout: terminal, stderr: terminal },
     }
-    this.ended = runCli(args, shell, verbs)
+    this.ended = runCli(args, shell, subcommands)
   }
 
   type(text: string): void {
@@ -108,7 +108,7 @@ class Person {
 }
 
 describe('the prompt', () => {
-  it('is what roundhouse alone is in a terminal, and runs commands and verbs over one session', async () => {
+  it('is what roundhouse alone is in a terminal, and runs commands and subcommands over one session', async () => {
     const node = await start({
       command: ({ command }) =>
         command === 'GET' ? value('hello') : command === 'SET' ? success(true) : count(3n),
@@ -222,7 +222,7 @@ describe('the prompt', () => {
       input.end(text)
       const shell = fakeShell({ ROUNDHOUSE_NODE: node.address }, false, input)
       const stdin = { ...shell.stdin, isPiped: true }
-      const code = await runCli([], { ...shell, stdin }, verbs)
+      const code = await runCli([], { ...shell, stdin }, subcommands)
       return [code, shell.stdout.text(), shell.stderr.text()]
     }
     assert.deepEqual(await run('GET a\n\n# a comment\nGET b'), [0, 'a\nb\n', ''])
@@ -240,7 +240,7 @@ describe('the prompt', () => {
     const node = await start({ command: () => 'silence' })
     const input = new PassThrough()
     const shell = fakeShell({ ROUNDHOUSE_NODE: node.address }, false, input)
-    const ended = runCli(['prompt'], shell, verbs)
+    const ended = runCli(['prompt'], shell, subcommands)
     input.write('GET a\nGET b\n')
     while (node.requests.length === 0) await new Promise(resolve => setTimeout(resolve, 5))
     shell.controller.abort()
@@ -251,11 +251,11 @@ describe('the prompt', () => {
 
   it('is help where nobody sits at a terminal', async () => {
     const shell = fakeShell()
-    assert.equal(await runCli([], shell, verbs), 0)
+    assert.equal(await runCli([], shell, subcommands), 0)
     assert.match(shell.stdout.text(), /^roundhouse: a sharded/)
   })
 
-  it('takes the nodes for its verbs too', async () => {
+  it('takes the nodes for its subcommands too', async () => {
     const node = await start({ command: () => value('x'), status: () => statusOf({ n1: 'a:1' }) })
     const nowhere = await start({})
     const person = new Person(nowhere, { ROUNDHOUSE_HISTORY: '' }, ['prompt', '--node', node.address])
@@ -269,9 +269,9 @@ describe('the prompt', () => {
 })
 
 describe('completion at the prompt', () => {
-  const offers = (line: string) => completeLine(tableOf(verbs), line)
+  const offers = (line: string) => completeLine(tableOf(subcommands), line)
 
-  it('knows verbs and commands, in the letters that are typed', () => {
+  it('knows subcommands and commands, in the letters that are typed', () => {
     assert.deepEqual(offers('HG'), [['HGET', 'HGETALL'], 'HG'])
     assert.deepEqual(offers('hg'), [['hget', 'hgetall'], 'hg'])
     assert.deepEqual(offers('stat'), [['status '], 'stat'])

@@ -6,20 +6,20 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
-import { healthVerb } from '../../../src/cli/cluster/health.ts'
-import { leaveVerb } from '../../../src/cli/cluster/leave.ts'
-import { nodesVerb } from '../../../src/cli/cluster/nodes.ts'
-import { rebalanceVerb } from '../../../src/cli/cluster/rebalance.ts'
-import { shardsVerb } from '../../../src/cli/cluster/shards.ts'
-import { statusVerb } from '../../../src/cli/cluster/status.ts'
+import { healthSubcommand } from '../../../src/cli/cluster/health.ts'
+import { leaveSubcommand } from '../../../src/cli/cluster/leave.ts'
+import { nodesSubcommand } from '../../../src/cli/cluster/nodes.ts'
+import { rebalanceSubcommand } from '../../../src/cli/cluster/rebalance.ts'
+import { shardsSubcommand } from '../../../src/cli/cluster/shards.ts'
+import { statusSubcommand } from '../../../src/cli/cluster/status.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { parseNodes } from '../../../src/cli/core/connection.ts'
 import { detailOf } from '../../../src/cli/core/progress.ts'
 import { Interrupted } from '../../../src/cli/core/shell.ts'
-import { versionVerb } from '../../../src/cli/core/version.ts'
-import { getVerb } from '../../../src/cli/keys/get.ts'
-import { runVerb } from '../../../src/cli/keys/run.ts'
-import { setVerb } from '../../../src/cli/keys/set.ts'
+import { versionSubcommand } from '../../../src/cli/core/version.ts'
+import { getSubcommand } from '../../../src/cli/keys/get.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
+import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { MapResponse, StatsResponse } from '../../../src/gen/roundhouse/v1/admin.ts'
 import {
   count,
@@ -35,17 +35,17 @@ import {
   value,
 } from '../fake-cluster.ts'
 
-const verbs = [
-  setVerb,
-  getVerb,
-  runVerb,
-  statusVerb,
-  nodesVerb,
-  shardsVerb,
-  rebalanceVerb,
-  leaveVerb,
-  healthVerb,
-  versionVerb,
+const subcommands = [
+  setSubcommand,
+  getSubcommand,
+  runSubcommand,
+  statusSubcommand,
+  nodesSubcommand,
+  shardsSubcommand,
+  rebalanceSubcommand,
+  leaveSubcommand,
+  healthSubcommand,
+  versionSubcommand,
 ]
 const open: { close(): void }[] = []
 after(() => {
@@ -65,7 +65,7 @@ async function withInput(
 ): Promise<{ code: number; out: string; err: string }> {
   const env = { ROUNDHOUSE_NODE: nodes.map(node => node.address).join(',') }
   const shell = fakeShell(env, false, Readable.from([input.subarray(0, 3), input.subarray(3)]))
-  const code = await runCli(args, shell, verbs)
+  const code = await runCli(args, shell, subcommands)
   return { code, out: shell.stdout.text(), err: shell.stderr.text() }
 }
 
@@ -74,7 +74,7 @@ async function roundhouse(
   ...args: string[]
 ): Promise<{ code: number; out: string; err: string; json: () => Record<string, unknown> }> {
   const shell = fakeShell({ ROUNDHOUSE_NODE: nodes.map(node => node.address).join(',') })
-  const code = await runCli(args, shell, verbs)
+  const code = await runCli(args, shell, subcommands)
   const out = shell.stdout.text()
   return { code, out, err: shell.stderr.text(), json: () => JSON.parse(out) }
 }
@@ -383,7 +383,7 @@ describe('a cluster in trouble', () => {
       open.push(silent)
       await new Promise<void>(resolve => silent.listen(0, '127.0.0.1', resolve))
       const { port } = silent.address() as { port: number }
-      assert.equal(await runCli(['get', 'k', '--node', `127.0.0.1:${port}`], shell, verbs), code)
+      assert.equal(await runCli(['get', 'k', '--node', `127.0.0.1:${port}`], shell, subcommands), code)
       assert.equal(shell.stderr.text(), 'interrupted\n')
     }
   })

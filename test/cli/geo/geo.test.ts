@@ -2,16 +2,16 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { plainLine } from '../../../src/cli/core/plain-line.ts'
 import { yargsLine } from '../../../src/cli/core/yargs-line.ts'
-import { geoVerbs } from '../../../src/cli/geo/geo.ts'
+import { geoSubcommands } from '../../../src/cli/geo/geo.ts'
 import { areaOf, metersOf } from '../../../src/cli/geo/text.ts'
 
 describe('an area on the command line', () => {
   it('may begin with a minus', () => {
-    for (const line of [plainLine, (args: string[]) => yargsLine(args, geoVerbs, 80)] as const) {
-      const found = line(['geo', 'within', 'fleet', '--circle', '-33.4,151.2,6km'], geoVerbs)
+    for (const line of [plainLine, (args: string[]) => yargsLine(args, geoSubcommands, 80)] as const) {
+      const found = line(['geo', 'within', 'fleet', '--circle', '-33.4,151.2,6km'], geoSubcommands)
       assert.ok(found !== null && 'parsed' in found)
       assert.deepEqual([found.parsed.circle, found.parsed._], ['-33.4,151.2,6km', ['geo', 'within', 'fleet']])
-      const saved = line(['geo', 'save', 'fleet', '-5', '-33.4', '-1'], geoVerbs)
+      const saved = line(['geo', 'save', 'fleet', '-5', '-33.4', '-1'], geoSubcommands)
       assert.ok(saved !== null && 'parsed' in saved)
       assert.deepEqual(saved.parsed._, ['geo', 'save', 'fleet', '-5', '-33.4', '-1'])
     }

@@ -2,17 +2,17 @@ import assert from 'node:assert/strict'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { groupsVerb } from '../../../src/cli/groups/groups.ts'
-import { consumeVerb } from '../../../src/cli/streams/consume.ts'
-import { produceVerb } from '../../../src/cli/streams/produce.ts'
-import { streamVerbs } from '../../../src/cli/streams/streams.ts'
+import { groupsSubcommand } from '../../../src/cli/groups/groups.ts'
+import { consumeSubcommand } from '../../../src/cli/streams/consume.ts'
+import { produceSubcommand } from '../../../src/cli/streams/produce.ts'
+import { streamSubcommands } from '../../../src/cli/streams/streams.ts'
 import { parseCall } from '../../../src/commands/table.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
 import { Shard } from '../../commands/shard.ts'
 import { type Harness, startServer, until } from '../../wire/grpc/harness.ts'
 import { type FakeShell, fakeShell } from '../fake-cluster.ts'
 
-const verbs = [...streamVerbs, groupsVerb, produceVerb, consumeVerb]
+const subcommands = [...streamSubcommands, groupsSubcommand, produceSubcommand, consumeSubcommand]
 
 /** Runs the calls of groups on a shard's own machine, without Raft. */
 function answerFrom(shard: Shard) {
@@ -46,7 +46,7 @@ describe('consumer groups in the shell', () => {
   function begin(line: string, input = ''): { shell: FakeShell; exit: Promise<number> } {
     const stdin = Readable.from(input === '' ? [] : [Buffer.from(input)])
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address }, false, stdin)
-    return { shell, exit: runCli(line.split(' '), shell, verbs) }
+    return { shell, exit: runCli(line.split(' '), shell, subcommands) }
   }
 
   async function run(line: string, input = '') {

@@ -6,7 +6,7 @@ import { after, before, beforeEach, describe, it } from 'node:test'
 import xxhash from 'xxhash-wasm'
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { UsageError } from '../../../src/cli/core/shell.ts'
-import { runVerb } from '../../../src/cli/keys/run.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
 import { parseLines, readLines } from '../../../src/cli/keys/run-atomic.ts'
 import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
@@ -41,7 +41,7 @@ describe('run --atomic', () => {
   async function run(...lines: string[]) {
     writeFileSync(file, lines.join('\n'))
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address })
-    const code = await runCli(['run', '--atomic', file], shell, [runVerb])
+    const code = await runCli(['run', '--atomic', file], shell, [runSubcommand])
     return { code, err: shell.stderr.text() }
   }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, it } from 'node:test'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { type RunningNode, type StartNode, serveVerb } from '../../../src/cli/server/serve.ts'
+import { type RunningNode, type StartNode, serveSubcommand } from '../../../src/cli/server/serve.ts'
 import type { Settings } from '../../../src/config/table.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
@@ -37,7 +37,7 @@ function serve(startNode: StartNode, ...args: string[]) {
   const shell = fakeShell()
   const lines: Line[] = []
   const ended = runCli(['serve', '--node-id', 'n1', ...args], shell, [
-    serveVerb(startNode, () => recorder(lines)),
+    serveSubcommand(startNode, () => recorder(lines)),
   ])
   return { shell, lines, ended }
 }

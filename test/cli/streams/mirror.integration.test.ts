@@ -9,7 +9,7 @@ import {
   status,
 } from '@grpc/grpc-js'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { mirrorVerb } from '../../../src/cli/streams/mirror.ts'
+import { mirrorSubcommand } from '../../../src/cli/streams/mirror.ts'
 import { type ConsumeRequest, ConsumeResponse, LogService } from '../../../src/gen/log/v1/log.ts'
 import { decodeKept } from '../../../src/keyspace/streams/record.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
@@ -29,7 +29,7 @@ describe('mirror', () => {
   const begin = (line: string, from = there.address) => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
     const args = [...`mirror --from ${from} ${line}`.trim().split(' '), '--timeout', '5s']
-    const ended = runCli(args, shell, [mirrorVerb]).then(exit => ({
+    const ended = runCli(args, shell, [mirrorSubcommand]).then(exit => ({
       exit,
       out: shell.stdout.text(),
       err: shell.stderr.text(),
@@ -168,7 +168,7 @@ describe('mirror', () => {
   it('says what is missing', async () => {
     assert.match((await run('--once --streams nope')).err, /no such stream: nope/)
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
-    assert.equal(await runCli(['mirror'], shell, [mirrorVerb]), 2)
+    assert.equal(await runCli(['mirror'], shell, [mirrorSubcommand]), 2)
     assert.match(shell.stderr.text(), /--from is missing/)
   })
 

@@ -4,18 +4,18 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
-import { getServersVerb } from '../../../src/cli/cluster/get-servers.ts'
+import { getServersSubcommand } from '../../../src/cli/cluster/get-servers.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { consumeVerb, startOf } from '../../../src/cli/streams/consume.ts'
-import { produceVerb } from '../../../src/cli/streams/produce.ts'
-import { streamVerbs } from '../../../src/cli/streams/streams.ts'
+import { consumeSubcommand, startOf } from '../../../src/cli/streams/consume.ts'
+import { produceSubcommand } from '../../../src/cli/streams/produce.ts'
+import { streamSubcommands } from '../../../src/cli/streams/streams.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { parseAge } from '../../../src/lib/units.ts'
 import { FakeStreams } from '../../wire/grpc/fake-streams.ts'
 import { type Harness, startServer, until } from '../../wire/grpc/harness.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
-const verbs = [...streamVerbs, produceVerb, consumeVerb, getServersVerb]
+const subcommands = [...streamSubcommands, produceSubcommand, consumeSubcommand, getServersSubcommand]
 
 describe('streams in the shell', () => {
   let h: Harness
@@ -28,12 +28,12 @@ describe('streams in the shell', () => {
     return h.close()
   })
 
-  /** Runs a verb against the node; input is what comes on standard input. */
+  /** Runs a subcommand against the node; input is what comes on standard input. */
   async function run(line: string, input: string | Readable = '', nodes = h.address) {
     const stdin = typeof input === 'string' ? Readable.from(input === '' ? [] : [Buffer.from(input)]) : input
     const shell = fakeShell({ ROUNDHOUSE_NODE: nodes }, false, stdin)
     const args = line.match(/'[^']*'|\S+/g)!.map(word => word.replace(/^'(.*)'$/, '$1'))
-    const exit = await runCli(args, shell, verbs)
+    const exit = await runCli(args, shell, subcommands)
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
 
@@ -186,7 +186,7 @@ describe('streams in the shell', () => {
     await run('stream create cut')
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address }, false, new Readable({ read() {} }))
     const input = shell.stdin.stream as Readable
-    const running = runCli(['produce', 'cut'], shell, verbs)
+    const running = runCli(['produce', 'cut'], shell, subcommands)
     input.push('whole\nhal')
     await until('the first is there', () => h.service.streams.batches.at(-1)?.stream === 'cut')
     shell.controller.abort()
@@ -223,7 +223,7 @@ describe('streams in the shell', () => {
       ...['produce', 'consume'],
     ]) {
       const shell = fakeShell({ ROUNDHOUSE_NODE: h.address }, false, Readable.from([Buffer.from('x\n')]))
-      assert.equal(await runCli([...line.split(' '), ''], shell, verbs), 2, line)
+      assert.equal(await runCli([...line.split(' '), ''], shell, subcommands), 2, line)
       assert.match(shell.stderr.text(), /stream name is empty/)
     }
     assert.equal((await run('consume default')).out, 'kept\n')
@@ -422,7 +422,7 @@ describe('streams in the shell', () => {
     await run('stream create tail')
     await run('produce tail', 'old\n')
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address })
-    const running = runCli(['consume', 'tail', '--follow'], shell, verbs)
+    const running = runCli(['consume', 'tail', '--follow'], shell, subcommands)
     await until('it waits', () => h.service.streams.waiting === 1)
     await run('produce tail', 'new\n')
     await until('it came', () => shell.stdout.text() === 'new\n')
@@ -452,7 +452,7 @@ describe('streams in the shell', () => {
     assert.deepEqual([exit, sorted(out), sorted(err)], [0, ['0:3', '0:4', '2:4'], told])
 
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address })
-    const running = runCli(['consume', 'uneven', '--from', '3', '--follow'], shell, verbs)
+    const running = runCli(['consume', 'uneven', '--from', '3', '--follow'], shell, subcommands)
     await until('they wait', () => h.service.streams.waiting === 3)
     await run('produce uneven --partition 1', '1:1\n1:2\n1:3\n')
     await until('it came', () => shell.stdout.text().includes('1:3'))

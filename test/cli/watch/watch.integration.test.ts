@@ -3,7 +3,7 @@ import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { type ServiceError, status } from '@grpc/grpc-js'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { watchVerb } from '../../../src/cli/watch/watch.ts'
+import { watchSubcommand } from '../../../src/cli/watch/watch.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import type { WatchRequest, WatchResponse } from '../../../src/gen/roundhouse/v1/watch.ts'
@@ -26,12 +26,12 @@ describe('watch in the shell', () => {
     await cluster.stop()
   })
 
-  /** Begins a verb; `end` is Ctrl-C. */
+  /** Begins a subcommand; `end` is Ctrl-C. */
   function begin(...args: string[]) {
     const controller = new AbortController()
     const fake = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses.join(',') }, false, Readable.from([]))
     const shell = { ...fake, signal: controller.signal }
-    const finished = runCli(['watch', ...args], shell, [watchVerb])
+    const finished = runCli(['watch', ...args], shell, [watchSubcommand])
     const end = () => {
       controller.abort()
       return finished
@@ -147,7 +147,7 @@ describe('a watch in the shell that was overtaken', () => {
     })
     const shell = fakeShell({ ROUNDHOUSE_NODE: node.address })
     try {
-      const code = await runCli(['watch', '--prefix', '', ...args], shell, [watchVerb])
+      const code = await runCli(['watch', '--prefix', '', ...args], shell, [watchSubcommand])
       return { code, asked, out: shell.stdout.text(), err: shell.stderr.text() }
     } finally {
       node.close()
@@ -201,7 +201,7 @@ describe('a watch in the shell that was overtaken', () => {
       await client.exists('a')
     }
     try {
-      assert.equal(await runCli(['watch', '--prefix', ''], shell, [watchVerb]), 1)
+      assert.equal(await runCli(['watch', '--prefix', ''], shell, [watchSubcommand]), 1)
       assert.match(shell.stderr.text(), /^resume with: --from 0:100\nerror: COMPACTED /)
       for (const { from } of watches.opened) assert.equal(from, null)
     } finally {

@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { status } from '@grpc/grpc-js'
 import type { SequenceNumber } from '../../../src/api/sessions.ts'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { runVerb } from '../../../src/cli/keys/run.ts'
-import { setVerb } from '../../../src/cli/keys/set.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
+import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { sharedSequence } from '../../../src/client/core/shared-session.ts'
 import { MemoryRows } from '../../../src/keyspace/rows/memory-rows.ts'
 import { createdAt, SessionTable } from '../../../src/keyspace/sessions.ts'
@@ -76,7 +76,7 @@ async function roundhouse(answers: FakeAnswers, ...args: string[]) {
   const node = await fakeNode(answers)
   try {
     const shell = fakeShell({ ROUNDHOUSE_NODE: node.address })
-    const code = await runCli([...args, '-o', 'json'], shell, [setVerb, runVerb])
+    const code = await runCli([...args, '-o', 'json'], shell, [setSubcommand, runSubcommand])
     return { code, requests: node.requests, json: JSON.parse(shell.stdout.text()) as Record<string, unknown> }
   } finally {
     node.close()

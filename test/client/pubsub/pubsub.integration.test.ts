@@ -7,8 +7,8 @@ import { Readable } from 'node:stream'
 import { after, before, describe, it } from 'node:test'
 import { credentials } from '@grpc/grpc-js'
 import { runCli } from '../../../src/cli/core/cli.ts'
-import { runVerb } from '../../../src/cli/keys/run.ts'
-import { publishVerb, subscribeVerb } from '../../../src/cli/pubsub/pubsub.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
+import { publishSubcommand, subscribeSubcommand } from '../../../src/cli/pubsub/pubsub.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { type Client, connect } from '../../../src/client/entry.ts'
 import { ClusterNodeClient, CommandRequest } from '../../../src/gen/clusterpb/cluster.ts'
@@ -256,7 +256,7 @@ describe('blocking pops', () => {
 describe('the CLI', () => {
   function start(...args: string[]) {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }, false, Readable.from([]))
-    const finished = runCli(args, shell, [publishVerb, subscribeVerb, runVerb])
+    const finished = runCli(args, shell, [publishSubcommand, subscribeSubcommand, runSubcommand])
     return { shell, output: finished.then(code => `${code} ${shell.stdout.text()}`) }
   }
 
