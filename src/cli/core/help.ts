@@ -167,7 +167,7 @@ const familyNames: Partial<Record<RedisGroup, string>> = {
   'sorted-set': 'Sorted sets',
   bitmap: 'Bitmaps',
   hyperloglog: 'HyperLogLog',
-  geo: 'Places',
+  geo: 'Geospatial indexes',
 }
 
 export function familyOf({ name, redis }: Command): string {

@@ -6,9 +6,9 @@ import { quoted } from '../core/print.ts'
 import { type OptionSpec, UsageError } from '../core/shell.ts'
 
 export const areaOptions: Readonly<Record<string, OptionSpec>> = {
-  box: { kind: 'text', describe: 'LAT,WEST,LAT,EAST' },
-  circle: { kind: 'text', describe: 'LAT,LON,DISTANCE, such as 33.46,-112.26,6km' },
-  polygon: { kind: 'text', describe: 'LAT,LON,LAT,LON,LAT,LON,…' },
+  box: { kind: 'text', describe: 'A bounding box: LAT,WEST,LAT,EAST' },
+  circle: { kind: 'text', describe: 'A center and radius: LAT,LON,DISTANCE, such as 33.46,-112.26,6km' },
+  polygon: { kind: 'text', describe: 'Three or more corners: LAT,LON,LAT,LON,LAT,LON,…' },
 }
 
 const units: Readonly<Record<string, number>> = { '': 1, m: 1, km: 1000, mi: 1609.344, ft: 0.3048 }

@@ -38,7 +38,7 @@ export async function readAtomic(
       if (session !== null || read !== 'linearizable' || !forward || hops > 0)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: `${command} in an atomic entry with a session, read, no_forward or hops of its own`,
-          accepted: 'a session of the whole; it runs where and when the others do',
+          accepted: 'no options on an operation; set the session on the atomic request',
         })
       operations.push({ command, args })
     } else if (operation?.$case === 'append') operations.push(await appendOf(operation.value, service))
@@ -50,7 +50,7 @@ export async function readAtomic(
   if (key === undefined)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${command} in an atomic entry`,
-      accepted: 'commands on keys, of one hash tag',
+      accepted: 'commands on keys with one hash tag',
     })
   return { command: 'ATOMIC', args: atomicArgs(key, operations), session: readSession(request) }
 }

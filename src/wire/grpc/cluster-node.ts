@@ -264,7 +264,7 @@ function requireForwarder(caller: Caller | null, { hops, shard }: RequestedCall)
 function misplacedTransfer(): RoundhouseError {
   return new RoundhouseError('INVALID_ARGUMENT', {
     what: 'transfer',
-    accepted: 'a stream that moves nothing else, from its first message on',
+    accepted: 'a dedicated stream that starts with the transfer request',
   })
 }
 

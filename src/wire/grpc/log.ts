@@ -139,7 +139,7 @@ export class LogHandlers {
     if (acks !== 0)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `acks ${acks}`,
-        accepted: '0 (ALL): a record is acknowledged when it is on the disks of a majority',
+        accepted: '0 (ALL), which acknowledges a record once it is durable on a majority',
       })
     const timeoutMs = this.timeoutMs(call)
     const batch = { stream, partition, records, session: readSession(message), timeoutMs, signal }

@@ -3,7 +3,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Unreadable } from '../../net/grpc/reader.ts'
 
 export function notOneMessage(): RoundhouseError {
-  const accepted = 'one gRPC message: 0, its length in 4 bytes, its bytes'
+  const accepted = 'one gRPC message: a zero byte, a 4-byte length and the payload'
   return new RoundhouseError('INVALID_ARGUMENT', { what: 'request', accepted })
 }
 

@@ -46,7 +46,7 @@ export function adminDataRoute(service: Service): Route {
   return {
     method: 'GET',
     path: '/admin-data',
-    summary: 'The nodes, as Loggerhead tells it',
+    summary: 'Lists the nodes in Loggerhead’s format',
     gives: ['application/json'],
     need: 'status',
     async serve() {

@@ -21,7 +21,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
     {
       method: 'GET',
       path: '/livez',
-      summary: 'Whether the process answers',
+      summary: 'Liveness check: whether the process responds',
       gives: ['text/plain'],
       need: 'anyone',
       serve: () => text('ok\n'),
@@ -29,7 +29,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
     {
       method: 'GET',
       path: '/readyz',
-      summary: 'Whether the node can serve',
+      summary: 'Readiness check: whether the node can serve requests',
       query: {
         verbose: 'Print one line per check',
         peers:

@@ -16,15 +16,17 @@ export function clusterRoutes(): readonly Route[] {
     serve: ({ principal }) => json(show(statusMessage(principal.service.status()))),
   })
   return [
-    view('/status', 'As `status -o json`: nodes, shards, leaders, rebalancing', statusJson),
-    view('/nodes', 'The nodes of `/status`', ({ nodes }) => nodes.map(nodeJson)),
-    view('/shards', 'The shards of `/status`', ({ shards }) => shards.map(shardJson)),
-    view('/rebalance', 'The moves of `/status`', ({ rebalance }) => rebalanceJson(rebalance!)),
+    view('/status', 'Returns nodes, shards, leaders and rebalancing, as `status -o json` does', statusJson),
+    view('/nodes', 'Returns the nodes of `/status`', ({ nodes }) => nodes.map(nodeJson)),
+    view('/shards', 'Returns the shards of `/status`', ({ shards }) => shards.map(shardJson)),
+    view('/rebalance', 'Returns the rebalancing part of `/status`', ({ rebalance }) =>
+      rebalanceJson(rebalance!),
+    ),
     ...(['pause', 'resume'] as const).map(
       (action): Route => ({
         method: 'POST',
         path: `/rebalance/${action}`,
-        summary: action === 'pause' ? 'Begins no further moves' : 'Goes on with the moves',
+        summary: action === 'pause' ? 'Pauses rebalancing' : 'Resumes rebalancing',
         gives: ['application/json'],
         need: 'admin',
         async serve({ principal: { service } }) {

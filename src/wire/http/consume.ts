@@ -39,13 +39,13 @@ export function consumeRoute(options: ProtocolOptions): Route {
   return {
     method: 'GET',
     path: '/streams/:name/records',
-    summary: 'Records as JSON lines; with Accept: text/event-stream as events, and those to come',
+    summary: 'Returns records as JSON lines, or follows the stream as events with Accept: text/event-stream',
     query: {
       from: 'earliest, latest, an offset, a time, an age such as 15m, or an event’s id; earliest by default',
-      max: 'Records of the answer: 1,000 by default, at most 10,000',
-      partition: 'Only this one',
+      max: 'Maximum number of records: 1,000 by default, at most 10,000',
+      partition: 'Read only this partition',
     },
-    headers: { 'Last-Event-ID': 'Where to go on, in place of `from`' },
+    headers: { 'Last-Event-ID': 'Position to resume from; overrides `from`' },
     gives: ['application/x-ndjson', 'text/event-stream'],
     need: 'client',
     async serve(request, [part]) {

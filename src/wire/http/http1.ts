@@ -189,7 +189,7 @@ class Http1Exchange implements IncomingRequest {
       if (error instanceof RoundhouseError) throw error
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'request',
-        accepted: 'a whole one: this one was cut off',
+        accepted: 'a complete body, but this one was truncated',
       })
     }
     return parts.length === 1 ? parts[0]! : Buffer.concat(parts)

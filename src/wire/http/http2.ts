@@ -109,7 +109,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
       if (this.isClosed)
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: 'request',
-          accepted: 'a whole one: this one was cut off',
+          accepted: 'a complete body, but this one was truncated',
         })
       await new Promise<void>(resolve => {
         this.changed = resolve

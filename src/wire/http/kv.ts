@@ -25,7 +25,7 @@ export function kvRoutes(run: Run): readonly Route[] {
     {
       method: 'GET',
       path: '/kv/*',
-      summary: 'The value of a key; 404 where there is none',
+      summary: 'Returns the value of a key, or 404 if it does not exist',
       headers: {
         'If-Match': '412 unless the key has one of these ETags',
         'If-None-Match': '304 if the key has one of these ETags, or for *',
@@ -44,10 +44,10 @@ export function kvRoutes(run: Run): readonly Route[] {
       path: '/kv/*',
       summary: 'Stores the body under a key',
       query: {
-        ex: 'It expires after so many seconds',
-        px: 'It expires after so many milliseconds',
-        nx: 'Only where there is no such key',
-        xx: 'Only where there is one',
+        ex: 'Expire the key after this many seconds',
+        px: 'Expire the key after this many milliseconds',
+        nx: 'Only if the key does not exist',
+        xx: 'Only if the key exists',
       },
       headers: writeHeaders,
       checksPreconditions: true,

@@ -6,7 +6,7 @@ export function openapiRoute(others: readonly Route[]): Route {
   const route: Route = {
     method: 'GET',
     path: '/openapi.json',
-    summary: 'These routes as OpenAPI',
+    summary: 'Returns the OpenAPI description of these routes',
     need: 'anyone',
     gives: ['application/json'],
     serve: () => json(openapiOf([...others, route])),
@@ -38,7 +38,8 @@ export function openapiOf(routes: readonly Route[]): Record<string, unknown> {
     info: {
       title: 'Roundhouse',
       version: '1',
-      description: 'Errors are JSON with a code; 504 says that a write may have been applied.',
+      description:
+        'Errors are JSON objects with a code. Status 504 means that a write may have been applied.',
       license: { name: 'Apache-2.0', identifier: 'Apache-2.0' },
     },
     servers: [{ url: '/' }],
@@ -67,7 +68,7 @@ function operationOf({ method, summary, query, headers, takes, gives }: Route, p
     ...(parameters.length === 0 ? {} : { parameters }),
     ...(takes === undefined ? {} : { requestBody: { required: true, content: contentOf(takes) } }),
     responses: {
-      [done]: { description: 'Done', ...(gives === undefined ? {} : { content: contentOf(gives) }) },
+      [done]: { description: 'Success', ...(gives === undefined ? {} : { content: contentOf(gives) }) },
       ...(headers?.['If-None-Match'] !== undefined && method === 'GET'
         ? { 304: { description: 'Not modified' } }
         : {}),

@@ -27,8 +27,12 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
   return {
     method: 'POST',
     path: '/streams/:name/records',
-    summary: 'Appends records: JSON lines where the type says so; any other body is one record',
-    query: { key: 'Of records that have none', partition: 'Where to; else by key, else in turn' },
+    summary:
+      'Appends one record per line if the content type is JSON lines, or else the whole body as one record',
+    query: {
+      key: 'Key for records that have none',
+      partition: 'Target partition; by default, chosen by key or round-robin',
+    },
     headers: idempotency,
     locate: locateStream,
     takes: ['application/x-ndjson', 'application/json', 'application/octet-stream'],

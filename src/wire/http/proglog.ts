@@ -50,7 +50,8 @@ export function proglogRoutes(
     {
       method: 'GET',
       path: '/',
-      summary: 'The page, or these lines; with `{"offset": 0}` as its body that record of `default`',
+      summary:
+        'Returns the web UI or this list of routes; with a body such as `{"offset": 0}`, that record of `default`',
       gives: ['text/html', 'text/plain', 'application/json'],
       need: 'client',
       async serve(request) {

@@ -51,7 +51,7 @@ class HttpCall implements Call {
 
 /** Of routes that write. */
 export const idempotency = {
-  'Idempotency-Key': 'A UUID of version 7: a request that is sent again under the same one is applied once',
+  'Idempotency-Key': 'A UUIDv7. A request that is retried with the same key is applied only once',
 }
 
 /**
@@ -65,7 +65,7 @@ export function sessionOf(request: HttpRequest): Session | null {
   if (!/^[0-9a-f]{12}7[0-9a-f]{19}$/i.test(digits))
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: 'Idempotency-Key',
-      accepted: 'a UUID of version 7, made anew for each request and kept for its retries',
+      accepted: 'a UUIDv7 that is unique to the request and reused for its retries',
     })
   return { id: Buffer.from(digits, 'hex'), sequence: 1, ackedBelow: 1 }
 }

@@ -15,7 +15,7 @@ export function streamRoutes(): readonly Route[] {
     {
       method: 'GET',
       path: '/streams',
-      summary: 'All streams',
+      summary: 'Lists all streams',
       gives: ['application/json'],
       need: 'client',
       serve: ({ principal }) => json(principal.service.streams.list().map(streamJson)),
@@ -23,7 +23,7 @@ export function streamRoutes(): readonly Route[] {
     {
       method: 'GET',
       path: '/streams/:name',
-      summary: 'A stream with its partitions: where they are, what they hold',
+      summary: 'Describes a stream and the location and offsets of its partitions',
       gives: ['application/json'],
       need: 'client',
       async serve({ principal }, [part]) {
@@ -39,13 +39,13 @@ export function streamRoutes(): readonly Route[] {
     {
       method: 'PUT',
       path: '/streams/:name',
-      summary: 'Makes a stream, where there is none',
+      summary: 'Creates a stream if it does not exist',
       query: {
-        partitions: 'How many, 1 by default; it can not be changed later',
-        retention: 'How long records stay, such as 7d; for ever by default',
-        retention_bytes: 'How much of a partition stays, such as 1GiB; all by default',
+        partitions: 'Number of partitions, 1 by default; cannot be changed later',
+        retention: 'How long records are retained, such as 7d; unlimited by default',
+        retention_bytes: 'Size limit per partition, such as 1GiB; unlimited by default',
         compact_after:
-          'Of the records of a key only the last stays, and others so long, such as 1m; all by default',
+          'Enables compaction: keeps the latest record per key and deletes older ones at this age, such as 1m',
       },
       headers: {
         'If-Match': '*: 412 unless the stream exists. Streams have no ETags',

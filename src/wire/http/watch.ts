@@ -17,13 +17,13 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
   return {
     method: 'GET',
     path: '/watch',
-    summary: 'Changes of a key, or of all keys with a prefix, as events',
+    summary: 'Streams changes to a key, or to all keys with a prefix, as events',
     query: {
-      key: 'Only this one',
-      prefix: 'All keys that begin so; empty: all keys',
-      from: 'Go on after this event’s id',
+      key: 'Watch this key',
+      prefix: 'Watch all keys with this prefix; an empty prefix matches every key',
+      from: 'Resume after the event with this ID',
     },
-    headers: { 'Last-Event-ID': 'Where to go on, in place of `from`' },
+    headers: { 'Last-Event-ID': 'Position to resume from; overrides `from`' },
     gives: ['text/event-stream'],
     need: 'client',
     async serve(request) {
@@ -65,7 +65,7 @@ function optionsOf(request: HttpRequest): WatchOptions {
   if ((key === null) === (prefix === null))
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: 'query',
-      accepted: '?key=KEY or ?prefix=PREFIX; an empty prefix stands for all keys',
+      accepted: '?key=KEY or ?prefix=PREFIX; an empty prefix matches every key',
     })
   const text = resumedFrom(request)
   const cursor = text === null ? undefined : parseCursor(text)

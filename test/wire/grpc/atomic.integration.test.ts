@@ -129,7 +129,7 @@ describe('Atomic, on a node', () => {
       const value: CommandRequest = { ...plain, ...more }
       const refused = await refusal([{ operation: { $case: 'command', value } }])
       assert.equal(refused.code, status.INVALID_ARGUMENT)
-      assert.match(refused.details, /a session of the whole/)
+      assert.match(refused.details, /set the session on the atomic request/)
     }
   })
 })
