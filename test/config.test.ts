@@ -293,10 +293,10 @@ describe('settings from files', () => {
 
   it('want a certificate and its key', () => {
     assert.deepEqual(checkFile(file('n.env', 'TLS_KEY_PATH=a.key')).mistakes, [
-      'TLS: a.key: a key without its certificate',
+      'TLS: a.key: the key is configured without its certificate',
     ])
     assert.deepEqual(checkFile(file('n.yaml', 'server_tls_cert_file: a.crt')).mistakes, [
-      'TLS: a.crt: a certificate without its key',
+      'TLS: a.crt: the certificate is configured without its key',
     ])
     assert.deepEqual(checkFile(file('n.yaml', 'tls_cert_path: a.crt\ntls_key_path: a.key')).mistakes, [])
   })

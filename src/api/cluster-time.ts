@@ -1,13 +1,17 @@
 /**
- * The cluster's time, as the node that gave the map has it: sessions begin with it, so a machine whose own clock is wrong writes
- * like any other. Between two maps it runs on the monotonic clock. That one stands still while the machine sleeps, and a
- * wall clock may be set: when the two disagree, a node has to be asked before the next session begins.
+ * The cluster time, as reported by the node that supplied the shard map. Session IDs start with this time, so a client
+ * with a wrong clock can still write.
+ *
+ * Between map refreshes, the time advances with the monotonic clock. That clock stops while the machine sleeps, and the
+ * wall clock can be changed. If the two disagree, the client must query a node before it starts another session.
  */
 const apartMsMax = 30_000
 
 export class ClusterTime {
   private readonly wall: () => number
-  /** null: no node was asked yet. `clusterMs` null: it did not tell; then this machine's clock has to do. */
+  /**
+   * Null until a node has been queried. If the node reported no time, `clusterMs` is null and the local clock is used.
+   */
   private last: { readonly clusterMs: number | null; readonly wallMs: number; readonly atMs: number } | null =
     null
 
@@ -15,7 +19,7 @@ export class ClusterTime {
     this.wall = wall
   }
 
-  /** Ms since 1970. */
+  /** Milliseconds since 1970. */
   now(): number {
     const { last } = this
     return last === null || last.clusterMs === null
@@ -23,7 +27,7 @@ export class ClusterTime {
       : last.clusterMs + performance.now() - last.atMs
   }
 
-  /** A node should be asked first. */
+  /** True if a node should be queried before `now` is used. */
   get isUnsure(): boolean {
     const { last } = this
     if (last === null) return true
@@ -31,7 +35,7 @@ export class ClusterTime {
     return last.clusterMs !== null && Math.abs(apartMs) > apartMsMax
   }
 
-  /** 0: the node does not know, or its release does not report it. */
+  /** Records a node's time. 0 means that the node does not know it or runs a release that does not report it. */
   set(clusterMs: number): void {
     this.last = { clusterMs: clusterMs || null, wallMs: this.wall(), atMs: performance.now() }
   }

@@ -1,20 +1,21 @@
 /**
- * How busy each slot is, as a text: a character a slot on a logarithmic scale, and runs of idle slots as one or a few. A
- * cluster at rest is a single character, a busy one 16 KB. Nodes exchange it, and the page draws it.
+ * Encodes the load of every slot as text: one character per busy slot on a logarithmic scale, and one or a few
+ * characters per run of idle slots. An idle cluster takes one character and a busy one 16 KB. Nodes exchange the text,
+ * and the web UI draws it.
  *
- *   # … Z    busy: each third character is twice as many operations a second
+ *   # … Z    a busy slot; the rate doubles every three characters
  *   ] … k    2^0 … 2^14 idle slots
  *
- * None of them has another form in JSON.
+ * None of these characters needs escaping in JSON.
  */
 const busyCode = 35
 const idleCode = 93
 const levelMax = 55
 const stepsPerDoubling = 3
-/** Operations a second of the first level; below half of it a slot is idle. */
+/** Operations per second at the first level. A slot below half this rate is idle. */
 const rateMin = 0.1
 
-/** 0: idle; at most `levelMax` + 1. */
+/** Returns 0 for an idle slot, and otherwise a level from 1 to `levelMax` + 1. */
 export function heatLevel(rate: number): number {
   if (rate < rateMin / 2) return 0
   const steps = Math.round(Math.log2(rate / rateMin) * stepsPerDoubling)
@@ -45,7 +46,7 @@ export function packHeat(rates: Float32Array): string {
   return text
 }
 
-/** Adds to `rates` what the text says; what is beyond their end is left out. */
+/** Adds the rates encoded in `text` to `rates`. Slots past the end of `rates` are ignored. */
 export function addHeat(text: string, rates: Float32Array): void {
   let slot = 0
   for (let i = 0; i < text.length && slot < rates.length; i++) {

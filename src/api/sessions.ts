@@ -1,29 +1,30 @@
 /**
- * Sequences for writes, so that a write that is sent again is applied once. A session is 16 bytes that begin with the
- * time; a sequence is given out once and keeps its session through all attempts. `ackedBelow` tells the shards which
- * replies nobody will ask for again; it never passes a sequence that is unsettled, or its retry would be refused.
+ * Assigns sequence numbers to writes, so that a retried write is applied only once. A session ID is 16 bytes and starts
+ * with its creation time. Each sequence number is issued once, and a write keeps its session across retries.
+ * `ackedBelow` tells the shards which stored replies they can discard. It never passes an unsettled sequence number,
+ * because that write's retry would be rejected.
  *
- * The shards keep at most 1,024 replies above the mark. One write that hangs holds its session's mark, so after 1,000
- * further writes another session takes over. Those that have room again come before a new one: a shard keeps each for an hour,
- * and a steady load of over 1,000 writes under way would fill its table within minutes.
+ * Shards store at most 1,024 replies above `ackedBelow`. One stuck write holds it back, so after 1,000 more writes
+ * another session takes over. Existing sessions with free capacity are reused first: a shard retains each session for
+ * an hour, and a steady load of over 1,000 writes in flight would otherwise fill its table within minutes.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import { hostname } from 'node:os'
 import { ClusterTime } from './cluster-time.ts'
 
-/** Sequences between the mark and the last one given out. Below the shards' limit of 1,024. */
+/** Limit on the distance from `ackedBelow` to the newest sequence number. It is below the shards' limit of 1,024. */
 const spanMax = 1_000
-/** The shards refuse sessions that they don't know when they are 55 minutes old; a write is tried for at most five. */
+/** Shards reject an unknown session once it is 55 minutes old, and a write is retried for at most five minutes. */
 const ageMsMax = 45 * 60_000
-/** Sessions that hang at one time, by default.  */
+/** Default limit on sessions that are open at the same time. */
 const sessionsMaxDefault = 64
 
 export interface SequenceNumber {
   readonly id: Buffer
   readonly sequence: number
-  /** As of now: it moves between attempts. */
+  /** Returns the current value, which can advance between attempts. */
   ackedBelow(): number
-  /** The outcome is known or given up: it will never be sent again. */
+  /** Declares that the write will never be sent again, because its outcome is known or it was abandoned. */
   settle(): void
 }
 
@@ -38,12 +39,12 @@ export class Sessions {
     this.sessionsMax = sessionsMax
   }
 
-  /** Sessions with writes under way, and the one that the next write takes. */
+  /** Number of sessions that have writes in flight or will be used for the next write. */
   get count(): number {
     return [...this.open].filter(session => !session.isIdle || session === this.current).length
   }
 
-  /** null: too many sessions hang; there is room when one of their writes settles. `isOwn`: see ProcessSessions. */
+  /** Returns null if all sessions are full, until one of their writes settles. For `isOwn`, see ProcessSessions. */
   take(_isOwn = false): SequenceNumber | null {
     const { current } = this
     if (current === null || current.span >= spanMax || !this.isFresh(current)) this.current = this.next()
@@ -69,7 +70,10 @@ export class Sessions {
     return session
   }
 
-  /** A clock that was set back would make an old session look young. Two nodes tell nearly the same time, not the same. */
+  /**
+   * A negative age means that the clock was set back, which could make an old session look young. A small negative age
+   * is allowed because the clocks of nodes differ slightly.
+   */
   private isFresh({ createdMs }: Session): boolean {
     const age = this.time.now() - createdMs
     return age > -5_000 && age < ageMsMax
@@ -104,9 +108,9 @@ class Session {
   readonly id: Buffer
   readonly createdMs: number
   private next = 1
-  /** All sequences below are settled. */
+  /** All sequence numbers below this one are settled. */
   low = 1
-  /** Settled ones above `low`. */
+  /** Settled sequence numbers above `low`. */
   private readonly settled = new Set<number>()
 
   constructor(wallMs: number) {

@@ -1,19 +1,19 @@
 /**
- * Where a key lives, first half: key → slot → shard. A slot is Redis Cluster's (CRC16/XMODEM of the hash tag, mod
- * 16384), so that a cluster-aware Redis client finds the place by itself. A shard is a contiguous range of slots, for
- * ever; which nodes hold it is the ring's business. Clients import this file too: it knows nothing but bytes.
+ * Maps a key to a slot and a slot to a shard. Slots are the same as in Redis Cluster (CRC16/XMODEM of the hash tag, mod
+ * 16384), so cluster-aware Redis clients can route requests themselves. A shard is a fixed, contiguous range of slots,
+ * and the ring decides which nodes hold it. Clients import this file too, so it deals only in bytes.
  */
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
 export const slotCount = 16384
-/** Shard counts are powers of two from 1 to here. */
+/** The shard count is a power of two from 1 to this limit. */
 export const shardCountMax = 4096
 
 const braceOpen = 0x7b
 const braceClose = 0x7d
 
-/** CRC16/XMODEM: polynomial 0x1021, no reflection, starting at 0. One entry a byte value. */
+/** Lookup table for CRC16/XMODEM: polynomial 0x1021, no reflection, initial value 0. */
 const crcTable = Uint16Array.from({ length: 256 }, (_, byte) => {
   let crc = byte << 8
   for (let bit = 0; bit < 8; bit++) crc = crc & 0x8000 ? (crc << 1) ^ 0x1021 : crc << 1
@@ -27,8 +27,8 @@ function crc16(bytes: Bytes, from: number, to: number): number {
 }
 
 /**
- * The part of `key` that is hashed: what stands between the first `{` and the first `}` after it if that is not empty,
- * else the whole key. A view, not a copy.
+ * Returns a view of the part of `key` that is hashed. That is the text between the first `{` and the next `}` if it is
+ * not empty, and otherwise the whole key.
  */
 export function hashTag(key: Bytes): Bytes {
   const open = find(key, braceOpen, 0)
@@ -36,7 +36,7 @@ export function hashTag(key: Bytes): Bytes {
   return isTag(key, open, close) ? key.subarray(open + 1, close) : key
 }
 
-/** The length where there is none. Keys are short, and a Buffer's `indexOf` is a native call. */
+/** Returns the key's length if the byte is not found. Keys are short, so this beats the native call of `indexOf`. */
 function find(key: Bytes, byte: number, from: number): number {
   let at = from
   while (at < key.length && key[at] !== byte) at++
@@ -45,7 +45,7 @@ function find(key: Bytes, byte: number, from: number): number {
 
 const isTag = (key: Bytes, open: number, close: number) => close < key.length && close > open + 1
 
-/** The slot of `key`: 0 … 16383. */
+/** Returns the slot of `key`, from 0 to 16383. */
 export function slotOf(key: Bytes): number {
   const open = find(key, braceOpen, 0)
   const close = find(key, braceClose, open + 1)
@@ -55,7 +55,7 @@ export function slotOf(key: Bytes): number {
 
 let tags: readonly string[] | null = null
 
-/** A short text that hashes to `slot`: as a key's hash tag it sends the key there. */
+/** Returns a short hash tag that maps a key to `slot`. */
 export function tagOfSlot(slot: number): string {
   if (tags === null) {
     const found = new Array<string>(slotCount)
@@ -76,10 +76,10 @@ export function isShardCount(count: number): boolean {
 }
 
 function assertShardCount(count: number): void {
-  assert(isShardCount(count), () => `shard count ${count} is no power of two from 1 to ${shardCountMax}`)
+  assert(isShardCount(count), () => `shard count ${count} is not a power of two from 1 to ${shardCountMax}`)
 }
 
-/** The shard that holds `slot`: 0 … shardCount - 1. */
+/** Returns the shard that holds `slot`, from 0 to `shardCount` - 1. */
 export function shardOfSlot(slot: number, shardCount: number): number {
   assertShardCount(shardCount)
   assert(
@@ -89,7 +89,7 @@ export function shardOfSlot(slot: number, shardCount: number): number {
   return Math.floor(slot / (slotCount / shardCount))
 }
 
-/** The slots of `shard`, half-open. */
+/** Returns the half-open range of slots in `shard`. */
 export function slotsOfShard(shard: number, shardCount: number): { from: number; to: number } {
   assertShardCount(shardCount)
   assert(Number.isInteger(shard) && shard >= 0 && shard < shardCount, `shard ${shard} of ${shardCount}`)

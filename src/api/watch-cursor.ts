@@ -1,6 +1,6 @@
 /**
- * Where a watch stands, as people and programs keep it: by shard the index of the last entry whose changes were seen.
- * As text `3:1044,17:9`, shards in order.
+ * The position of a watch: for each shard, the index of the last entry whose changes were seen. The text form is
+ * `3:1044,17:9`, sorted by shard.
  */
 export type WatchCursor = Readonly<Record<number, number>>
 
@@ -11,7 +11,7 @@ export function cursorText(cursor: Iterable<readonly [shard: number, index: numb
     .join(',')
 }
 
-/** null where it is no such text. */
+/** Returns null if `text` is not a valid cursor. */
 export function parseCursor(text: string): WatchCursor | null {
   const found: Record<number, number> = {}
   for (const part of text.split(',')) {

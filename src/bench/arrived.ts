@@ -1,6 +1,6 @@
 /**
- * A ConsumeResponse as a follower of the bench reads it: every record's offset and type, its value as a view. The rest is
- * stepped over, as the generated reader makes objects and bigints of it that cost more than the bench asks for.
+ * A minimal ConsumeResponse decoder for benchmark consumers. It reads each record's offset, type and value length and
+ * skips the rest, because the objects and bigints of the generated decoder would add too much overhead.
  *
  *   ConsumeResponse { 2 record Record · 16 records repeated Record · 17 … 19 varints }
  *   Record          { 1 value bytes · 2 offset varint · 4 type varint · others }
@@ -10,12 +10,12 @@ import type { Bytes } from '../lib/bytes.ts'
 
 export interface Arrived {
   readonly records: number
-  /** Of their values. */
+  /** Total size of the records' values. */
   readonly valueBytes: number
-  /** Offsets, half-open. */
+  /** The half-open range of offsets. */
   readonly from: number
   readonly to: number
-  /** The types that are not 0, in the order of the records. */
+  /** The nonzero record types, in record order. */
   readonly types: readonly number[]
 }
 
@@ -27,7 +27,7 @@ const tag = {
   type: (4 << 3) | 0,
 } as const
 
-/** Throws Malformed, also where offsets leave something out. */
+/** Throws Malformed if the response is invalid or its offsets have a gap. */
 export function readArrived(response: Bytes): Arrived {
   const reader = new ByteReader(response)
   const types: number[] = []
@@ -43,7 +43,7 @@ export function readArrived(response: Bytes): Arrived {
     }
     const bytes = reader.varint()
     const left = reader.remaining - bytes
-    if (left < 0) throw new Malformed('a record that is longer than its response')
+    if (left < 0) throw new Malformed('a record extends past the end of its response')
     let offset = 0
     while (reader.remaining > left) {
       const field = reader.varint()
@@ -52,9 +52,9 @@ export function readArrived(response: Bytes): Arrived {
       else if (field === tag.type) types.push(reader.varint())
       else skip(reader, field)
     }
-    if (reader.remaining !== left) throw new Malformed('a record that ends in the middle of a field')
+    if (reader.remaining !== left) throw new Malformed('a record ends in the middle of a field')
     if (records === 0) from = offset
-    else if (offset !== to) throw new Malformed(`offset ${offset} where ${to} was due`)
+    else if (offset !== to) throw new Malformed(`expected offset ${to} but received ${offset}`)
     records += 1
     to = offset + 1
   }

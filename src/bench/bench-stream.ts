@@ -1,4 +1,4 @@
-/** The stream that a workload is about, and the requests that fill it: in turn to each of its partitions. */
+/** The stream that a workload uses, and the produce requests that fill its partitions round-robin. */
 import { randomBytes } from 'node:crypto'
 import { tagOfSlot } from '../api/slot.ts'
 import { ProduceRequest, type Record } from '../gen/log/v1/log.ts'
@@ -9,7 +9,7 @@ import { ValueBlock } from './value-block.ts'
 export class BenchStream {
   readonly name: string
   readonly partitions: number
-  /** By partition: what its slot is made of. */
+  /** For each partition, a key that hashes to its slot. */
   private readonly keys: readonly string[]
 
   constructor(name: string, partitions: number, slots: readonly number[]) {
@@ -41,13 +41,13 @@ export class Batches {
     this.values = new ValueBlock(valueBytes, random)
   }
 
-  /** `type`: of the last record. */
+  /** `type` is set on the last record of the batch. */
   next(records: number, type = 0): ProduceRequest & { readonly partition: number } {
     const all = Array.from({ length: records }, () => recordOf(this.values.next()))
     all[records - 1]!.type = type
     const partition = this.turn
     this.turn = (this.turn + 1) % this.stream.partitions
-    // Set field by field: fromPartial would copy every value.
+    // Assign the fields directly, because fromPartial would copy every value.
     const request = ProduceRequest.create()
     request.stream = this.stream.name
     request.records = all

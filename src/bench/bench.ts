@@ -1,7 +1,7 @@
 /**
- * Runs the cases of a plan one after another against a cluster: fills the keys and streams where reads need them, warms
- * up, measures, and takes away what it made. What an operation costs is asked of the nodes themselves, before and after
- * each window.
+ * Runs the cases of a plan against a cluster, one at a time. It preloads the keys and streams that reads need, warms
+ * up, measures and cleans up. The cost per operation comes from the nodes' own counters, read before and after each
+ * window.
  */
 import { runAgainst } from './against/against.ts'
 import { BenchStream } from './bench-stream.ts'
@@ -23,8 +23,8 @@ import {
   ConsumeLoad,
   EndToEndLoad,
   fillStream,
-  type Place,
   ProduceLoad,
+  type StreamContext,
   type TailState,
 } from './stream-load.ts'
 
@@ -58,7 +58,7 @@ async function runCases(
     }
     results.push(...(await keyCases(run, name)))
   }
-  // Also after Ctrl-C: a second one ends the process.
+  // Cleanup also runs after Ctrl-C. A second Ctrl-C exits the process.
   if (hasKeys && !plan.keepsKeys) {
     const unending = new AbortController().signal
     await overKeys(plan, cluster, 'clean-up', onProgress, unending).catch(why => onLeft('keys', why))
@@ -78,18 +78,18 @@ async function keyCases(run: Run, name: KeyWorkload): Promise<CaseResult[]> {
   return results
 }
 
-/** In a stream of their own, which is gone afterwards. */
+/** Runs the cases in a temporary stream. */
 async function streamCases(run: Run, name: StreamWorkload): Promise<CaseResult[]> {
   const { plan, cluster, signal } = run
   const stream = await BenchStream.create(cluster, plan.partitions)
-  const place = async (): Promise<Place> => ({ plan, cluster, stream, map: await cluster.map() })
+  const context = async (): Promise<StreamContext> => ({ plan, cluster, stream, map: await cluster.map() })
   const results: CaseResult[] = []
   try {
     if (name === 'consume') {
-      await fillStream(await place(), run.onProgress, signal)
+      await fillStream(await context(), run.onProgress, signal)
       for (const inFlight of plan.followers) {
         if (signal.aborted) break
-        const load = new ConsumeLoad(await place(), inFlight)
+        const load = new ConsumeLoad(await context(), inFlight)
         results.push(await runCase(run, { name, calls: 'stream', inFlight, rate: plan.rate }, load))
       }
       return results
@@ -100,8 +100,8 @@ async function streamCases(run: Run, name: StreamWorkload): Promise<CaseResult[]
       const rate = name === 'produce' ? plan.rate : plan.endToEndRate
       const load =
         name === 'produce'
-          ? new ProduceLoad(await place(), calls, inFlight)
-          : new EndToEndLoad(await place(), calls, inFlight, tails)
+          ? new ProduceLoad(await context(), calls, inFlight)
+          : new EndToEndLoad(await context(), calls, inFlight, tails)
       results.push(await runCase(run, { name, calls, inFlight, rate }, load))
     }
     return results
@@ -126,7 +126,7 @@ async function runCase(run: Run, { name, calls, inFlight, rate }: Case, load: Lo
   let after: Promise<Snapshot> | null = null
   try {
     for (const router of load.routers) router.follow()
-    // Once for nothing: what it takes to connect does not belong to the window.
+    // Discard one snapshot, so that the cost of connecting falls outside the window.
     await load.routers[0].snapshot()
     const driven = await drive({
       inFlight,

@@ -1,22 +1,22 @@
-/** What operations cost the nodes and this process: counters that each keeps, before and after a window. */
+/** Computes the cost per operation on the nodes and in this process, from counters read before and after a window. */
 import type { StatsResponse } from '../gen/roundhouse/v1/admin.ts'
 import type { NodeCost } from './ports.ts'
 
-/** What nodes call the counters, in Admin.Stats. */
+/** Counter names in Admin.Stats. */
 const syncsCounter = 'journal_fsyncs'
 const forwardedCounter = 'calls_forwarded'
 
 export interface Snapshot {
   readonly clientCpuUs: number
-  /** null: the node did not answer. */
+  /** Null for a node that did not respond. */
   readonly nodes: readonly (StatsResponse | null)[]
 }
 
-/** Of one operation each. */
+/** Returns each node's cost per operation. */
 export function costs(first: Snapshot, last: Snapshot, operations: number): NodeCost[] {
-  return first.nodes.flatMap((before, place) => {
-    const after = last.nodes[place]
-    // A node that was restarted in between counts from zero again.
+  return first.nodes.flatMap((before, index) => {
+    const after = last.nodes[index]
+    // Skip a node that restarted, because its counters were reset.
     if (before === null || after === null || after === undefined || after.cpuS < before.cpuS) return []
     const counted = (name: string) => {
       const [from, to] = [before.counters[name], after.counters[name]]
@@ -31,7 +31,7 @@ export function costs(first: Snapshot, last: Snapshot, operations: number): Node
   })
 }
 
-/** µs of processor time. */
+/** Returns this process's CPU time per operation, in µs. */
 export function clientCost(first: Snapshot, last: Snapshot, operations: number): number {
   return each(last.clientCpuUs - first.clientCpuUs, operations)
 }

@@ -1,41 +1,45 @@
 /**
- * Keeps operations under way for a while and measures them. Without a rate it is a closed loop: the next operation begins
- * when one has ended, so a stall also stops the load, and percentiles hide it. At a fixed rate operation i is due at
- * i/rate, and its latency counts from then, not from when a slot was free for it: a client that would have asked during a stall
- * has waited (coordinated omission; Tene, "How NOT to Measure Latency", 2015).
+ * Generates load for a fixed time and measures it. Without a rate, the loop is closed: each operation starts when
+ * another finishes, so a stall also pauses the load and the percentiles hide it. At a fixed rate, operation i is due at
+ * i/rate and its latency is measured from then, even if no slot was free. That accounts for the requests that would
+ * have arrived during a stall (coordinated omission; Tene, "How NOT to Measure Latency", 2015).
  *
- *   |--- warm-up ---|======== window ========|-- the last answers --|
+ *   |--- warm-up ---|======== window ========|--- drain ---|
  *
- * Operations are counted when they are answered in the window. Latencies are those of operations that were due in the
- * window, however late their answer; those that never found a free slot count with what they had waited at its end.
+ * Throughput counts the operations that complete in the window. Latency covers the operations that were due in the
+ * window, however late they complete. An operation that never got a slot counts with its wait until the end of the
+ * window.
  */
 import { Latencies } from './latencies.ts'
 import type { Failure, Latency } from './ports.ts'
 
-/** After a failure its slot rests, so that a cluster that refuses is not flooded. */
+/** A slot pauses this long after a failure, to avoid flooding a cluster that is rejecting requests. */
 const restMs = 10
-/** After the window, so long for what is still under way. */
-const lastAnswersMsMax = 10_000
+/** Time allowed after the window for operations still in flight. */
+const drainMsMax = 10_000
 const tickMs = 200
-/** A failure's text is cut, and so many different ones are told apart. */
+/** Limits on the length of a failure message and on the number of distinct messages. */
 const failureCharsMax = 200
 const failureKindsMax = 16
 
-/** Begins an operation; `done` is called once, later, with what went wrong or null, and the bytes and records that were moved. */
+/**
+ * Starts an operation. It must call `done` once, asynchronously, with a failure or null and the bytes and records
+ * transferred.
+ */
 export type Begin = (slot: number, done: Done) => void
 
 export type Done = (failure: string | null, bytes: number, records?: number) => void
 
 export interface DriveOptions {
   readonly inFlight: number
-  /** Operations a second; null: as fast as they are answered. */
+  /** Operations per second, or null for a closed loop. */
   readonly rate: number | null
   readonly warmUpMs: number
   readonly durationMs: number
   /** Ends the window early. */
   readonly signal: AbortSignal
   readonly begin: Begin
-  /** The window opens; and closes. */
+  /** Called when the measurement window opens and closes. */
   readonly onOpen: () => void
   readonly onClose: () => void
   readonly onTick: (phase: 'warm-up' | 'measure', done: number, operationsPerSecond: number) => void
@@ -61,20 +65,20 @@ class Drive {
   private readonly failures = new Map<string, number>()
   private readonly idle: number[] = []
   private readonly timers = new Set<NodeJS.Timeout>()
-  private phase: 'warm-up' | 'measure' | 'last answers' = 'warm-up'
+  private phase: 'warm-up' | 'measure' | 'drain' = 'warm-up'
   private startedMs = 0
   private openedMs = Number.POSITIVE_INFINITY
   private closedMs = Number.POSITIVE_INFINITY
-  private underWay = 0
-  /** At a fixed rate: the number of the next operation. */
+  private pending = 0
+  /** The index of the next operation, in fixed-rate mode. */
   private next = 0
   private isWaiting = false
   private isEnded = false
   private operations = 0
   private bytes = 0
   private records = 0
-  private answered = 0
-  private answeredAtTick = 0
+  private completed = 0
+  private completedAtTick = 0
   private tickedMs = 0
 
   constructor(options: DriveOptions, resolve: (driven: Driven) => void) {
@@ -105,17 +109,23 @@ class Drive {
   // --- Operations ---------------------------------------------------------------------------------------------------
 
   private begin(slot: number, dueMs: number): void {
-    this.underWay += 1
+    this.pending += 1
     this.options.begin(slot, (failure, bytes, records = 0) =>
-      this.answer(slot, dueMs, failure, bytes, records),
+      this.complete(slot, dueMs, failure, bytes, records),
     )
   }
 
-  private answer(slot: number, dueMs: number, failure: string | null, bytes: number, records: number): void {
+  private complete(
+    slot: number,
+    dueMs: number,
+    failure: string | null,
+    bytes: number,
+    records: number,
+  ): void {
     if (this.isEnded) return
     const now = performance.now()
-    this.underWay -= 1
-    this.answered += 1
+    this.pending -= 1
+    this.completed += 1
     const isDueInWindow = dueMs >= this.openedMs && dueMs < this.closedMs
     if (failure !== null) {
       if (this.phase === 'measure' || isDueInWindow) this.count(failure)
@@ -127,14 +137,14 @@ class Drive {
       }
       if (isDueInWindow) this.latencies.add(now - dueMs)
     }
-    if (this.phase === 'last answers') {
-      if (this.underWay === 0) this.end()
+    if (this.phase === 'drain') {
+      if (this.pending === 0) this.end()
     } else if (failure === null) this.free(slot)
     else this.after(restMs, () => this.free(slot))
   }
 
   private free(slot: number): void {
-    if (this.phase === 'last answers') return
+    if (this.phase === 'drain') return
     if (this.options.rate === null) this.begin(slot, performance.now())
     else {
       this.idle.push(slot)
@@ -142,17 +152,17 @@ class Drive {
     }
   }
 
-  /** Fixed rate: begins all that is due, as far as slots are free; comes back for the next. */
+  /** In fixed-rate mode, starts as many due operations as there are free slots and schedules the next one. */
   private release(): void {
     const now = performance.now()
     while (this.idle.length > 0 && this.dueMs(this.next) <= now)
       this.begin(this.idle.pop()!, this.dueMs(this.next++))
-    // Without a free slot the next answer comes back here.
+    // If no slot is free, the next completion calls this method again.
     if (this.idle.length > 0 && !this.isWaiting) {
       this.isWaiting = true
       this.after(Math.max(1, this.dueMs(this.next) - now), () => {
         this.isWaiting = false
-        if (this.phase !== 'last answers') this.release()
+        if (this.phase !== 'drain') this.release()
       })
     }
   }
@@ -173,7 +183,7 @@ class Drive {
 
   private close(): void {
     if (this.phase !== 'measure') return
-    this.phase = 'last answers'
+    this.phase = 'drain'
     this.closedMs = performance.now()
     this.options.onClose()
     if (this.options.rate !== null) {
@@ -182,8 +192,8 @@ class Drive {
         if (dueMs >= this.openedMs) this.latencies.add(this.closedMs - dueMs)
       }
     }
-    if (this.underWay === 0) this.end()
-    else this.after(lastAnswersMsMax, () => this.end())
+    if (this.pending === 0) this.end()
+    else this.after(drainMsMax, () => this.end())
   }
 
   private end(): void {
@@ -191,7 +201,7 @@ class Drive {
     this.options.signal.removeEventListener('abort', this.stop)
     for (const timer of this.timers) clearTimeout(timer)
     this.timers.clear()
-    if (this.underWay > 0) this.count('no answer', this.underWay)
+    if (this.pending > 0) this.count('no response', this.pending)
     this.resolve({
       durationMs: this.closedMs - this.openedMs,
       operations: this.operations,
@@ -203,14 +213,14 @@ class Drive {
   }
 
   private tick(): void {
-    if (this.phase === 'last answers') return
+    if (this.phase === 'drain') return
     const now = performance.now()
     const [sinceMs, forMs] =
       this.phase === 'warm-up'
         ? [this.startedMs, this.options.warmUpMs]
         : [this.openedMs, this.options.durationMs]
-    const rate = ((this.answered - this.answeredAtTick) * 1_000) / (now - this.tickedMs)
-    this.answeredAtTick = this.answered
+    const rate = ((this.completed - this.completedAtTick) * 1_000) / (now - this.tickedMs)
+    this.completedAtTick = this.completed
     this.tickedMs = now
     this.options.onTick(this.phase, Math.min(1, (now - sinceMs) / forMs), rate)
   }

@@ -1,7 +1,7 @@
 /**
- * ConsumeStream calls. A Reader goes through partitions from the start to the end, one after another, and hands out one
- * response a time: while nobody asks for the next, it reads none. A Tail follows one partition for as long as it is open.
- * Both check that no offset is left out.
+ * Benchmark consumers built on ConsumeStream. A Reader reads whole partitions in sequence and delivers one response per
+ * call of `next`, pausing in between. A Tail follows one partition until it is closed. Both check that offsets have no
+ * gaps.
  */
 import type { ClientReadableStream, ServiceError } from '@grpc/grpc-js'
 import { ConsumeRequest, type LogClient, LogService } from '../gen/log/v1/log.ts'
@@ -9,7 +9,7 @@ import { type Arrived, readArrived } from './arrived.ts'
 import type { BenchStream } from './bench-stream.ts'
 import { failureOf } from './lane.ts'
 
-/** Before a call that broke is made again. */
+/** Delay before a failed call is reopened. */
 const pauseMs = 100
 
 function consume(
@@ -29,7 +29,7 @@ function consume(
   return client.makeServerStreamRequest(path, requestSerialize, readArrived, request)
 }
 
-/** Input of a follower: a response, or why there is none. */
+/** Receives the next response, or a failure. */
 export type Next = (failure: string | null, arrived: Arrived | null) => void
 
 export class Reader {
@@ -40,19 +40,19 @@ export class Reader {
   private offset = 0
   private hasArrived = false
   private waiting: Next | null = null
-  /** Came while nobody asked: the call is paused meanwhile. */
+  /** Responses that arrived before they were requested. The call is paused until they are consumed. */
   private readonly early: Arrived[] = []
 
-  /** Begins with the partition `first`. */
+  /** Starts with partition `first`. */
   constructor(stream: BenchStream, first: number, clientOf: (partition: number) => LogClient) {
     this.stream = stream
     this.clientOf = clientOf
     this.partition = first % stream.partitions
   }
 
-  /** One at a time. */
-  next(answer: Next): void {
-    this.waiting = answer
+  /** Only one request may be pending at a time. */
+  next(respond: Next): void {
+    this.waiting = respond
     if (this.early.length > 0) setImmediate(() => this.take(this.early.shift()!))
     else if (this.call === null) this.open()
     else this.call.resume()
@@ -62,7 +62,7 @@ export class Reader {
     const { call } = this
     this.call = null
     call?.cancel()
-    this.answer('closed', null)
+    this.respond('closed', null)
   }
 
   private open(): void {
@@ -85,27 +85,27 @@ export class Reader {
     call.on('error', (error: ServiceError) => {
       if (this.call !== call) return
       this.call = null
-      this.answer(failureOf(error), null)
+      this.respond(failureOf(error), null)
     })
   }
 
   private take(arrived: Arrived): void {
     const due = this.offset
     this.offset = arrived.to
-    if (arrived.from === due) this.answer(null, arrived)
-    else this.answer(`offset ${arrived.from} where ${due} was due`, null)
+    if (arrived.from === due) this.respond(null, arrived)
+    else this.respond(`expected offset ${due} but received ${arrived.from}`, null)
   }
 
-  /** At the end of a partition: the next one, from its start. */
+  /** Moves on to the start of the next partition. */
   private pass(): void {
     this.call = null
     this.partition = (this.partition + 1) % this.stream.partitions
-    if (!this.hasArrived) this.answer('a partition without records', null)
-    // Else it is opened when what came early is taken.
+    if (!this.hasArrived) this.respond('the partition has no records', null)
+    // If responses are still buffered, a later `next` opens the call.
     else if (this.waiting !== null && this.early.length === 0) this.open()
   }
 
-  private answer(failure: string | null, arrived: Arrived | null): void {
+  private respond(failure: string | null, arrived: Arrived | null): void {
     const { waiting } = this
     this.waiting = null
     waiting?.(failure, arrived)
@@ -118,7 +118,7 @@ export class Tail {
   private readonly onBroken: (why: string) => void
   private call: ClientReadableStream<Arrived> | null = null
   private timer: NodeJS.Timeout | null = null
-  /** The next that is due. */
+  /** The next expected offset. */
   offset: number
 
   constructor(
@@ -147,7 +147,8 @@ export class Tail {
     this.call = call
     call.on('data', (arrived: Arrived) => {
       if (this.call !== call) return
-      if (arrived.from !== this.offset) this.lose(call, `offset ${arrived.from} where ${this.offset} was due`)
+      if (arrived.from !== this.offset)
+        this.lose(call, `expected offset ${this.offset} but received ${arrived.from}`)
       else {
         this.offset = arrived.to
         this.onArrived(arrived)

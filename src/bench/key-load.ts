@@ -1,4 +1,4 @@
-/** Commands on keys, each sent to the node that leads its key's shard. */
+/** Load for key commands. Each command is sent to the leader of its key's shard. */
 import { randomBytes } from 'node:crypto'
 import { shardOfSlot, slotOf } from '../api/slot.ts'
 import type { CommandRequest } from '../gen/clusterpb/cluster.ts'
@@ -12,7 +12,7 @@ import { Router } from './router.ts'
 import { Workload } from './workload.ts'
 import { WriteSession } from './write-session.ts'
 
-/** Keys a command while keys are filled in or taken away, and bytes of their values together. */
+/** Limits on the keys and total value bytes per command during fill and cleanup. */
 const fillKeys = 500
 const fillBytes = 256 * 1024
 
@@ -45,7 +45,7 @@ export class KeyLoad implements Load {
   }
 }
 
-/** Writes all keys, or deletes them. Throws BENCH when the cluster refuses. */
+/** Writes or deletes all keys. Throws BENCH if the cluster rejects a command. */
 export async function overKeys(
   plan: BenchPlan,
   cluster: BenchCluster,
@@ -64,9 +64,9 @@ export async function overKeys(
         shardOfSlot(slotOf(Buffer.from(workload.keyName(number))), map.shardCount),
       ),
       sizeOf: numbers => numbers.length,
-      send: (numbers, slot, answer) => {
+      send: (numbers, slot, respond) => {
         const { request } = phase === 'fill' ? workload.fill(numbers) : workload.clear(numbers)
-        router.lane(request.key, slot).send(request, answer)
+        router.lane(request.key, slot).send(request, respond)
       },
     })
   } finally {
@@ -74,7 +74,7 @@ export async function overKeys(
   }
 }
 
-/** All numbers, at most `step` of one shard together: a command over many shards is an entry in each of them. */
+/** Groups key numbers into single-shard batches of at most `step`, because a command writes one log entry per shard. */
 export function* partsOf(
   keys: number,
   step: number,

@@ -1,8 +1,9 @@
 /**
- * A client's way to one node, without what a client for people has: no retries, no deadlines of its own (a node answers
- * within its message_timeout), no promises. unary: one call a request. pipelined: StreamCommand or ProduceStream calls,
- * whose answers come in the order of the requests; several of them, for a node takes 256 requests of
- * each at a time.
+ * A lane is one benchmark client's connection to one node. Unlike the real client, it has no retries, promises or
+ * deadlines (a node responds within its message_timeout).
+ *
+ * A unary lane makes one call per request. A pipelined lane uses StreamCommand or ProduceStream, which respond in
+ * request order. It opens several streams, because a node processes at most 256 requests per stream at a time.
  */
 import { type ServiceError, status } from '@grpc/grpc-js'
 import type { Security } from '../client/core/tls.ts'
@@ -12,21 +13,21 @@ import { Fifo } from '../lib/fifo.ts'
 import type { CallKind } from './ports.ts'
 import { Wire, type WireCall } from './wire.ts'
 
-/** What went wrong, or null. */
-export type Answer = (failure: string | null) => void
+/** Receives a failure message, or null on success. */
+export type Callback = (failure: string | null) => void
 
 export interface Lane<Request> {
-  send(request: Request, answer: Answer): void
-  /** What is under way fails. */
+  send(request: Request, callback: Callback): void
+  /** Fails all requests in flight. */
   close(): void
 }
 
-/** What a lane needs of a service. */
+/** The service methods that a lane uses. */
 interface Contract<Request, Response> {
   readonly unary: Method<Request, Response>
   readonly stream: Method<Request, Response>
-  /** What an answer says that went wrong; null: nothing. */
-  readonly refusalOf: (response: Response) => string | null
+  /** Returns the in-band error of a response, or null. */
+  readonly errorOf: (response: Response) => string | null
 }
 
 interface Method<Request, Response> {
@@ -38,7 +39,7 @@ interface Method<Request, Response> {
 const streamsOfLane = 8
 
 export const channelOptions = {
-  // Else all clients of the process would share one connection.
+  // Otherwise, all clients in the process would share one connection.
   'grpc.use_local_subchannel_pool': 1,
   'grpc.max_receive_message_length': 32 * 2 ** 20,
 } as const
@@ -46,7 +47,7 @@ export const channelOptions = {
 const commands: Contract<CommandRequest, CommandResponse> = {
   unary: ClusterNodeService.runCommand,
   stream: ClusterNodeService.streamCommand,
-  refusalOf: ({ error, code }) => {
+  errorOf: ({ error, code }) => {
     if (error === '') return null
     return code === '' ? error : code
   },
@@ -54,7 +55,7 @@ const commands: Contract<CommandRequest, CommandResponse> = {
 const batches: Contract<ProduceRequest, ProduceResponse> = {
   unary: LogService.produce,
   stream: LogService.produceStream,
-  refusalOf: () => null,
+  errorOf: () => null,
 }
 
 export function openLane(address: string, kind: CallKind, security: Security): Lane<CommandRequest> {
@@ -77,27 +78,27 @@ class UnaryLane<Request, Response> implements Lane<Request> {
   private readonly contract: Contract<Request, Response>
   private readonly wire: Wire
   private isClosed = false
-  private readonly underWay = new Set<Answer>()
+  private readonly pending = new Set<Callback>()
 
   constructor(contract: Contract<Request, Response>, wire: Wire) {
     this.contract = contract
     this.wire = wire
   }
 
-  send(request: Request, answer: Answer): void {
+  send(request: Request, callback: Callback): void {
     if (this.isClosed) {
-      answer('closed')
+      callback('closed')
       return
     }
-    this.underWay.add(answer)
-    const { unary, refusalOf } = this.contract
-    let refusal: string | null = null
+    this.pending.add(callback)
+    const { unary, errorOf } = this.contract
+    let rejection: string | null = null
     const call = this.wire.call(unary.path, {
       message: bytes => {
-        refusal = refusalOf(unary.responseDeserialize(bytes))
+        rejection = errorOf(unary.responseDeserialize(bytes))
       },
       end: failure => {
-        if (this.underWay.delete(answer)) answer(failure ?? refusal)
+        if (this.pending.delete(callback)) callback(failure ?? rejection)
       },
     })
     call.send(unary.requestSerialize(request))
@@ -107,8 +108,8 @@ class UnaryLane<Request, Response> implements Lane<Request> {
   close(): void {
     this.isClosed = true
     this.wire.close()
-    for (const answer of this.underWay) answer('closed')
-    this.underWay.clear()
+    for (const callback of this.pending) callback('closed')
+    this.pending.clear()
   }
 }
 
@@ -122,9 +123,9 @@ class PipelinedLane<Request, Response> implements Lane<Request> {
     this.streams = Array.from({ length: streamsOfLane }, () => new RequestStream(contract, wire))
   }
 
-  send(request: Request, answer: Answer): void {
+  send(request: Request, callback: Callback): void {
     this.next = (this.next + 1) % this.streams.length
-    this.streams[this.next]!.send(request, answer)
+    this.streams[this.next]!.send(request, callback)
   }
 
   close(): void {
@@ -137,8 +138,8 @@ class RequestStream<Request, Response> {
   private readonly contract: Contract<Request, Response>
   private readonly wire: Wire
   private stream: WireCall | null = null
-  /** In the order of the requests. */
-  private readonly waiting = new Fifo<Answer>()
+  /** Pending callbacks, in request order. */
+  private readonly waiting = new Fifo<Callback>()
   private isClosed = false
 
   constructor(contract: Contract<Request, Response>, wire: Wire) {
@@ -146,14 +147,14 @@ class RequestStream<Request, Response> {
     this.wire = wire
   }
 
-  send(request: Request, answer: Answer): void {
+  send(request: Request, callback: Callback): void {
     if (this.isClosed) {
-      answer('closed')
+      callback('closed')
       return
     }
-    this.waiting.push(answer)
+    this.waiting.push(callback)
     this.stream ??= this.open()
-    // How much may wait to be written is bounded by the requests in flight.
+    // The limit on requests in flight bounds the write buffer.
     this.stream?.send(this.contract.stream.requestSerialize(request))
   }
 
@@ -163,16 +164,16 @@ class RequestStream<Request, Response> {
     this.fail('closed')
   }
 
-  /** null: it has ended already, and the requests with it. */
+  /** Returns null if the call failed immediately, which has also failed the pending requests. */
   private open(): WireCall | null {
-    const { stream, refusalOf } = this.contract
+    const { stream, errorOf } = this.contract
     let call: WireCall | null = null
     let hasEnded = false
     call = this.wire.call(stream.path, {
-      message: bytes => this.waiting.shift()?.(refusalOf(stream.responseDeserialize(bytes))),
+      message: bytes => this.waiting.shift()?.(errorOf(stream.responseDeserialize(bytes))),
       end: failure => {
         hasEnded = true
-        // The next request opens another one.
+        // The next request opens a new stream.
         if (call === null || this.stream === call) this.lose(failure ?? 'the node ended the stream')
       },
     })
@@ -187,7 +188,7 @@ class RequestStream<Request, Response> {
   private fail(why: string): void {
     const waiting = [...this.waiting]
     this.waiting.clear()
-    for (const answer of waiting) answer(why)
+    for (const callback of waiting) callback(why)
   }
 }
 

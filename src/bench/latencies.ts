@@ -1,4 +1,4 @@
-/** Latencies in an HDR histogram: three digits from a microsecond to two minutes, whatever their number. */
+/** Records any number of latencies in an HDR histogram, with three significant digits from 1 µs to two minutes. */
 import { build, type Histogram } from 'hdr-histogram-js'
 import type { Latency } from './ports.ts'
 
@@ -20,11 +20,11 @@ export class Latencies {
     this.histogram.recordValue(Math.min(usMax, Math.max(1, Math.round(ms * 1_000))))
   }
 
-  /** Milliseconds; zeros when nothing was recorded. */
+  /** Returns milliseconds, or zeros if nothing was recorded. */
   summary(): Latency {
     if (this.count === 0) return { mean: 0, p50: 0, p90: 0, p99: 0, p99_9: 0, max: 0 }
     const { mean, maxValue } = this.histogram
-    // A percentile is the end of its bucket, which may lie beyond the greatest value.
+    // A percentile is the upper bound of its bucket, which can exceed the maximum value.
     const at = (percentile: number) =>
       Math.min(maxValue, this.histogram.getValueAtPercentile(percentile)) / 1_000
     return {

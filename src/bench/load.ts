@@ -1,4 +1,4 @@
-/** What a case drives, and how much of something is written or taken away before and after it. */
+/** The interface of a case's load, and the bulk sender that fills and cleans up data around it. */
 import { RoundhouseError } from '../errors.ts'
 import type { LogClient } from '../gen/log/v1/log.ts'
 import type { Begin } from './drive.ts'
@@ -10,28 +10,28 @@ type Connections = Pick<Router<LogClient>, 'follow' | 'snapshot' | 'close'>
 export interface Load {
   /** Operations in progress are identified by their slots. */
   readonly begin: Begin
-  /** What it sends by; the first one counts the nodes' costs. */
+  /** The routers that send the load. The first one also samples the nodes' costs. */
   readonly routers: readonly [Connections, ...Connections[]]
-  /** Ends what goes on by itself, before the routers are closed. */
+  /** Stops background activity. It is called before the routers are closed. */
   end?(): void
 }
 
-/** Requests under way while much is written. */
+/** Number of requests in flight during a bulk send. */
 const inFlight = 16
 
 export interface Sending<Part> {
   readonly phase: 'fill' | 'clean-up'
   readonly label: string
-  /** Things of all parts; each part is a request. */
+  /** The total size of all parts. Each part is one request. */
   readonly total: number
   readonly parts: Iterable<Part>
   readonly sizeOf: (part: Part) => number
-  readonly send: (part: Part, slot: number, answer: (failure: string | null) => void) => void
+  readonly send: (part: Part, slot: number, respond: (failure: string | null) => void) => void
   readonly onProgress: (progress: BenchProgress) => void
   readonly signal: AbortSignal
 }
 
-/** Throws BENCH when the cluster refuses, and not where it is told to end. */
+/** Throws BENCH if a request fails, unless the signal has aborted. */
 export async function sendAll<Part>(sending: Sending<Part>): Promise<void> {
   const { phase, label, total, sizeOf, send, onProgress, signal } = sending
   const startedMs = performance.now()

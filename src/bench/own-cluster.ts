@@ -1,7 +1,7 @@
 /**
- * A cluster of ours that the bench starts for itself: one process a node, free ports of 127.0.0.1, a temporary directory,
- * and the defaults of the product whatever the environment says. Its nodes can be killed and started again one by one,
- * which those of `dev start` can't. Everything is gone when it is stopped.
+ * A temporary cluster for benchmarks: one process per node, free ports on 127.0.0.1, a temporary directory, and default
+ * settings regardless of the environment. Unlike with `dev start`, nodes can be killed and restarted individually.
+ * Stopping the cluster deletes its data.
  */
 
 import { join } from 'node:path'
@@ -17,19 +17,19 @@ import type { BenchCluster } from './ports.ts'
 const pollMs = 100
 const callMsMax = 3_000
 const streamMsMax = 15_000
-/** A machine that others use too may take its time. */
+/** The timeout is generous because a shared machine can be slow. */
 const readyMsMax = 180_000
 const plain = securityWith(() => null)
 const linkOptions = { security: plain, userAgent: 'roundhouse-bench', retry: { attemptMs: callMsMax } }
 
 export interface OwnClusterOptions {
-  /** What starts a node, to be followed by `serve …`. */
+  /** The command that starts a node, without `serve …`. */
   readonly program: readonly string[]
   readonly nodes: number
   readonly shardCount: number
-  /** More flags of `serve`. */
+  /** Extra `serve` flags for all nodes. */
   readonly flags?: readonly string[]
-  /** … and those of one node, by its id. */
+  /** Extra `serve` flags for one node, by ID. */
   readonly flagsOf?: (id: string) => readonly string[]
   readonly signal: AbortSignal
 }
@@ -64,7 +64,7 @@ export class OwnCluster {
     }
   }
 
-  /** Resolves when every shard has its voters and a leader. Rejects, with nothing left behind, when that does not come. */
+  /** Resolves when every shard has its voters and a leader. On failure, it cleans up and rejects. */
   static async start(options: OwnClusterOptions): Promise<OwnCluster> {
     const cluster = new OwnCluster(options)
     try {
@@ -83,11 +83,11 @@ export class OwnCluster {
 
   node(id: string): OwnNode {
     const node = this.members.find(each => each.id === id)
-    if (node === undefined) throw new Error(`there is no ${id}`)
+    if (node === undefined) throw new Error(`unknown node ${id}`)
     return node
   }
 
-  /** One node more; resolves when its process has started. */
+  /** Adds a node, and resolves when its process has started. */
   addNode(): Promise<OwnNode> {
     return this.spawn(this.members.length + 1)
   }
@@ -96,7 +96,7 @@ export class OwnCluster {
     await this.node(id).process.kill()
   }
 
-  /** A node that has ended, with its data. */
+  /** Restarts a stopped node with its existing data. */
   restart(id: string): void {
     const place = this.members.findIndex(each => each.id === id)
     const { address } = this.members[place]!
@@ -110,25 +110,25 @@ export class OwnCluster {
     return this.anywhere(admin => admin.status)
   }
 
-  /** As one node sees it. */
+  /** Returns the status as one node sees it. */
   statusOf(node: OwnNode): Promise<StatusResponse> {
     return this.ask(node.address, AdminClient, admin => admin.status, {})
   }
 
   /**
-   * Waits until every node that runs says that all are members, every shard has its voters and a leader, and nothing is on
-   * its way: one that has just come back learns it last.
+   * Waits until every running node reports that all nodes have joined, every shard has its voters and a leader, and no
+   * replica is moving. All nodes are checked because one that just restarted is the last to find out.
    */
   async ready(msMax = readyMsMax): Promise<void> {
     const untilMs = performance.now() + msMax
     for (;;) {
-      const trouble = await this.trouble()
-      if (trouble === null) return
+      const reason = await this.whyNotReady()
+      if (reason === null) return
       this.options.signal.throwIfAborted()
       const ended = this.members.find(({ process }) => !process.isRunning)
-      if (ended !== undefined) throw new Error(`${ended.id} has ended:\n${ended.process.lastLines()}`)
+      if (ended !== undefined) throw new Error(`${ended.id} has exited:\n${ended.process.lastLines()}`)
       if (performance.now() > untilMs)
-        throw new Error(`the cluster is not ready after ${msMax / 1_000} s: ${trouble}`)
+        throw new Error(`the cluster is not ready after ${msMax / 1_000} s: ${reason}`)
       await new Promise(resolve => setTimeout(resolve, pollMs))
     }
   }
@@ -140,8 +140,8 @@ export class OwnCluster {
     removeDirectory(this.directory)
   }
 
-  /** What is not in place; null: nothing. */
-  private async trouble(): Promise<string | null> {
+  /** Returns why the cluster is not ready, or null if it is. */
+  private async whyNotReady(): Promise<string | null> {
     try {
       const running = this.running()
       const all = await Promise.all(running.map(node => this.statusOf(node)))
@@ -151,7 +151,7 @@ export class OwnCluster {
     }
   }
 
-  // --- Small parts --------------------------------------------------------------------------------------------------
+  // --- Helpers ------------------------------------------------------------------------------------------------------
 
   private running(): OwnNode[] {
     return this.members.filter(({ process }) => process.isRunning)
@@ -176,7 +176,7 @@ export class OwnCluster {
       name: id,
       command: [...program, 'serve', ...own, ...settings, ...place],
       env: { PATH: process.env.PATH ?? '' },
-      // Not the .env of the directory where the bench runs.
+      // Run in the temporary directory, so that the node does not read the .env of the current one.
       directory: this.directory,
       isSupervised: true,
     })
@@ -185,7 +185,7 @@ export class OwnCluster {
   private anywhere<Answer>(method: (admin: AdminClient) => UnaryMethod<object, Answer>): Promise<Answer> {
     const tried = this.running().map(({ address }) => this.ask(address, AdminClient, method, {}))
     return Promise.any(tried).catch((error: AggregateError) => {
-      throw error.errors[0] ?? new Error('no node runs')
+      throw error.errors[0] ?? new Error('no node is running')
     })
   }
 
@@ -196,7 +196,7 @@ export class OwnCluster {
     return this.ask(this.running()[0]!.address, StreamsClient, method, request, streamMsMax)
   }
 
-  /** One call to one node. Rejects with the node's error. */
+  /** Makes one call to one node. Rejects with the node's error. */
   async ask<Service, Request, Answer>(
     address: string,
     service: Stub<Service>,
@@ -208,7 +208,7 @@ export class OwnCluster {
     this.links.set(address, link)
     const attempt = await link.call(service, method, request, msMax)
     if (attempt.ok) return attempt.answer
-    // A node that was killed is back soon: a new connection does not wait for the next try of the old one.
+    // Drop the link, so that a call to a restarted node does not wait for the old connection's backoff.
     if (!attempt.failure.isHeard && this.links.get(address) === link) {
       this.links.delete(address)
       link.close()

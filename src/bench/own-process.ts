@@ -1,7 +1,8 @@
 /**
- * A process that the bench starts: a node of Roundhouse or of another store. It never outlives the bench: an exit handler
- * kills it, and if the bench is killed itself, our nodes stop when the pipe to their standard input closes, and others get a
- * signal from the kernel (`setpriv --pdeathsig`, where it exists). Directories are removed in the same way.
+ * A process that a benchmark starts, such as a node of Roundhouse or another store. It never outlives the benchmark: an
+ * exit handler kills it and removes the temporary directories. If the benchmark itself is killed, Roundhouse nodes stop
+ * when their standard input closes, and the kernel signals other programs (through `setpriv --pdeathsig`, if it is
+ * available).
  */
 
 import { accessSync, constants, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -10,13 +11,13 @@ import { delimiter, join } from 'node:path'
 import { ManagedProcess, type ProcessOptions } from '../lib/managed-process.ts'
 import { freePort } from '../net/free-port.ts'
 
-/** The end of what it printed is kept, to explain why it ended. */
+/** Amount of trailing output retained to explain an exit. */
 const outputCharsDefault = 8_000
 const linesShown = 12
-/** In which /proc counts processor time, on every Linux. */
+/** The unit of CPU time in /proc on every Linux system. */
 const ticksPerSecond = 100
 const removalMsMax = 10_000
-/** Below those that systems give to outgoing connections: it stays free while its node is down. */
+/** These ports are below the ephemeral range, so an outgoing connection cannot take one while its node is down. */
 const ports = { from: 10_000, to: 30_000 } as const
 
 const running = new Set<OwnProcess>()
@@ -54,7 +55,7 @@ export function removeDirectory(path: string): void {
   }
 }
 
-/** Where PATH has a program of this name; null: nowhere. */
+/** Returns the path of a program in PATH, or null if it is not found. */
 export function inPath(name: string, path = process.env.PATH ?? ''): string | null {
   for (const directory of path.split(delimiter).filter(each => each !== '')) {
     const candidate = join(directory, name)
@@ -62,7 +63,7 @@ export function inPath(name: string, path = process.env.PATH ?? ''): string | nu
       accessSync(candidate, constants.X_OK)
       return candidate
     } catch {
-      // The next one.
+      // Try the next directory.
     }
   }
   return null
@@ -70,7 +71,7 @@ export function inPath(name: string, path = process.env.PATH ?? ''): string | nu
 
 const given = new Set<number>()
 
-/** Free when this process last looked, and given out once. */
+/** Returns a port that was just free. This process never returns the same port twice. */
 export async function ownPort(): Promise<number> {
   for (;;) {
     const port = ports.from + Math.floor(Math.random() * (ports.to - ports.from))
@@ -109,7 +110,7 @@ export class OwnProcess extends ManagedProcess {
     })
   }
 
-  /** The end of what it printed. */
+  /** The most recent output. */
   get output(): string {
     return this.text
   }
@@ -118,7 +119,7 @@ export class OwnProcess extends ManagedProcess {
     return this.text.trimEnd().split('\n').slice(-linesShown).join('\n')
   }
 
-  /** Processor time since its start, s; null: the system does not say (it is not Linux), or it has ended. */
+  /** Returns the CPU time in seconds, or null if the process has exited or the system is not Linux. */
   cpuS(): number | null {
     return !this.isRunning || this.child.pid === undefined ? null : cpuOf(this.child.pid)
   }
@@ -132,7 +133,7 @@ export function cpuOf(pid: number): number | null {
   }
 }
 
-/** Of a line of /proc/PID/stat: the process's name, in brackets, may hold anything. */
+/** Extracts CPU seconds from /proc/PID/stat. The process name in parentheses can contain any character. */
 export function cpuIn(stat: string): number {
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond

@@ -1,79 +1,83 @@
-/** Input of the bench, its ports to a cluster, and its results. */
+/** The benchmark's inputs, cluster ports and results. */
 import type { Security } from '../client/core/tls.ts'
 import type { CommandRequest, CommandResponse } from '../gen/clusterpb/cluster.ts'
 import type { MapResponse, StatsResponse } from '../gen/roundhouse/v1/admin.ts'
 import type { RunAgainst } from './against/ports.ts'
 import type { Kind, Outcome, Verdicts } from './verify/ledger.ts'
 
-/** Commands on keys. mixed: nine reads to a write. */
+/** Workloads of key commands. `mixed` has nine reads per write. */
 export type KeyWorkload = 'set' | 'get' | 'stale-get' | 'mixed' | 'mset'
 
 /**
- * Records, in a stream of the bench's own. produce: a request is one batch. consume: followers read partitions from the
- * start, again and again; an operation is one answer, of many records. end-to-end: from a request to the arrival of its
- * last record at a follower of the tail.
+ * Workloads on a temporary stream:
+ * - `produce`: each request is one batch.
+ * - `consume`: consumers repeatedly read partitions from the start. Each operation is one response with many records.
+ * - `end-to-end`: measures the time from a produce request until a tailing consumer receives its last record.
  */
 export type StreamWorkload = 'produce' | 'consume' | 'end-to-end'
 
 export type WorkloadName = KeyWorkload | StreamWorkload
 
-/** unary: a call a request. pipelined: all requests of a client and node over a few StreamCommands or ProduceStreams. */
+/**
+ * `unary` makes one call per request. `pipelined` shares a few StreamCommand or ProduceStream calls per client and
+ * node.
+ */
 export type CallKind = 'unary' | 'pipelined'
 
-/** leader: each request goes to the node that leads its shard. any: to a random node, which forwards. */
+/** `leader` sends each request to its shard's leader. `any` sends it to a random node, which forwards it. */
 export type Route = 'leader' | 'any'
 
 export interface BenchPlan {
-  /** Every one of these with every kind of call and every number in flight is a case. */
+  /** Each combination of workload, call kind and concurrency is one case. */
   readonly workloads: readonly WorkloadName[]
   readonly calls: readonly CallKind[]
-  /** Requests under way at a time, of all clients together. */
+  /** Requests in flight, across all clients. */
   readonly inFlight: readonly number[]
-  /** In the place of both for consume: ConsumeStream calls at a time. */
+  /** Concurrent ConsumeStream calls. For `consume`, this replaces `calls` and `inFlight`. */
   readonly followers: readonly number[]
-  /** Each has a connection to every node. */
+  /** Each client has one connection to every node. */
   readonly clients: number
   readonly route: Route
-  /** Different keys, named by number; records that consume finds. */
+  /** Number of distinct keys, or of records to preload for `consume`. */
   readonly keys: number
   readonly keyBytes: number
   readonly valueBytes: number
-  /** Keys of one MSET. */
+  /** Keys per MSET. */
   readonly batch: number
-  /** Of one request to produce. */
+  /** Records per produce request. */
   readonly records: number
   readonly partitions: number
   readonly warmUpMs: number
   readonly durationMs: number
-  /** Operations a second that begin whatever becomes of those before them; null: the next begins when one has ended. */
+  /** Fixed operations per second (open loop), or null for a closed loop. */
   readonly rate: number | null
-  /** The same for end-to-end, which is about nothing else. */
+  /** The rate for `end-to-end`, which always runs at a fixed rate. */
   readonly endToEndRate: number
-  /** Writes carry sessions, so that a retry would be applied once. */
+  /** Writes carry sessions, so that a retry would be applied only once. */
   readonly hasSessions: boolean
-  /** Leave the keys and streams. */
+  /** Skips deleting the keys and streams afterward. */
   readonly keepsKeys: boolean
-  /** They are there from a run before: reads need not write them first. */
+  /** The keys exist from an earlier run, so read workloads do not write them first. */
   readonly hasKeys?: boolean
 }
 
 export interface BenchCluster {
   readonly security: Security
   map(): Promise<MapResponse>
-  /** Of the node at this address; null when it does not answer. */
+  /** Returns the stats of the node at this address, or null if it does not respond. */
   stats(address: string): Promise<StatsResponse | null>
-  /** Answers the slots of its partitions; none: those of their names. */
+  /** Returns the slot of each partition. If the list is empty, the slots follow from the partitions' names. */
   createStream(name: string, partitions: number): Promise<readonly number[]>
   deleteStream(name: string): Promise<void>
 }
 
 export interface BenchProgress {
   readonly phase: 'fill' | 'warm-up' | 'measure' | 'load' | 'read again' | 'check' | 'clean-up'
-  /** The case, such as `set, unary, 64 in flight`; empty outside of cases. */
+  /** The current case, such as `set, unary, 64 in flight`. Empty outside of a case. */
   readonly label: string
-  /** 0 … 1, of this phase. */
+  /** Progress of this phase, from 0 to 1. */
   readonly done: number
-  /** Since the last progress; null where nothing is sent. */
+  /** The rate since the last report, or null in a phase that sends no requests. */
   readonly operationsPerSecond: number | null
 }
 
@@ -83,35 +87,35 @@ export interface RunBench {
     cluster: BenchCluster,
     onProgress: (progress: BenchProgress) => void,
     signal: AbortSignal,
-    /** Told of what it made and could not take away at the end, and why: what was measured stands. */
+    /** Called when cleanup fails to delete something. The results are still valid. */
     onLeft: (what: string, why: Error) => void,
   ): Promise<readonly CaseResult[]>
-  /** Beside another store, in turn. */
+  /** Compares Roundhouse with another store in alternating runs. */
   readonly against: RunAgainst
 }
 
 export interface CaseResult {
   readonly workload: WorkloadName
-  /** stream: ConsumeStream. */
+  /** `stream` means ConsumeStream. */
   readonly calls: CallKind | 'stream'
   readonly inFlight: number
-  /** null: closed loop. */
+  /** Null for a closed loop. */
   readonly rate: number | null
-  /** Of the window in which was measured. */
+  /** Length of the measurement window. */
   readonly durationS: number
-  /** Answered in the window. */
+  /** Number of operations completed in the window. */
   readonly operations: number
   readonly operationsPerSecond: number
-  /** Those of the operations; null: it is about keys. */
+  /** Number of records in those operations. Null for a key workload. */
   readonly records: number | null
   readonly recordsPerSecond: number | null
-  /** Keys and values, or the values of records, in millions of bytes a second. */
+  /** Millions of bytes per second, counting keys and values, or record values. */
   readonly megabytesPerSecond: number
-  /** Of operations that began in the window, or, at a fixed rate, should have. */
+  /** Covers the operations that started in the window or, at a fixed rate, were due in it. */
   readonly latencyMs: Latency
   readonly failures: readonly Failure[]
   readonly nodes: readonly NodeCost[]
-  /** Of this process: it shares the machine where it runs beside the nodes. */
+  /** The CPU cost of this process, which competes with any nodes on the same machine. */
   readonly clientCpuUsPerOperation: number
 }
 
@@ -132,33 +136,33 @@ export interface Failure {
 export interface NodeCost {
   readonly nodeId: string
   readonly cpuUsPerOperation: number
-  /** null: the node does not count them. */
+  /** Null if the node does not report fsyncs. */
   readonly fsyncsPerOperation: number | null
-  /** Commands that it passed on to another node, to one operation. */
+  /** Commands forwarded to another node, per operation. */
   readonly forwardedPerOperation: number | null
 }
 
 // --- bench --verify -------------------------------------------------------------------------------------------------
 
 export interface VerifyPlan {
-  /** Each has a call under way. */
+  /** Each client has one call in flight. */
   readonly clients: number
-  /** That are changed again and again, at a time. */
+  /** Number of repeatedly modified keys in use at a time. */
   readonly keys: number
-  /** Calls a second that begin; null: the next begins when one has ended. */
+  /** Calls started per second, or null for a closed loop. */
   readonly rate: number | null
   readonly durationMs: number
-  /** Where what was recorded is kept; null: nowhere, unless the verdict is not good. */
+  /** Where to save the history. If null, it is saved only when the verdict is not `linearizable` or the run fails. */
   readonly historyPath: string | null
-  /** Leave the keys. */
+  /** Skips deleting the keys afterward. */
   readonly keepsKeys: boolean
-  /** How wide the picture of a violation may be. */
+  /** The width available for the timeline of a violation. */
   readonly columns: number
 }
 
 export interface VerifyCluster {
   map(): Promise<MapResponse>
-  /** One try. Rejects with an error that has `code` and `kind`, as errors.ts has them. */
+  /** Makes one attempt. Rejects with an error that has a `code` and a `kind` from errors.ts. */
   run(address: string, request: CommandRequest, timeoutMs: number): Promise<CommandResponse>
 }
 
@@ -166,37 +170,37 @@ export type RunVerify = (
   plan: VerifyPlan,
   cluster: VerifyCluster,
   onProgress: (progress: BenchProgress) => void,
-  /** Ends the load; what was written is judged all the same. */
+  /** Stops the load. The history recorded so far is still checked. */
   signal: AbortSignal,
 ) => Promise<VerifyResult>
 
 export interface VerifyResult {
   readonly verdict: 'linearizable' | 'not-linearizable' | 'unknown'
-  /** All keys began with it. */
+  /** The prefix of all keys in the run. */
   readonly prefix: string
-  /** Of the load, and what ended it. */
+  /** How long the load ran and why it stopped. */
   readonly durationS: number
   readonly endedBy: 'time' | 'signal' | 'the number of calls'
   readonly operations: Readonly<Record<Kind, Readonly<Record<Outcome, number>>>>
-  /** Calls that were sent more than once, and tries that brought no reply, by code. */
+  /** Number of calls that were retried, and failed attempts by error code. */
   readonly retried: number
   readonly troubles: Readonly<Record<string, number>>
-  /** Longest time without an acknowledged write, and of the calls that were answered the one that took longest, ms. */
+  /** The longest time without an acknowledged write, and the latency of the slowest successful call. */
   readonly longestGapMs: number
   readonly longestCallMs: number
   readonly found: Readonly<Verdicts>
-  /** Read again at the end, each through each of these nodes. */
+  /** Number of keys read back at the end, each through every node in `nodesRead`. */
   readonly keysRead: number
   readonly nodesRead: readonly string[]
   readonly checkedOperations: number
   readonly checkedKeys: number
-  /** What proves the verdict "not", and what keeps it from being "linearizable". */
+  /** `mistakes` are proven violations. `doubts` are the reasons why linearizability could not be proven. */
   readonly mistakes: readonly string[]
   readonly doubts: readonly string[]
-  /** The smallest part of the history that can't be put in order, as lines; none: []. */
+  /** A minimal set of operations that cannot be ordered, as lines of text. Empty if there is none. */
   readonly window: readonly string[]
-  /** null: not kept. */
+  /** Null if the history was not saved. */
   readonly historyPath: string | null
-  /** Keys that could not be taken away. */
+  /** Number of keys that could not be deleted. */
   readonly keysLeft: number
 }

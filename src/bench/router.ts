@@ -1,11 +1,14 @@
-/** Which of a client's lanes leads to the node that a key's shard is led by, or to any node where the plan says so. */
+/** Selects the lane for a key: the one to its shard's leader or, if the plan says so, to a random node. */
 
 import { shardOfSlot, slotOf } from '../api/slot.ts'
 import type { MapResponse } from '../gen/roundhouse/v1/admin.ts'
 import type { Snapshot } from './cost.ts'
 import type { BenchCluster, BenchPlan } from './ports.ts'
 
-/** Leaders move; a client that keeps asking the old one measures forwarding, of a stream's commands one at a time a shard. */
+/**
+ * Leaders move. A client that used an old leader would measure forwarding, which runs a stream's commands one at a time
+ * per shard.
+ */
 const mapEveryMs = 1_000
 
 export class Router<Lane extends { close(): void }> {
@@ -13,12 +16,12 @@ export class Router<Lane extends { close(): void }> {
   private readonly cluster: BenchCluster
   private readonly map: MapResponse
   private readonly nodes: readonly { readonly id: string; readonly address: string }[]
-  /** By client, then by node. */
+  /** Indexed by client, then by node. */
   private readonly lanes: readonly (readonly Lane[])[]
-  /** By shard: the place of its leader among `nodes`, or -1. */
+  /** For each shard, the index of its leader in `nodes`, or -1. */
   private leaders: readonly number[]
   private timer: NodeJS.Timeout | null = null
-  private isAsking = false
+  private isRefreshing = false
 
   constructor(plan: BenchPlan, cluster: BenchCluster, map: MapResponse, open: (address: string) => Lane) {
     this.plan = plan
@@ -27,16 +30,16 @@ export class Router<Lane extends { close(): void }> {
     this.nodes = map.nodes
       .filter(node => node.state === 'alive' && node.clientAddress !== '')
       .map(node => ({ id: node.nodeId, address: node.clientAddress }))
-    if (this.nodes.length === 0) throw new Error('the cluster has no node that is alive')
+    if (this.nodes.length === 0) throw new Error('the cluster has no live nodes')
     this.lanes = Array.from({ length: plan.clients }, () => this.nodes.map(({ address }) => open(address)))
     this.leaders = this.leadersOf(map)
   }
 
-  /** From now on asks who leads. A node that joins meanwhile gets nothing sent. */
+  /** Starts polling for leader changes. Nodes that join later receive no requests. */
   follow(): void {
     this.timer = setInterval(() => {
-      if (this.isAsking || this.plan.route === 'any') return
-      this.isAsking = true
+      if (this.isRefreshing || this.plan.route === 'any') return
+      this.isRefreshing = true
       this.cluster
         .map()
         .then(
@@ -46,18 +49,18 @@ export class Router<Lane extends { close(): void }> {
           () => {},
         )
         .finally(() => {
-          this.isAsking = false
+          this.isRefreshing = false
         })
     }, mapEveryMs)
   }
 
-  /** Slots belong to clients in turn. */
+  /** Slots are assigned to clients round-robin. */
   lane(key: string, slot: number): Lane {
     const lanes = this.lanes[slot % this.lanes.length]!
     return lanes[this.placeOf(key)]!
   }
 
-  /** Costs of all nodes as they are now. */
+  /** Samples the cost counters of all nodes and of this process. */
   async snapshot(): Promise<Snapshot> {
     const cpu = process.cpuUsage()
     const nodes = await Promise.all(this.nodes.map(({ address }) => this.cluster.stats(address)))

@@ -1,8 +1,8 @@
 /**
- * Records: produced to the leaders of partitions, read from the start, or timed from the producer to a follower.
+ * Loads for streams: producing to partition leaders, consuming from the start, and end-to-end latency.
  *
- * End to end, a request is recognised by the type of its last record, which is the request's number. Its answer to the
- * producer is not waited for: a follower may well be told before.
+ * The end-to-end load identifies a request by storing its number in the type of its last record. It does not wait for
+ * the produce response, because a consumer can receive the record first.
  */
 import { randomBytes } from 'node:crypto'
 import { LogClient, type ProduceRequest } from '../gen/log/v1/log.ts'
@@ -19,12 +19,12 @@ import type { BenchCluster, BenchPlan, BenchProgress, CallKind } from './ports.t
 import { Router } from './router.ts'
 import { WriteSession } from './write-session.ts'
 
-/** Records and bytes of one request that fills a stream. */
+/** Limits on the records and bytes per request while filling a stream. */
 const fillRecordsMax = 1_000
 const fillBytesMax = 256 * 1024
 
-/** A cluster as it was when the case began. */
-export interface Place {
+/** The plan, cluster and stream of a case, with the shard map as of its start. */
+export interface StreamContext {
   readonly plan: BenchPlan
   readonly cluster: BenchCluster
   readonly map: MapResponse
@@ -32,38 +32,43 @@ export interface Place {
 }
 
 export class ProduceLoad implements Load {
-  protected readonly place: Place
+  protected readonly context: StreamContext
   readonly routers: readonly [Router<Lane<ProduceRequest>>, ...Router<LogClient>[]]
   private readonly batches: Batches
   private readonly sessions: readonly WriteSession[] | null
 
-  constructor(place: Place, calls: CallKind, inFlight: number, clients: readonly Router<LogClient>[] = []) {
-    this.place = place
-    this.routers = [producers(place, calls), ...clients]
-    this.batches = batchesOf(place)
-    this.sessions = WriteSession.forSlots(place.plan.hasSessions, inFlight)
+  constructor(
+    context: StreamContext,
+    calls: CallKind,
+    inFlight: number,
+    clients: readonly Router<LogClient>[] = [],
+  ) {
+    this.context = context
+    this.routers = [producers(context, calls), ...clients]
+    this.batches = batchesOf(context)
+    this.sessions = WriteSession.forSlots(context.plan.hasSessions, inFlight)
   }
 
   readonly begin = (slot: number, done: Done): void => this.operate(slot, done)
 
   protected operate(slot: number, done: Done): void {
-    const { records, valueBytes } = this.place.plan
+    const { records, valueBytes } = this.context.plan
     this.produce(slot, 0, failure => done(failure, records * valueBytes, records))
   }
 
-  protected produce(slot: number, type: number, answer: (failure: string | null) => void): void {
-    const { plan, stream } = this.place
+  protected produce(slot: number, type: number, respond: (failure: string | null) => void): void {
+    const { plan, stream } = this.context
     const request = this.batches.next(plan.records, type)
     if (this.sessions !== null) this.sessions[slot]!.stamp(request)
-    this.routers[0].lane(stream.keyOf(request.partition), slot).send(request, answer)
+    this.routers[0].lane(stream.keyOf(request.partition), slot).send(request, respond)
   }
 }
 
-/** What a stream's cases of end-to-end hand on to the next one. */
+/** The state that one end-to-end case passes to the next on the same stream. */
 export interface TailState {
-  /** Of the last request: 0 stands for none. */
+  /** The number of the last request, or 0 if there was none. */
   number: number
-  /** By partition. */
+  /** The next offset of each partition. */
   readonly offsets: number[]
 }
 
@@ -72,13 +77,13 @@ const numberMax = 0xffff_ffff
 export class EndToEndLoad extends ProduceLoad {
   private readonly state: TailState
   private readonly tails: readonly Tail[]
-  /** By number; as many as are in flight. */
+  /** The operations in flight, by request number. */
   private readonly waiting = new Map<number, Done>()
 
-  constructor(place: Place, calls: CallKind, inFlight: number, state: TailState) {
-    const clients = followers(place)
-    super(place, calls, inFlight, [clients])
-    const { stream } = place
+  constructor(context: StreamContext, calls: CallKind, inFlight: number, state: TailState) {
+    const clients = followers(context)
+    super(context, calls, inFlight, [clients])
+    const { stream } = context
     this.state = state
     const on = {
       arrived: ({ types }: Arrived) => {
@@ -115,7 +120,7 @@ export class EndToEndLoad extends ProduceLoad {
     const done = this.waiting.get(number)
     if (done === undefined) return
     this.waiting.delete(number)
-    const { records, valueBytes } = this.place.plan
+    const { records, valueBytes } = this.context.plan
     done(failure, records * valueBytes, records)
   }
 }
@@ -124,10 +129,10 @@ export class ConsumeLoad implements Load {
   readonly routers: readonly [Router<LogClient>]
   private readonly readers: readonly Reader[]
 
-  constructor(place: Place, count: number) {
-    const clients = followers(place)
+  constructor(context: StreamContext, count: number) {
+    const clients = followers(context)
     this.routers = [clients]
-    const { stream } = place
+    const { stream } = context
     this.readers = Array.from(
       { length: count },
       (_, slot) => new Reader(stream, slot, partition => clients.lane(stream.keyOf(partition), slot)),
@@ -144,17 +149,17 @@ export class ConsumeLoad implements Load {
   }
 }
 
-/** Writes `plan.keys` records, evenly over the partitions; each gets one at least. Throws when the cluster refuses. */
+/** Writes `plan.keys` records evenly across the partitions, at least one to each. Throws if a request fails. */
 export async function fillStream(
-  place: Place,
+  context: StreamContext,
   onProgress: (progress: BenchProgress) => void,
   signal: AbortSignal,
 ): Promise<void> {
-  const { plan, stream } = place
-  const router = producers(place, 'unary')
-  const batches = batchesOf(place)
+  const { plan, stream } = context
+  const router = producers(context, 'unary')
+  const batches = batchesOf(context)
   const total = Math.max(plan.keys, stream.partitions)
-  // No fewer requests than partitions.
+  // Send at least as many requests as there are partitions.
   const ofPartition = Math.floor(total / stream.partitions)
   const ofBytes = Math.floor(fillBytesMax / Math.max(1, plan.valueBytes))
   const step = Math.max(1, Math.min(fillRecordsMax, ofPartition, ofBytes))
@@ -164,9 +169,9 @@ export async function fillStream(
       ...{ onProgress, signal },
       parts: stepsOf(total, step),
       sizeOf: records => records,
-      send: (records, slot, answer) => {
+      send: (records, slot, respond) => {
         const request = batches.next(records)
-        router.lane(stream.keyOf(request.partition), slot).send(request, answer)
+        router.lane(stream.keyOf(request.partition), slot).send(request, respond)
       },
     })
   } finally {
@@ -178,11 +183,11 @@ function* stepsOf(total: number, step: number): Generator<number> {
   for (let left = total; left > 0; left -= step) yield Math.min(left, step)
 }
 
-function producers({ plan, cluster, map }: Place, calls: CallKind): Router<Lane<ProduceRequest>> {
+function producers({ plan, cluster, map }: StreamContext, calls: CallKind): Router<Lane<ProduceRequest>> {
   return new Router(plan, cluster, map, address => openProduceLane(address, calls, cluster.security))
 }
 
-function followers({ plan, cluster, map }: Place): Router<LogClient> {
+function followers({ plan, cluster, map }: StreamContext): Router<LogClient> {
   const { credentials, authorization } = cluster.security
   const interceptors = authorization === null ? [] : [headerInterceptor('authorization', authorization)]
   return new Router(
@@ -193,6 +198,6 @@ function followers({ plan, cluster, map }: Place): Router<LogClient> {
   )
 }
 
-function batchesOf({ plan, stream }: Place): Batches {
+function batchesOf({ plan, stream }: StreamContext): Batches {
   return new Batches(stream, plan.valueBytes, new Prng(randomBytes(4).readUInt32LE()))
 }

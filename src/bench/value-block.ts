@@ -1,4 +1,4 @@
-/** Values are slices of one random block: making them costs next to nothing beside sending them. */
+/** Generates values as slices of one random block, which costs almost nothing compared with sending them. */
 import type { Random } from '../lib/prng.ts'
 
 const blockBytesMin = 64 * 1024

@@ -1,7 +1,7 @@
 /**
- * A client's connection to one node for calls of gRPC, on src/http2: what the client takes of the machine is not the nodes'.
- * It dials when it is first needed, and again, not more often than every `redialMs`, when it broke; what is asked in between
- * fails at once.
+ * A lightweight gRPC connection to one node. It is built on net/http2, because CPU that the client uses is lost to
+ * nodes on the same machine. It dials on first use and redials after a failure, at most once per `redialMs`. Calls made
+ * in between fail immediately.
  */
 import type { Socket } from 'node:net'
 import type { Security } from '../client/core/tls.ts'
@@ -14,24 +14,24 @@ import { requestBlock, statusIn } from '../net/http2/grpc-call.ts'
 import { type HeaderList, headerOf } from '../net/http2/hpack.ts'
 import type { Stream, StreamReceiver } from '../net/http2/stream.ts'
 
-/** Answers that may come before they are read. */
+/** Limit on unread response data. */
 const receiveWindowBytes = 4 * 2 ** 20
-const answerBytesMax = 32 * 2 ** 20
+const responseBytesMax = 32 * 2 ** 20
 const redialMs = 100
 const dialMs = 10_000
 
-/** Each message of the answer; at the end null, or what went wrong. */
+/** Receives each response message, then a failure or null at the end of the call. */
 export interface Receiver {
   message(bytes: Buffer): void
   end(failure: string | null): void
 }
 
-/** A call that is under way. */
+/** A call in flight. */
 export interface WireCall {
   send(message: Uint8Array): void
-  /** The request is complete. */
+  /** Ends the request stream. */
   finish(): void
-  /** Its listener gets no more events. */
+  /** Cancels the call. Its receiver gets no more events. */
   cancel(): void
 }
 
@@ -40,11 +40,11 @@ export class Wire {
   private readonly security: Security
   private readonly blocks = new Map<string, Buffer>()
   private connection: ClientConnection | null = null
-  /** Until the server has spoken. */
+  /** Set from the start of a dial until the server's SETTINGS frame arrives. */
   private cancelDial: (() => void) | null = null
   private failure = ''
   private failedAtMs = Number.NEGATIVE_INFINITY
-  /** Wait for the connection, or for room on it. */
+  /** Calls that are waiting for the connection or for a free stream on it. */
   private readonly waiting = new Set<Call>()
   private isClosed = false
 
@@ -88,7 +88,7 @@ export class Wire {
   }
 
   private dial(): void {
-    const giveUp = dial(this.address, this.security.credentials, (error, socket) => {
+    const abortDial = dial(this.address, this.security.credentials, (error, socket) => {
       if (error === null) this.opened(socket!, timer)
       else {
         clearTimeout(timer)
@@ -98,12 +98,12 @@ export class Wire {
     })
     const timer = setTimeout(() => {
       this.cancelDial?.()
-      this.lose(`UNAVAILABLE: no word of HTTP/2 within ${dialMs} ms`)
+      this.lose(`UNAVAILABLE: no HTTP/2 handshake within ${dialMs} ms`)
     }, dialMs)
     this.cancelDial = () => {
       clearTimeout(timer)
       this.cancelDial = null
-      giveUp()
+      abortDial()
     }
   }
 
@@ -139,7 +139,7 @@ export class Wire {
 
   private admit(): void {
     for (const call of this.waiting) {
-      if ((this.connection?.room ?? 0) <= 0) return
+      if ((this.connection?.availableStreams ?? 0) <= 0) return
       this.waiting.delete(call)
       call.begin(this.connection!)
     }
@@ -149,20 +149,20 @@ export class Wire {
 class Call implements WireCall, StreamReceiver {
   private readonly block: Buffer
   private readonly receiver: Receiver
-  private readonly onRoom: () => void
+  private readonly onStreamFreed: () => void
   private readonly waiting: Set<Call>
-  private readonly reader = new GrpcReader(answerBytesMax, () => new Error('an answer that can’t be read'))
+  private readonly reader = new GrpcReader(responseBytesMax, () => new Error('malformed response'))
   private stream: Stream | null = null
-  /** Said before it began. */
+  /** Messages sent before the stream was opened. */
   private early: Uint8Array[] = []
   private isFinished = false
   private isOver = false
-  private status: string | null = 'UNKNOWN: an answer without a status'
+  private status: string | null = 'UNKNOWN: the response has no status'
 
-  constructor(block: Buffer, receiver: Receiver, onRoom: () => void, waiting: Set<Call>) {
+  constructor(block: Buffer, receiver: Receiver, onStreamFreed: () => void, waiting: Set<Call>) {
     this.block = block
     this.receiver = receiver
-    this.onRoom = onRoom
+    this.onStreamFreed = onStreamFreed
     this.waiting = waiting
   }
 
@@ -220,12 +220,12 @@ class Call implements WireCall, StreamReceiver {
       this.isOver = true
       this.receiver.end(this.status)
     }
-    // What the server did not wait for need not be said.
+    // The server has finished the call, so do not send the rest of the request.
     if (this.stream?.isOver === false) this.stream.reset(errorCodes.none)
   }
 
-  closed(wasCut: boolean): void {
-    if (wasCut) this.fail('UNAVAILABLE: the connection broke')
-    this.onRoom()
+  closed(wasAborted: boolean): void {
+    if (wasAborted) this.fail('UNAVAILABLE: the connection broke')
+    this.onStreamFreed()
   }
 }

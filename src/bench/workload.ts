@@ -1,4 +1,4 @@
-/** Which commands a load is made of. Keys are numbers under one prefix, drawn evenly. */
+/** Generates the commands of a key workload. Keys are uniformly distributed numbers under one prefix. */
 import { CommandRequest, Read } from '../gen/clusterpb/cluster.ts'
 import { assert } from '../lib/assert.ts'
 import type { Random } from '../lib/prng.ts'
@@ -6,13 +6,13 @@ import type { KeyWorkload } from './ports.ts'
 import { ValueBlock } from './value-block.ts'
 
 export const keyPrefix = 'bench:'
-/** Reads among the operations of `mixed`. */
+/** The fraction of reads in `mixed`. */
 const mixedReads = 0.9
 
 export interface Operation {
   readonly request: CommandRequest
   readonly isWrite: boolean
-  /** Keys and values that travel, as far as they are known before the answer. */
+  /** The expected size of the keys and values transferred. */
   readonly bytes: number
 }
 
@@ -22,7 +22,7 @@ export interface KeySpace {
   readonly valueBytes: number
 }
 
-/** The fewest bytes in which so many keys have names of one length. */
+/** Returns the smallest key size at which `keys` distinct keys have equal length. */
 export function keyBytesMin(keys: number): number {
   return keyPrefix.length + String(keys - 1).length
 }
@@ -34,9 +34,9 @@ export class Workload {
   private readonly random: Random
   private readonly values: ValueBlock
 
-  /** `batch`: keys of an MSET. */
+  /** `batch` is the number of keys per MSET. */
   constructor(name: KeyWorkload, space: KeySpace, batch: number, random: Random) {
-    assert(space.keyBytes >= keyBytesMin(space.keys), 'keys too short for their number')
+    assert(space.keyBytes >= keyBytesMin(space.keys), 'the key size is too small for the number of keys')
     this.name = name
     this.space = space
     this.batch = batch
@@ -44,7 +44,7 @@ export class Workload {
     this.values = new ValueBlock(space.valueBytes, random)
   }
 
-  /** Reads find nothing unless the keys were written before. */
+  /** Whether the keys must be written first for reads to find them. */
   get needsKeys(): boolean {
     return this.name === 'get' || this.name === 'stale-get' || this.name === 'mixed'
   }
@@ -64,12 +64,12 @@ export class Workload {
     }
   }
 
-  /** Writes these keys. */
+  /** Returns an operation that writes these keys. */
   fill(numbers: readonly number[]): Operation {
     return this.mset(numbers)
   }
 
-  /** Deletes them. */
+  /** Returns an operation that deletes these keys. */
   clear(numbers: readonly number[]): Operation {
     const [first, ...rest] = numbers.map(number => this.keyName(number))
     const args = rest.map(name => Buffer.from(name))
@@ -107,7 +107,7 @@ function operation(
   isWrite: boolean,
   bytes: number,
 ): Operation {
-  // Set field by field: fromPartial would copy every value.
+  // Assign the fields directly, because fromPartial would copy every value.
   const request = CommandRequest.create()
   request.command = command
   request.key = key

@@ -1,4 +1,4 @@
-/** Writes of one slot carry it: they go one after another, so all below a sequence is acknowledged. */
+/** The session of one slot. A slot's writes are sequential, so each write acknowledges all earlier sequence numbers. */
 import { sessionId } from '../api/sessions.ts'
 
 export class WriteSession {
@@ -12,7 +12,7 @@ export class WriteSession {
     request.ackedBelow = this.sequence
   }
 
-  /** null: the plan has none. */
+  /** Returns null if the plan does not use sessions. */
   static forSlots(hasSessions: boolean, slots: number): readonly WriteSession[] | null {
     return hasSessions ? Array.from({ length: slots }, () => new WriteSession()) : null
   }

@@ -2,17 +2,17 @@ import { distanceOf, earthRadiusMeters, type Position, radians } from './cells.t
 import { arcsine, cosine, sine } from './trigonometry.ts'
 
 /**
- * Areas of the earth, and whether a position is in one: edges and corners are. A meridian that has two names, 180 and -180,
- * is one, and a pole is one point, whatever longitude a position there was given.
+ * An area on the earth, including its boundary. Longitudes 180 and -180 are the same meridian, and a pole is a single
+ * point regardless of its longitude.
  *
- * An area knows the boxes that hold all of it; a search looks there and asks `contains` for each position.
+ * `boxes` covers the whole area. A search scans those boxes and calls `contains` for each position it finds.
  */
 export interface Area {
   readonly boxes: readonly Box[]
   contains(position: Position): boolean
 }
 
-/** Degrees; `west` ≤ `east`, both within -180 … 180. */
+/** A bounding box in degrees, with -180 ≤ `west` ≤ `east` ≤ 180. */
 export interface Box {
   readonly south: number
   readonly north: number
@@ -22,7 +22,7 @@ export interface Box {
 
 const all = { west: -180, east: 180 }
 
-/** Latitudes in either order; longitudes run eastwards, so that 170 … -170 is 20° wide. */
+/** The latitudes may be in either order. Longitudes run eastward, so the box from 170 to -170 is 20° wide. */
 export function boxArea(latitudes: readonly [number, number], west: number, east: number): Area {
   const meridians =
     west <= east
@@ -40,7 +40,7 @@ export function boxArea(latitudes: readonly [number, number], west: number, east
   return { boxes, contains: position => isInOne(boxes, position) }
 }
 
-/** Latitudes and longitudes in either order; a box over the antimeridian goes past 180 or -180. */
+/** Both pairs may be in either order. To cross the antimeridian, use a longitude beyond 180 or -180. */
 export function unorderedBoxArea(
   latitudes: readonly [number, number],
   longitudes: readonly [number, number],
@@ -48,14 +48,14 @@ export function unorderedBoxArea(
   return boxArea(latitudes, ...eastwards(longitudes))
 }
 
-/** From the western to the eastern one, within -180 … 180. */
+/** Orders two longitudes from west to east and normalizes them to [-180, 180]. */
 export function eastwards(longitudes: readonly [number, number]): readonly [west: number, east: number] {
   const [west, east] = [Math.min(...longitudes), Math.max(...longitudes)]
-  return east - west >= 360 ? [-180, 180] : [turned(west), turned(east)]
+  return east - west >= 360 ? [-180, 180] : [normalized(west), normalized(east)]
 }
 
-/** The same meridian within -180 … 180. */
-function turned(longitude: number): number {
+/** Normalizes a longitude to [-180, 180]. */
+function normalized(longitude: number): number {
   if (longitude >= -180 && longitude <= 180) return longitude
   const rest = longitude % 360
   return rest > 180 ? rest - 360 : rest < -180 ? rest + 360 : rest
@@ -72,19 +72,19 @@ function isIn({ south, north, west, east }: Box, { latitude, longitude }: Positi
 
 // --- Circles ----------------------------------------------------------------------------------------------------------
 
-/** Metres over a sphere. */
+/** The great-circle distance in meters. */
 export function distanceBetween(a: Position, b: Position): number {
-  return distanceOf(oneName(a), oneName(b))
+  return distanceOf(canonical(a), canonical(b))
 }
 
-function oneName({ latitude, longitude }: Position): Position {
+function canonical({ latitude, longitude }: Position): Position {
   if (Math.abs(latitude) === 90) return { latitude, longitude: 0 }
   return { latitude, longitude: longitude === -180 ? 180 : longitude }
 }
 
-/** What an area is made from, as JSON can keep it. */
+/** The definition of an area, in a form that can be stored as JSON. */
 export type Shape =
-  /** Longitudes run eastwards from `west` to `east`. */
+  /** Longitudes run eastward from `west` to `east`. */
   | {
       readonly kind: 'box'
       readonly latitudes: readonly [number, number]
@@ -105,24 +105,24 @@ export function areaOfShape(shape: Shape): Area {
   }
 }
 
-export function circleArea(centre: Position, radiusMeters: number): Area {
-  const boxes = boxesAround(centre, radiusMeters)
+export function circleArea(center: Position, radiusMeters: number): Area {
+  const boxes = boxesAround(center, radiusMeters)
   return {
     boxes,
-    contains: position => isInOne(boxes, position) && distanceBetween(centre, position) <= radiusMeters,
+    contains: position => isInOne(boxes, position) && distanceBetween(center, position) <= radiusMeters,
   }
 }
 
-/** What rounding may take from a box is added to it, and more. */
+/** A margin that more than covers the rounding errors in a bounding box. */
 const slackDegrees = 1e-7
 
 function boxesAround({ latitude, longitude }: Position, radiusMeters: number): readonly Box[] {
   const angle = radiusMeters / earthRadiusMeters
   const reach = (angle * 180) / Math.PI + slackDegrees
   const [south, north] = [latitude - reach, latitude + reach]
-  // A pole is inside: there all longitudes are.
+  // A circle that contains a pole spans all longitudes.
   if (north >= 90 || south <= -90) return [{ south, north, ...all }]
-  // Where a meridian touches the circle: sin(width) = sin(angle) / cos(latitude).
+  // The meridians tangent to the circle satisfy sin(width) = sin(angle) / cos(latitude).
   const width = (arcsine(sine(angle) / cosine(radians(latitude))) * 180) / Math.PI
   const side = width * (1 + slackDegrees) + slackDegrees
   const { boxes } = unorderedBoxArea([south, north], [longitude - side, longitude + side])
@@ -132,8 +132,8 @@ function boxesAround({ latitude, longitude }: Position, radiusMeters: number): r
 // --- Polygons ---------------------------------------------------------------------------------------------------------
 
 /**
- * Edges are straight in latitude and longitude, as in GeoJSON; the ring may be closed or open. One over the antimeridian goes
- * past 180 or -180.
+ * Edges are straight lines in latitude and longitude, as in GeoJSON. The ring may be closed or open. To cross the
+ * antimeridian, use longitudes beyond 180 or -180.
  */
 export function polygonArea(corners: readonly Position[]): Area {
   const latitudes = corners.map(({ latitude }) => latitude)
@@ -146,7 +146,7 @@ export function polygonArea(corners: readonly Position[]): Area {
     contains(position) {
       if (!isInOne(boxes, position)) return false
       const { latitude, longitude } = position
-      // Whatever touches a pole has all of it.
+      // A polygon that touches a pole contains it at every longitude.
       if (latitude === 90) return north === 90
       if (latitude === -90) return south === -90
       return [-360, 0, 360].some(turn => {
@@ -160,7 +160,7 @@ export function polygonArea(corners: readonly Position[]): Area {
 const least = (numbers: readonly number[]) => numbers.reduce((a, b) => Math.min(a, b))
 const most = (numbers: readonly number[]) => numbers.reduce((a, b) => Math.max(a, b))
 
-/** Counts the edges to the east of the position: an odd number of them is around it. On an edge is inside. */
+/** Ray casting: a position is inside if an odd number of edges lie to its east, or if it is on an edge. */
 function isInRing(corners: readonly Position[], { latitude: y, longitude: x }: Position): boolean {
   let isInside = false
   let a = corners[corners.length - 1]!

@@ -1,17 +1,17 @@
 import { arcsine, cosine, sine } from './trigonometry.ts'
 
 /**
- * Places as Redis keeps them: the earth in cells, halved by longitude and latitude in turn, 26 times each. A cell's
- * number has 52 bits, fits a score exactly, and cells near each other are mostly near in order; a larger cell is a
- * range of them.
+ * Geohash cells as in Redis. The map is halved alternately by longitude and latitude, 26 times each. The resulting
+ * 52-bit cell number fits exactly in a sorted set score. Nearby cells mostly have nearby numbers, and a coarser cell is
+ * a contiguous range of numbers.
  */
 export interface Position {
-  /** Degrees. */
+  /** Both coordinates are in degrees. */
   readonly longitude: number
   readonly latitude: number
 }
 
-/** `x` counts from the west and `y` from the south, both below 2^step. */
+/** `x` counts from the west and `y` from the south. Both are less than 2^step. */
 export interface Cell {
   readonly x: number
   readonly y: number
@@ -26,7 +26,7 @@ export interface Area {
 }
 
 export const finestStep = 26
-/** What Web Mercator shows. */
+/** The bounds of the Web Mercator projection. */
 export const world: Area = { west: -180, east: 180, south: -85.05112878, north: 85.05112878 }
 export const earthRadiusMeters = 6372797.560856
 const mercatorMetersMax = 20037726.37
@@ -52,7 +52,7 @@ export function areaOf({ x, y, step }: Cell): Area {
   }
 }
 
-/** Scores of the finest cells in a cell, half-open. */
+/** Returns the half-open range of scores inside a cell. */
 export function scoresOf({ x, y, step }: Cell): readonly [from: number, to: number] {
   const size = 4 ** (finestStep - step)
   const number = interleaved(x, y)
@@ -64,7 +64,7 @@ export function scoreOf(position: Position, within = world): number {
   return interleaved(x, y)
 }
 
-/** The middle of its cell. */
+/** Returns the center of the cell with this score. */
 export function positionOf(score: number): Position {
   const [high, low] = [Math.floor(score / 2 ** 26), score % 2 ** 26]
   const x = everyOther(high >>> 1) * 2 ** 13 + everyOther(low >>> 1)
@@ -77,13 +77,13 @@ export function positionOf(score: number): Position {
   }
 }
 
-/** Bits of `x` and `y` in turn, those of `y` the lower ones. */
+/** Interleaves the bits of `x` and `y`, with `y` in the lower bit of each pair. */
 export function interleaved(x: number, y: number): number {
   const high = spread(Math.floor(x / 8192)) * 2 + spread(Math.floor(y / 8192))
   return high * 67_108_864 + spread(x % 8192) * 2 + spread(y % 8192)
 }
 
-/** 13 bits, a zero before each: halves are moved apart, then halves of these. */
+/** Inserts a zero before each of 13 bits by repeatedly moving halves apart. */
 function spread(bits: number): number {
   let spread = (bits | (bits << 8)) & 0x00ff00ff
   spread = (spread | (spread << 4)) & 0x0f0f0f0f
@@ -102,7 +102,7 @@ function everyOther(bits: number): number {
 export const radians = (degrees: number) => degrees * (Math.PI / 180)
 export const degrees = (radians: number) => radians / (Math.PI / 180)
 
-/** Metres, over a sphere (haversine). */
+/** The great-circle distance in meters, by the haversine formula. */
 export function distanceOf(a: Position, b: Position): number {
   const v = sine((radians(b.longitude) - radians(a.longitude)) / 2)
   if (v === 0) return latitudeDistance(a, b)
@@ -115,26 +115,26 @@ function latitudeDistance(a: Position, b: Position): number {
   return earthRadiusMeters * Math.abs(radians(b.latitude) - radians(a.latitude))
 }
 
-/** Metres: a circle, or a box of which `width` and `height` are the whole sides. */
+/** A circle or a box, in meters. `width` and `height` are the full side lengths. */
 export type Shape =
   | { readonly kind: 'circle'; readonly radius: number }
   | { readonly kind: 'box'; readonly width: number; readonly height: number }
 
-/** Metres from the centre to a position in the shape; null outside. */
-export function distanceWithin(shape: Shape, centre: Position, position: Position): number | null {
+/** Returns the distance in meters from the center to a position, or null if the position is outside the shape. */
+export function distanceWithin(shape: Shape, center: Position, position: Position): number | null {
   if (shape.kind === 'box') {
-    if (latitudeDistance(position, centre) > shape.height / 2) return null
-    const beside = { longitude: centre.longitude, latitude: position.latitude }
+    if (latitudeDistance(position, center) > shape.height / 2) return null
+    const beside = { longitude: center.longitude, latitude: position.latitude }
     if (distanceOf(position, beside) > shape.width / 2) return null
-    return distanceOf(centre, position)
+    return distanceOf(center, position)
   }
-  const distance = distanceOf(centre, position)
+  const distance = distanceOf(center, position)
   return distance > shape.radius ? null : distance
 }
 
 // --- Cells that cover a shape -----------------------------------------------------------------------------------------
 
-/** Where neighbours lie, in the order in which Redis searches them. */
+/** Offsets of a cell and its neighbors, in the order in which Redis searches them. */
 const directions = [
   [0, 0],
   [0, 1],
@@ -147,16 +147,16 @@ const directions = [
   [-1, -1],
 ] as const
 
-/** The centre's cell and those neighbours that the shape may reach into. */
-export function cellsAround(shape: Shape, centre: Position): Cell[] {
-  const bounds = boundsOf(shape, centre)
+/** Returns the cell of the center and the neighbors that the shape may overlap. */
+export function cellsAround(shape: Shape, center: Position): Cell[] {
+  const bounds = boundsOf(shape, center)
   const reach =
     shape.kind === 'circle'
       ? shape.radius
       : Math.sqrt(shape.width * shape.width + shape.height * shape.height) / 2
-  let step = stepFor(reach, centre.latitude)
-  if (step > 1 && !isCovered(cellOf(centre, step), bounds)) step--
-  const cell = cellOf(centre, step)
+  let step = stepFor(reach, center.latitude)
+  if (step > 1 && !isCovered(cellOf(center, step), bounds)) step--
+  const cell = cellOf(center, step)
   const area = areaOf(cell)
   const isNeeded = ([x, y]: readonly [number, number]) =>
     step < 2 ||
@@ -166,23 +166,23 @@ export function cellsAround(shape: Shape, centre: Position): Cell[] {
       (x < 0 && area.west < bounds.west) ||
       (x > 0 && area.east > bounds.east)
     )
-  const cells = directions.filter(isNeeded).map(([x, y]) => neighbour(cell, x, y))
-  // Of few large cells one may be on both sides.
+  const cells = directions.filter(isNeeded).map(([x, y]) => neighbor(cell, x, y))
+  // With very large cells, the same cell can be the neighbor on both sides.
   return cells.filter(({ x, y }, i) => i === 0 || cells[i - 1]!.x !== x || cells[i - 1]!.y !== y)
 }
 
-/** Round the earth, and over the poles as Redis does it. */
-function neighbour({ x, y, step }: Cell, east: number, north: number): Cell {
+/** Wraps around at the antimeridian and, as in Redis, at the poles. */
+function neighbor({ x, y, step }: Cell, east: number, north: number): Cell {
   const cells = 2 ** step
   return { x: (x + east + cells) % cells, y: (y + north + cells) % cells, step }
 }
 
 function isCovered(cell: Cell, bounds: Area): boolean {
   return (
-    areaOf(neighbour(cell, 0, 1)).north >= bounds.north &&
-    areaOf(neighbour(cell, 0, -1)).south <= bounds.south &&
-    areaOf(neighbour(cell, 1, 0)).east >= bounds.east &&
-    areaOf(neighbour(cell, -1, 0)).west <= bounds.west
+    areaOf(neighbor(cell, 0, 1)).north >= bounds.north &&
+    areaOf(neighbor(cell, 0, -1)).south <= bounds.south &&
+    areaOf(neighbor(cell, 1, 0)).east >= bounds.east &&
+    areaOf(neighbor(cell, -1, 0)).west <= bounds.west
   )
 }
 
@@ -191,7 +191,7 @@ function boundsOf(shape: Shape, { longitude, latitude }: Position): Area {
     shape.kind === 'circle' ? [shape.radius, shape.radius] : [shape.width / 2, shape.height / 2]
   const up = degrees(height / earthRadiusMeters)
   const sideways = (latitude: number) => degrees(width / earthRadiusMeters / cosine(radians(latitude)))
-  // The side that is nearer to its pole is the wider one in degrees.
+  // The side closer to the pole spans more degrees of longitude.
   const side = sideways(latitude < 0 ? latitude - up : latitude + up)
   return { west: longitude - side, east: longitude + side, south: latitude - up, north: latitude + up }
 }

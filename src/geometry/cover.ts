@@ -2,27 +2,27 @@ import type { Box } from './area.ts'
 import { finestStep, interleaved, type Position } from './cells.ts'
 
 /**
- * Positions in the order of a space-filling curve (Morton's): the whole earth from pole to pole in cells, halved by longitude
- * and latitude in turn. An area is a few ranges of it.
+ * Orders positions along a Morton (Z-order) curve. The whole earth, from pole to pole, is halved alternately by
+ * longitude and latitude, so a few ranges of the curve cover any area.
  *
- * Invariant: a position's column and row never fall as its degrees rise, so a box has the cells from its one corner's to its
- * other's, edges among them, however its numbers were rounded.
+ * Invariant: column and row are monotonic in longitude and latitude. A box therefore lies within the cells between its
+ * two corners, edges included, regardless of rounding.
  */
 const cellsAcross = 2 ** finestStep
 
-/** A safe integer. Only + − × ÷ are used: all replicas file a position alike. */
+/** Returns a safe integer. Only + − × ÷ are used, so every replica computes the same cell. */
 export function cellNumberOf({ latitude, longitude }: Position): number {
   return interleaved(columnOf(longitude), rowOf(latitude))
 }
 
-const columnOf = (longitude: number) => placeOf((longitude + 180) / 360)
-const rowOf = (latitude: number) => placeOf((latitude + 90) / 180)
+const columnOf = (longitude: number) => indexOf((longitude + 180) / 360)
+const rowOf = (latitude: number) => indexOf((latitude + 90) / 180)
 
-function placeOf(part: number): number {
+function indexOf(part: number): number {
   return Math.min(cellsAcross - 1, Math.max(0, Math.floor(part * cellsAcross)))
 }
 
-/** Columns and rows, the last ones included. */
+/** Inclusive ranges of columns and rows. */
 interface Block {
   readonly west: number
   readonly east: number
@@ -32,12 +32,12 @@ interface Block {
 
 export type Ranges = readonly (readonly [from: number, to: number])[]
 
-/** Every shard of a node is asked for the same boxes. */
+/** Caches covers, because every shard on a node is queried with the same boxes. */
 const known = new WeakMap<readonly Box[], Map<number, Ranges>>()
 
 /**
- * Ranges of cell numbers, half-open, in order, without overlap: all of the boxes is in them, and a little around. With fewer
- * ranges there is more around: each costs a search in the rows, and each cell too large some positions in vain.
+ * Returns sorted, disjoint, half-open ranges of cell numbers that cover the boxes and some margin. `rangesMax` sets the
+ * tradeoff: each range costs a seek, and fewer ranges mean a wider margin with more positions to filter out.
  */
 export function rangesOver(boxes: readonly Box[], rangesMax: number): Ranges {
   const covers = known.get(boxes) ?? new Map<number, Ranges>()
@@ -86,7 +86,7 @@ function rangesOf(boxes: readonly Box[], rangesMax: number): Ranges {
   return joined(found)
 }
 
-/** The smallest cell that has all of the blocks: their corners have its bits in common. */
+/** Finds the smallest cell that contains all blocks, from the bit prefix that their corners share. */
 function firstCells(blocks: readonly Block[]): { size: number; open: (readonly [x: number, y: number])[] } {
   const { west: x = 0, south: y = 0 } = blocks[0] ?? {}
   let differing = 0

@@ -1,14 +1,15 @@
 /**
- * Sine, cosine and arcsine from + − × ÷ √ and comparisons alone, which give the same bits everywhere. Those of `Math` may
- * differ between releases of Node and between processors, and replicas would differ with them: what a circle holds is decided
- * where entries are applied. Taylor's series over ± π/4, exact to about one unit in the last place.
+ * Deterministic sine, cosine and arcsine. Circle membership is evaluated when log entries are applied, so it must be
+ * identical on all replicas, but the `Math` functions can differ between Node.js releases and processors. These use
+ * only + − × ÷ √ and comparisons, which give the same bits everywhere. They evaluate Taylor series on ±π/4 and are
+ * accurate to about one unit in the last place.
  */
 const halfPi = Math.PI / 2
-/** Its upper bits, of which small multiples are exact, and the rest. */
+/** π/2 split into a high part, whose small multiples are exact, and the remainder. */
 const halfPiHigh = 1.5707963267341256
 const halfPiLow = 6.077100506506192e-11
 
-// Taylor's coefficients: 1 / n! with their signs.
+// Taylor coefficients: ±1 / n!.
 const c2 = -1 / 2
 const c3 = -1 / 6
 const c4 = 1 / 24
@@ -36,7 +37,7 @@ function cosineNearZero(x: number): number {
   return 1 + z * (c2 + z * (c4 + z * (c6 + z * (c8 + z * (c10 + z * (c12 + z * (c14 + z * c16)))))))
 }
 
-/** Of radians, some turns at most. */
+/** `x` is in radians and must be within a few turns of zero. */
 export function sine(x: number): number {
   const quarter = Math.round(x / halfPi)
   const rest = x - quarter * halfPiHigh - quarter * halfPiLow
@@ -53,7 +54,7 @@ export function sine(x: number): number {
 }
 
 export function cosine(x: number): number {
-  // Not sine(x + π/2): the sum would round small angles away.
+  // sine(x + π/2) would lose small angles to rounding.
   const quarter = Math.round(x / halfPi)
   const rest = x - quarter * halfPiHigh - quarter * halfPiLow
   switch (quarter & 3) {
@@ -68,13 +69,13 @@ export function cosine(x: number): number {
   }
 }
 
-/** Of 0 to 1; what rounding has carried beyond is 1. */
+/** `x` is in [0, 1]. A value that rounding pushed above 1 is treated as 1. */
 export function arcsine(x: number): number {
   if (x >= 1) return halfPi
   if (x > 0.5) return halfPi - 2 * arcsine(Math.sqrt((1 - x) / 2))
   const square = x * x
   let y = x * (1 + (square / 6) * (1 + ((9 * square) / 20) * (1 + (25 * square) / 42)))
-  // Newton's steps: each doubles the digits.
+  // Each Newton iteration doubles the number of correct digits.
   for (let step = 0; step < 2; step++) y += (x - sineNearZero(y)) / cosineNearZero(y)
   return y
 }

@@ -1,17 +1,17 @@
 import { type Bytes, onHeapBytesMax } from './bytes.ts'
 
 /**
- * Small byte arrays, cut one after the other from larger ones: an array of its own beyond 64 bytes is an allocation outside of
- * V8's heap that the collector has to look after, and costs several times as much as a view.
+ * Allocates small byte arrays as consecutive views of larger slabs. A standalone array over 64 bytes lives outside the
+ * V8 heap and must be tracked by the garbage collector, which makes it several times as expensive as a view.
  *
- * A slab lives as long as anything cut from it. So an arena is for what is made, kept and forgotten in one order, such as
- * the rows of one replica; arenas of many owners are never one.
+ * A slab lives as long as any of its views. Use an arena for data that is freed in allocation order, such as the rows
+ * of one replica, and never share one between owners.
  */
 export class Arena {
   private slab = nothing
   private left = 0
 
-  /** Zeroes, of which nobody else has any. */
+  /** Returns zero-filled bytes that overlap no other allocation. */
   take(bytes: number): Bytes {
     if (bytes > ownBytes) return new Uint8Array(bytes)
     if (bytes >= this.left) {
@@ -33,6 +33,6 @@ export class Arena {
 }
 
 const slabBytes = 8 * 1024
-/** What is longer gets an array of its own: a slab's rest that is left unused is never more. */
+/** Larger allocations get their own array, which bounds the unused space at the end of a slab. */
 const ownBytes = 1024
 const nothing = new ArrayBuffer(0)

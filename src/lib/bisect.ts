@@ -1,4 +1,7 @@
-/** The first integer in [from, to) that `holds`, `to` when none does: of those that hold, all that follow do. */
+/**
+ * Binary search for the first integer in [from, to) that satisfies `holds`, or `to` if none does. Once `holds` is true,
+ * it must be true for all larger integers.
+ */
 export function firstWhere(from: number, to: number, holds: (at: number) => boolean): number {
   let low = from
   let high = to

@@ -1,12 +1,13 @@
-/** Entries that are added before the table is made anew, beside four for each that it has. */
+/** The Map is rebuilt after this many insertions, plus four per live entry. */
 const addedMin = 64
 
 /**
- * A Map for what comes and goes by the thousand a second, such as calls under way.
+ * A Map for entries that are added and removed thousands of times per second, such as calls in flight.
  *
- * V8 replaces a Map's table whenever it is full of deleted entries. Once a table is in the old generation, all later ones are
- * made there, and each that was replaced keeps what it held alive until the next full collection. So every call would be copied
- * twice after its end, with all that it refers to. Here the Map itself is replaced now and then, and stays young.
+ * V8 replaces a Map's table whenever it fills up with deleted entries. Once a table reaches the old generation, all its
+ * successors are allocated there, and each replaced table retains its contents until the next full collection. Every
+ * finished call would then be copied twice, along with everything it references. Replacing the Map itself periodically
+ * keeps it in the young generation.
  */
 export class BusyMap<Key, Value> {
   private map = new Map<Key, Value>()
@@ -36,12 +37,12 @@ export class BusyMap<Key, Value> {
     this.map = new Map()
   }
 
-  /** A copy, in the order of insertion: the map may change while it is walked. */
+  /** Returns a copy in insertion order, so the caller may modify the map while iterating. */
   values(): Value[] {
     return [...this.map.values()]
   }
 
-  /** The same, with the keys. */
+  /** Like `values`, but includes the keys. */
   entries(): [Key, Value][] {
     return [...this.map]
   }

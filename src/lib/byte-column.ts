@@ -1,45 +1,45 @@
 import { type Bytes, latin1Of, writeLatin1 } from './bytes.ts'
 
 const slabBytes = 8 * 1024
-/** What is longer is kept as it is: a slab's rest that is left unused is never more. */
+/** Longer values are not copied into a slab, which bounds the unused space at the end of a slab. */
 const packedBytesMax = 1024
 const noSlab = new Uint8Array(0)
 
 /**
- * Byte strings in numbered slots, without an object for each: short ones are copied side by side into slabs. Objects that are
- * kept for a while are what collections cost: each is copied twice and then marked again and again.
+ * Stores byte strings in numbered slots without one object per value: short values are packed into slabs. Objects that
+ * live for a while dominate garbage collection time, because each is copied twice and then marked repeatedly.
  *
- * Nothing in a slab is ever overwritten, so a view stays true. A slab lives as long as a slot or a view refers to it: the
- * column is for what is forgotten in about the order in which it came.
+ * Slabs are never overwritten, so views stay valid. A slab lives as long as any slot or view refers to it, so use a
+ * column for data that is freed roughly in insertion order.
  */
 export class ByteColumn {
-  /** By slot; null: it is empty. */
+  /** The slab of each slot, or null if the slot is empty. */
   private readonly slabs: (Bytes | null)[]
-  /** Two a slot: where in the slab it begins, and its length. */
-  private readonly places: Int32Array
+  /** Two numbers per slot: the offset in the slab and the length. */
+  private readonly ranges: Int32Array
   private slab = noSlab
   private filled = 0
 
   constructor(size: number) {
     this.slabs = new Array(size).fill(null)
-    this.places = new Int32Array(2 * size)
+    this.ranges = new Int32Array(2 * size)
   }
 
-  /** Long bytes must not change afterwards. */
+  /** A long value is stored by reference, so the caller must not modify it afterward. */
   set(slot: number, bytes: Bytes): void {
     const { length } = bytes
-    if (length > packedBytesMax) this.place(slot, bytes, 0, length)
+    if (length > packedBytesMax) this.assign(slot, bytes, 0, length)
     else {
       const from = this.reserve(slot, length)
       this.slab.set(bytes, from)
     }
   }
 
-  /** `text` has a char a byte. */
+  /** `text` is a latin1 string. */
   setText(slot: number, text: string): void {
     if (text.length > packedBytesMax) {
       const bytes = new Uint8Array(text.length)
-      this.place(slot, bytes, 0, writeLatin1(text, bytes, 0))
+      this.assign(slot, bytes, 0, writeLatin1(text, bytes, 0))
     } else {
       const from = this.reserve(slot, text.length)
       writeLatin1(text, this.slab, from)
@@ -47,41 +47,41 @@ export class ByteColumn {
   }
 
   clear(slot: number): void {
-    this.place(slot, null, 0, 0)
+    this.assign(slot, null, 0, 0)
   }
 
-  /** Makes `slot` hold what `source` of another column does, without a copy. */
+  /** Points `slot` at the value in slot `source` of another column, without copying. */
   share(slot: number, other: ByteColumn, source: number): void {
-    this.place(slot, other.slabs[source]!, other.places[2 * source]!, other.length(source))
+    this.assign(slot, other.slabs[source]!, other.ranges[2 * source]!, other.length(source))
   }
 
-  /** 0 for an empty slot. */
+  /** Returns 0 for an empty slot. */
   length(slot: number): number {
-    return this.places[2 * slot + 1]!
+    return this.ranges[2 * slot + 1]!
   }
 
-  /** A view; null for an empty slot. */
+  /** Returns a view, or null for an empty slot. */
   bytes(slot: number): Bytes | null {
-    const from = this.places[2 * slot]!
+    const from = this.ranges[2 * slot]!
     return this.slabs[slot]?.subarray(from, from + this.length(slot)) ?? null
   }
 
-  /** Its bytes from `skipped` on, a char each. */
+  /** Returns the value as a latin1 string, without its first `skipped` bytes. */
   text(slot: number, skipped: number): string {
-    const from = this.places[2 * slot]!
+    const from = this.ranges[2 * slot]!
     return latin1Of(this.slabs[slot]!, from + skipped, from + this.length(slot))
   }
 
-  /** Whether `text` stands in it, `skipped` bytes from its beginning. */
+  /** Whether the value contains `text` at offset `skipped`. */
   has(slot: number, text: string, skipped: number): boolean {
     if (skipped + text.length > this.length(slot)) return false
     const slab = this.slabs[slot]!
-    const from = this.places[2 * slot]! + skipped
+    const from = this.ranges[2 * slot]! + skipped
     for (let i = 0; i < text.length; i++) if (slab[from + i] !== text.charCodeAt(i)) return false
     return true
   }
 
-  /** Gives the slot room in the slab, which may be a new one afterwards, and answers where. */
+  /** Allocates space for the slot, starting a new slab if needed, and returns its offset. */
   private reserve(slot: number, length: number): number {
     if (this.filled + length > this.slab.length) {
       this.slab = new Uint8Array(slabBytes)
@@ -89,13 +89,13 @@ export class ByteColumn {
     }
     const from = this.filled
     this.filled += length
-    this.place(slot, this.slab, from, length)
+    this.assign(slot, this.slab, from, length)
     return from
   }
 
-  private place(slot: number, slab: Bytes | null, from: number, length: number): void {
+  private assign(slot: number, slab: Bytes | null, from: number, length: number): void {
     this.slabs[slot] = slab
-    this.places[2 * slot] = from
-    this.places[2 * slot + 1] = length
+    this.ranges[2 * slot] = from
+    this.ranges[2 * slot + 1] = length
   }
 }

@@ -1,18 +1,18 @@
 import { type Bytes, toName } from './bytes.ts'
 
-/** Bytes ended too soon, or are not in the one form that a writer gives them. */
+/** The input is truncated or not in the canonical form that ByteWriter produces. */
 export class Malformed extends Error {
   override readonly name = 'Malformed'
 }
 
 /**
- * Reads what ByteWriter wrote, strictly: every value has one form, so equal values are equal bytes. Byte strings come
- * back as views of the input.
+ * A strict reader for the output of ByteWriter. Every value has exactly one encoding, so equal values have equal bytes.
+ * Byte strings are returned as views of the input.
  */
 export class ByteReader {
   private readonly bytes: Bytes
   private position: number
-  /** That of `bytes`, once it was needed: to ask an array for it is a call into V8. */
+  /** Lazily caches `bytes.buffer`, because reading that property is a call into the V8 runtime. */
   private buffer: ArrayBufferLike | null = null
   private offset = 0
 
@@ -55,7 +55,7 @@ export class ByteReader {
     if (from + length > this.bytes.length)
       throw new Malformed(`needs ${length} bytes at ${from}, has ${this.bytes.length - from}`)
     this.position = from + length
-    // A Buffer's own subarray costs more, and one kind of array is faster to use than two.
+    // Buffer's `subarray` is slower, and callers run faster when they see only one array type.
     if (this.buffer === null) {
       this.buffer = this.bytes.buffer
       this.offset = this.bytes.byteOffset
@@ -67,14 +67,17 @@ export class ByteReader {
     return this.raw(this.varint())
   }
 
-  /** A sized text that comes again and again (`toName`). */
+  /** Reads a length-prefixed string that recurs often (see `toName`). */
   name(): string {
     const length = this.varint()
     this.skip(length)
     return toName(this.bytes, this.position - length, this.position)
   }
 
-  /** How many items follow, of a byte each at least: room may be made for so many. */
+  /**
+   * Reads an item count that is safe to preallocate: it cannot exceed the remaining bytes, since each item takes at
+   * least one.
+   */
   count(): number {
     const count = this.varint()
     if (count > this.remaining) throw new Malformed(`${count} items in ${this.remaining} bytes`)
@@ -86,7 +89,6 @@ export class ByteReader {
     return this.position
   }
 
-  /** Goes on behind the next `length` bytes. */
   skip(length: number): void {
     if (length > this.remaining)
       throw new Malformed(`needs ${length} bytes at ${this.position}, has ${this.remaining}`)
@@ -101,7 +103,7 @@ export class ByteReader {
     return this.bytes.length - this.position
   }
 
-  /** Throws Malformed if bytes are left. */
+  /** Throws Malformed if any bytes remain. */
   end(): void {
     if (!this.isAtEnd) throw new Malformed(`${this.remaining} bytes too many`)
   }

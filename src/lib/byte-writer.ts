@@ -3,27 +3,27 @@ import { BrokenInvariant } from './assert.ts'
 import type { Bytes } from './bytes.ts'
 
 /**
- * Builds bytes from the front. Integers are varints (LEB128: seven bits a byte, low ones first, the high bit says that
- * more follow; always the shortest form) or big-endian of fixed width.
+ * An append-only byte buffer. Integers are either fixed-width big-endian or varints in their shortest form (LEB128:
+ * seven bits per byte, least significant first, with the high bit set if more bytes follow).
  */
 export class ByteWriter {
   private bytes: Uint8Array
   private length = 0
 
   constructor(bytesExpected = 64) {
-    // Most writers are short-lived and one at a time: they take turns with one buffer, and only `finish` allocates.
+    // Most writers are short-lived and do not overlap, so they share one buffer and only `finish` allocates.
     if (spare !== null && bytesExpected <= spareBytes) {
       this.bytes = spare
       spare = null
     } else this.bytes = unzeroed(bytesExpected)
   }
 
-  /** Bytes so far. */
+  /** Number of bytes written so far. */
   get written(): number {
     return this.length
   }
 
-  private room(bytes: number): void {
+  private reserve(bytes: number): void {
     if (this.length + bytes <= this.bytes.length) return
     const grown = unzeroed(Math.max(this.bytes.length * 2, this.length + bytes))
     grown.set(this.bytes.subarray(0, this.length))
@@ -32,15 +32,16 @@ export class ByteWriter {
   }
 
   byte(value: number): void {
-    this.room(1)
+    this.reserve(1)
     this.bytes[this.length++] = value
   }
 
-  /** A safe integer ≥ 0: one to eight bytes. */
+  /** Writes a nonnegative safe integer in one to eight bytes. */
   varint(value: number): void {
-    // Written by the million: no message is made before it is needed.
-    if (!(Number.isSafeInteger(value) && value >= 0)) throw new BrokenInvariant(`${value} is no varint`)
-    this.room(8)
+    // This is a hot path, so the message is built only on failure.
+    if (!(Number.isSafeInteger(value) && value >= 0))
+      throw new BrokenInvariant(`${value} is not a valid varint`)
+    this.reserve(8)
     while (value >= 0x80) {
       this.bytes[this.length++] = value | 0x80
       value = Math.floor(value / 0x80)
@@ -48,9 +49,9 @@ export class ByteWriter {
     this.bytes[this.length++] = value
   }
 
-  /** Of ascending numbers the first, then how far each is from the one before it, as varints. */
+  /** Delta-encodes ascending numbers as varints: the first number, then the difference of each from its predecessor. */
   differences(ascending: readonly number[]): void {
-    this.room(8 * ascending.length)
+    this.reserve(8 * ascending.length)
     const { bytes } = this
     let last = 0
     for (let i = 0; i < ascending.length; i++) {
@@ -61,36 +62,36 @@ export class ByteWriter {
     }
   }
 
-  /** Eight bytes, two's complement, big-endian. */
+  /** Writes eight bytes of big-endian two's complement. */
   int64(value: bigint): void {
-    this.room(8)
+    this.reserve(8)
     new DataView(this.bytes.buffer, this.bytes.byteOffset).setBigInt64(this.length, value)
     this.length += 8
   }
 
   raw(bytes: Bytes): void {
-    this.room(bytes.length)
+    this.reserve(bytes.length)
     this.bytes.set(bytes, this.length)
     this.length += bytes.length
   }
 
-  /** A varint length, then the chars 0–255 of `text`, a byte each. */
+  /** Writes a varint length, then the latin1 string `text`. */
   sizedLatin1(text: string): void {
     this.varint(text.length)
-    this.room(text.length)
+    this.reserve(text.length)
     for (let i = 0; i < text.length; i++) this.bytes[this.length++] = text.charCodeAt(i)
   }
 
-  /** A varint length, then the bytes. */
+  /** Writes a varint length, then the bytes. */
   sized(bytes: Bytes): void {
     this.varint(bytes.length)
     this.raw(bytes)
   }
 
-  /** What was written, in a buffer of its own or in the arena. Ends the writer. */
+  /** Returns the output in its own buffer or in the arena. The writer must not be used afterward. */
   finish(arena: Arena | null = null): Bytes {
     const { length } = this.bytes
-    // What fits well is handed out as it is: of a long one a copy would be as much again to collect.
+    // Return a large, nearly full buffer directly, because a copy would double the garbage.
     const isFit = length > spareBytes && length - this.length <= length / 16
     const written = isFit
       ? this.bytes.subarray(0, this.length)
@@ -106,7 +107,7 @@ const spareBytes = 16 * 1024
 let spare: Uint8Array | null = new Uint8Array(spareBytes)
 const nothing = new Uint8Array(0)
 
-/** Memory of its own; nobody reads of it what was not written. */
+/** Allocates unpooled, uninitialized memory. Bytes that were not written are never read. */
 function unzeroed(bytes: number): Uint8Array {
   return new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)
 }

@@ -1,8 +1,8 @@
 /**
- * Bytes and their two string forms. Row keys inside a replica are *latin1 strings*, one char a byte: V8 joins, hashes
- * and compares them several times faster than Buffers, and their order is the order of the bytes.
+ * Conversions between bytes and strings. Row keys inside a replica are *latin1 strings*, with one character per byte.
+ * V8 concatenates, hashes and compares them several times faster than Buffers, and they sort in byte order.
  *
- * Ask bytes for their `length`. On Node 20, `byteLength`, `byteOffset` and `buffer` are calls that take several times as long.
+ * Prefer `length` on byte arrays. On Node.js 20, `byteLength`, `byteOffset` and `buffer` are several times slower.
  */
 export type Bytes = Uint8Array
 
@@ -11,8 +11,8 @@ export const emptyBytes: Bytes = new Uint8Array(0)
 type Slice = (this: Bytes, from: number, to: number) => string
 
 /**
- * Node's slices by encoding skip the argument checks of toString; @types/node does not list them. They take any array of
- * bytes: a Buffer made for each would cost twice the slice.
+ * These Buffer methods skip the argument checks of `toString`; @types/node does not list them. They accept any
+ * Uint8Array, which avoids creating a Buffer at twice the cost of the slice.
  */
 const { latin1Slice, utf8Slice, equals } = Buffer.prototype as unknown as {
   readonly latin1Slice: Slice
@@ -20,27 +20,29 @@ const { latin1Slice, utf8Slice, equals } = Buffer.prototype as unknown as {
   readonly equals: (this: Bytes, other: Bytes) => boolean
 }
 
-/** One char (0–255) a byte; the inverse of `fromLatin1`. */
+/** Converts each byte to one character (0–255). The inverse of `fromLatin1`. */
 export function toLatin1(bytes: Bytes): string {
   return latin1Slice.call(bytes, 0, bytes.length)
 }
 
-/** The same of the bytes from `from` to `to`. */
+/** Like `toLatin1`, for the bytes in [from, to). */
 export function latin1Of(bytes: Bytes, from: number, to: number): string {
   return latin1Slice.call(bytes, from, to)
 }
 
-/** Writes a short text of chars 0–255, as far as there is room, and answers the position behind it. */
+/** Writes as much of a short latin1 string as fits, and returns the position after it. */
 export function writeLatin1(text: string, target: Bytes, position: number): number {
   const length = Math.min(text.length, target.length - position)
   for (let i = 0; i < length; i++) target[position + i] = text.charCodeAt(i)
   return position + length
 }
 
-/** V8 keeps an array of so many bytes on its heap, until somebody wants a view of it: to move it out costs ten copies. */
+/**
+ * V8 stores arrays up to this size on its heap. Taking a view moves the array off the heap, at the cost of ten copies.
+ */
 export const onHeapBytesMax = 64
 
-/** The bytes from `from` on, for reading: a view or a copy, whichever is cheaper. */
+/** Returns the bytes starting at `from` as a view or a copy, whichever is cheaper. Do not modify the result. */
 export function tailOf(bytes: Bytes, from: number): Bytes {
   const length = bytes.length - from
   if (bytes.length > onHeapBytesMax) return new Uint8Array(bytes.buffer, bytes.byteOffset + from, length)
@@ -49,7 +51,7 @@ export function tailOf(bytes: Bytes, from: number): Bytes {
   return tail
 }
 
-/** `text` holds chars 0–255 only. */
+/** `text` must contain only characters 0–255. */
 export function fromLatin1(text: string): Bytes {
   return Buffer.from(text, 'latin1')
 }
@@ -66,7 +68,7 @@ export function equalBytes(a: Bytes, b: Bytes): boolean {
   return a === b || (a.length === b.length && equals.call(a, b))
 }
 
-/** For error texts: at most 64 chars, quoted, unprintable bytes escaped. */
+/** Quotes up to 64 bytes for an error message, escaping control characters. */
 export function quote(bytes: Bytes): string {
   const text = toUtf8(bytes.length > 64 ? bytes.subarray(0, 64) : bytes)
   return JSON.stringify(text) + (bytes.length > 64 ? '…' : '')
@@ -75,18 +77,18 @@ export function quote(bytes: Bytes): string {
 const nameCharsMax = 32
 const names: string[] = new Array(64).fill('')
 
-/** `latin1Of` for the same few short texts again and again, such as names of commands: they need not be made and hashed. */
+/** Like `latin1Of`, but caches short recurring strings such as command names, to avoid allocating and hashing them. */
 export function toName(bytes: Bytes, from = 0, to = bytes.length): string {
   const length = to - from
   if (length === 0) return ''
-  const place = (length ^ bytes[from]! ^ (bytes[to - 1]! << 2)) & 63
-  const known = names[place]!
+  const slot = (length ^ bytes[from]! ^ (bytes[to - 1]! << 2)) & 63
+  const known = names[slot]!
   if (known.length === length) {
     let at = 0
     while (at < length && known.charCodeAt(at) === bytes[from + at]) at++
     if (at === length) return known
   }
   const name = latin1Of(bytes, from, to)
-  if (length <= nameCharsMax) names[place] = name
+  if (length <= nameCharsMax) names[slot] = name
   return name
 }

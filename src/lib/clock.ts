@@ -1,13 +1,13 @@
 /**
- * Time as a port: `now` for durations, `wall` for stamps, timers for waiting. Everything that waits takes one, so that a
- * simulation can run hours in a second and a test never sleeps.
+ * The time port: `now` for durations, `wall` for timestamps and `after` for timers. All code that waits takes a Clock,
+ * so a simulation can run hours in a second and tests never sleep.
  */
 export interface Clock {
-  /** Milliseconds since an arbitrary start, never going back. */
+  /** Monotonic milliseconds since an arbitrary start. */
   now(): number
-  /** Milliseconds since 1970 as this machine believes; it may step either way. */
+  /** Milliseconds since 1970 by this machine's clock, which can jump in either direction. */
   wall(): number
-  /** Calls `run` once after `ms`; the answer cancels it. A timer does not keep the process alive. */
+  /** Calls `run` once after `ms` and returns a cancel function. The timer does not keep the process alive. */
   after(ms: number, run: () => void): () => void
 }
 
@@ -25,7 +25,7 @@ export function sleep(clock: Clock, ms: number): Promise<void> {
   return new Promise(resolve => void clock.after(ms, resolve))
 }
 
-/** Waits, and ends early when the signal aborts. */
+/** Waits for `ms`, or until the signal aborts. */
 export function pause(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise(resolve => {
     const done = () => {

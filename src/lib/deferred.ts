@@ -1,4 +1,4 @@
-/** A promise with its two ends in the open (Promise.withResolvers is not on Node 20). */
+/** A promise with its resolve and reject functions. Node.js 20 lacks Promise.withResolvers. */
 export interface Deferred<T> {
   readonly promise: Promise<T>
   readonly resolve: (value: T) => void

@@ -1,22 +1,22 @@
-/** Durations by what took them, counted in buckets: cheap enough for each command. Read by Prometheus. */
+/** Latency histograms for Prometheus, keyed by operation name. They are cheap enough to update for every command. */
 
-/** Upper bounds in milliseconds, each of its own bucket; what takes longer is in one more. */
+/** Inclusive upper bounds of the buckets. One extra bucket counts longer durations. */
 export const durationBoundsMs = [
   0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000,
 ] as const
-/** Of what may take minutes. */
+/** Bounds for operations that can take minutes. */
 export const longDurationBoundsMs = [
   10, 50, 100, 500, 1_000, 5_000, 10_000, 30_000, 60_000, 300_000, 1_800_000,
 ] as const
 
 export interface DurationCounts {
-  /** By bucket, not added up. */
+  /** The count in each bucket, not cumulative. */
   readonly buckets: Float64Array
   sumMs: number
 }
 
 export class Durations {
-  /** By name; there must be few. */
+  /** One histogram per name. The number of distinct names must be small. */
   readonly counts = new Map<string, DurationCounts>()
   readonly boundsMs: readonly number[]
 

@@ -1,4 +1,4 @@
-/** First in, first out, without moving the rest at each step. */
+/** A first-in, first-out queue with amortized constant-time `shift`. */
 export class Fifo<Item> {
   private items: (Item | undefined)[] = []
   private head = 0
@@ -26,7 +26,7 @@ export class Fifo<Item> {
     return item
   }
 
-  /** In the place of the first. */
+  /** Replaces the first item. */
   replace(item: Item): void {
     this.items[this.head] = item
   }

@@ -1,6 +1,9 @@
 import type { Clock } from './clock.ts'
 
-/** Work that is repeated. All that has the same interval shares a timer: to wake an idle process costs more than most of it. */
+/**
+ * Runs periodic tasks. Tasks with the same interval share a timer, because waking an idle process costs more than most
+ * tasks.
+ */
 export class Intervals {
   private readonly clock: Clock
   private readonly byMs = new Map<number, { readonly runs: (() => void)[]; cancel: () => void }>()
@@ -10,7 +13,7 @@ export class Intervals {
     this.clock = clock
   }
 
-  /** An interval counts from the end of its last round: rounds that a stall has cost are not made up for. */
+  /** The interval is measured from the end of the previous round, so rounds missed during a stall are skipped. */
   every(ms: number, run: () => void): void {
     const known = this.byMs.get(ms)
     if (known !== undefined) {
@@ -29,7 +32,7 @@ export class Intervals {
     wait()
   }
 
-  /** For good. */
+  /** Stops all tasks permanently. */
   stop(): void {
     this.isStopped = true
     for (const { cancel } of this.byMs.values()) cancel()

@@ -1,7 +1,6 @@
 /**
- * A file descriptor as a log's sink. What somebody reads (a pipe, a socket, a terminal) is written at once by the calling
- * thread, without waiting: the kernel takes what fits, or says EAGAIN. A file has no such answer, so it is written by one
- * of libuv's threads.
+ * Log sinks for file descriptors. A pipe, socket or terminal is written directly in non-blocking mode: the kernel
+ * accepts what fits or returns EAGAIN. Regular files have no non-blocking mode, so they are written on a libuv thread.
  */
 import { constants, fstatSync, openSync, write, writeSync } from 'node:fs'
 import { isatty } from 'node:tty'
@@ -30,7 +29,7 @@ function readerSink(descriptor: number): LogSink {
   }
 }
 
-/** `descriptorFor` is asked before each write of so many bytes, and may throw. */
+/** `descriptorFor` is called before each write with the number of bytes, and may throw. */
 export function fileSink(descriptorFor: (bytes: number) => number): LogSink {
   return {
     write(bytes, done) {
@@ -48,15 +47,15 @@ export function fileSink(descriptorFor: (bytes: number) => number): LogSink {
 }
 
 /**
- * The same pipe or terminal, opened once more, so that not to wait is true of this descriptor only: Node.js has writes to its own
- * terminal wait, and a stopped one (Ctrl-S) would stop the node.
+ * Reopens a pipe or terminal so that O_NONBLOCK applies only to the new descriptor. Node.js makes writes to its own
+ * terminal blocking, so a paused terminal (Ctrl-S) would otherwise stall the node.
  */
 function withoutWaiting(descriptor: number): number {
   try {
     const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants
     return openSync(`/proc/self/fd/${descriptor}`, O_WRONLY | O_NONBLOCK | O_NOCTTY)
   } catch {
-    // A socket can't be opened, nor another user's pipe. Node.js makes its standard streams non-blocking when they are first used.
+    // A socket or another user's pipe cannot be reopened. Node.js makes its standard streams non-blocking on first use.
     if (descriptor === 1) void process.stdout
     if (descriptor === 2) void process.stderr
     return descriptor

@@ -1,28 +1,31 @@
 /**
- * Writes a log without ever holding up the caller: a disk that is full or hangs and a pipe that nobody reads cost lines,
- * not the service. Lines wait in a queue of bounded size. When it is full, lines are dropped and counted until all that
- * waits is written; then one line says how many are missing, in the place where they are missing.
+ * Writes a log without blocking the caller. A full or hung disk, or a pipe that is not being read, loses log lines but
+ * does not affect the service. Lines wait in a bounded queue. Once it fills, new lines are dropped and counted until it
+ * drains, and then one line at the gap reports how many are missing.
  */
 import type { Clock } from './clock.ts'
 import { systemReason } from './system-reason.ts'
 
-/** Where the bytes go. */
+/** The destination of a log. */
 export interface LogSink {
-  /** Tells `done`, now or later, how many of `bytes` were taken, or why none was. One write at a time. */
+  /**
+   * Calls `done`, possibly synchronously, with the number of bytes written or an error. Only one write may be in
+   * flight.
+   */
   write(bytes: Uint8Array, done: (error: Error | null, count: number) => void): void
-  /** The same for last words, before this returns. It may hold up the process for as long as a disk takes. */
+  /** A synchronous write for use at exit. It can block the process for as long as the disk takes. */
   writeNow(bytes: Uint8Array): number
 }
 
-/** What stands where `lines` lines are missing. */
+/** Formats the line that replaces `lines` dropped lines. */
 export type GapLine = (lines: number, why: string, wallMs: number) => string
 
 export const queueBytesMax = 1024 * 1024
-/** Between two tries while the reader is behind. */
+/** Retry delay while the reader is behind. */
 const fullRetryMs = 20
-/** Between two tries after an error: a full disk stays full for a while. */
+/** Retry delay after an error. It is longer because a full disk tends to stay full. */
 const errorRetryMs = 1_000
-/** A log that has taken nothing for so long is stuck. The end of a process does not wait for it then. */
+/** A log that accepts nothing for this long is considered stuck, and the process exits without waiting for it. */
 const flushMsMax = 1_000
 const tooSlow = 'they were not read or written fast enough'
 
@@ -32,13 +35,13 @@ export class LogWriter {
   private readonly gapLine: GapLine
   private readonly queueBytesMax: number
   private lines: string[] = []
-  /** Of `lines` and `rest`, in characters: near enough for a bound. */
+  /** Size of `lines` and `rest` in characters, which is accurate enough for a limit. */
   private queued = 0
-  /** What is being written, as far as it was not taken yet. */
+  /** The unwritten part of the current batch. */
   private rest: Uint8Array | null = null
-  /** The sink has not answered yet. */
+  /** True while a write to the sink is in flight. */
   isWriting = false
-  /** When the sink last took a part of `rest`, or was first offered it. */
+  /** When `rest` was created or the sink last accepted part of it. */
   private progressAtMs = 0
   private cancelRetry: (() => void) | null = null
   private dropped = 0
@@ -52,7 +55,7 @@ export class LogWriter {
     this.gapLine = gapLine
   }
 
-  /** `line` ends with a newline. */
+  /** `line` must end with a newline. */
   write(line: string): void {
     if (this.dropped > 0 || this.queued + line.length > this.queueBytesMax) {
       this.dropped++
@@ -62,10 +65,10 @@ export class LogWriter {
     this.pump()
   }
 
-  /** Resolves when all is written, or can't be: after an error, or when the log is stuck. */
+  /** Resolves when all lines are written, a write fails or the log is stuck. */
   flush(): Promise<void> {
     return new Promise(resolve => {
-      // Not the clock's: its timers keep no process alive, and this one must live so long.
+      // Use a real timer: unlike the Clock's timers, it keeps the process alive.
       const timer = setTimeout(resolve, this.flushMsLeft)
       this.waiters.push(() => {
         clearTimeout(timer)
@@ -75,19 +78,19 @@ export class LogWriter {
     })
   }
 
-  /** Last words: writes what waits before it returns, as far as that is possible within a second. */
+  /** Synchronously writes the queued lines before exit, for at most one second. */
   flushNow(): void {
-    // Of a stuck log it is over already: where one write hangs, another one would hang with it.
+    // For a stuck log the deadline has already passed, because a second write would hang like the first.
     const deadline = this.clock.now() + this.flushMsLeft
-    const begun = this.isWriting || this.rest === null ? [] : [this.rest]
-    let left: Uint8Array = Buffer.concat([...begun, Buffer.from(this.lines.join(''))])
+    const unwritten = this.isWriting || this.rest === null ? [] : [this.rest]
+    let left: Uint8Array = Buffer.concat([...unwritten, Buffer.from(this.lines.join(''))])
     this.lines = []
     if (!this.isWriting) this.rest = null
     while (left.length > 0 && this.clock.now() < deadline) {
       try {
         left = left.subarray(this.sink.writeNow(left))
       } catch (error) {
-        // There is nowhere left to say so.
+        // There is nowhere left to report the error.
         if (!isReaderBehind(error)) return
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, fullRetryMs)
       }
@@ -119,11 +122,11 @@ export class LogWriter {
     this.sink.write(this.rest!, (error, count) => {
       this.isWriting = false
       if (error === null) this.taken(count)
-      else this.refused(error)
+      else this.failed(error)
     })
   }
 
-  /** False: nothing waits. */
+  /** Starts the next batch. Returns false if nothing is queued. */
   private takeNext(): boolean {
     if (this.lines.length === 0 && this.dropped > 0) {
       this.push(this.gapLine(this.dropped, this.why, this.clock.wall()))
@@ -147,7 +150,7 @@ export class LogWriter {
     this.pump()
   }
 
-  private refused(error: Error): void {
+  private failed(error: Error): void {
     const isBehind = isReaderBehind(error)
     if (!isBehind) {
       this.why = systemReason(error)
@@ -157,12 +160,12 @@ export class LogWriter {
   }
 }
 
-/** The pipe, socket or terminal is full. */
+/** Whether the error means that the pipe, socket or terminal is full. */
 function isReaderBehind(error: unknown): boolean {
   return (error as NodeJS.ErrnoException).code === 'EAGAIN'
 }
 
-/** As every line of a node's log. */
+/** Reports a gap in the same JSON format as the rest of a node's log. */
 export const gapAsJson: GapLine = (lines, why, wallMs) => {
   const time = new Date(wallMs).toISOString()
   return `${JSON.stringify({ level: 'warn', time, lines, why, msg: 'log lines were dropped' })}\n`

@@ -1,6 +1,6 @@
 /**
- * Logs as a port. One line is one event that an operator cares about; its facts are fields, never words inside the
- * message, so that a line can be searched for. pino stays inside this file.
+ * The logging port. Each line is one event that matters to an operator. Variable data goes in fields, not in the
+ * message, so that messages are searchable. Only this file uses pino.
  */
 import { type Logger as Pino, pino, stdSerializers } from 'pino'
 import { prettyFactory } from 'pino-pretty'
@@ -10,7 +10,7 @@ import { gapAsJson, LogWriter } from './log-writer.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
-/** Facts of an event. An Error belongs under `error`: its code, message and stack are written. */
+/** The data of an event. Put an Error under `error` to log its code, message and stack. */
 export type LogFields = Readonly<Record<string, unknown>>
 
 export interface Logger {
@@ -18,29 +18,29 @@ export interface Logger {
   info(message: string, fields?: LogFields): void
   warn(message: string, fields?: LogFields): void
   error(message: string, fields?: LogFields): void
-  /** A logger whose every line carries `fields` too. */
+  /** Returns a logger that adds `fields` to every line. */
   child(fields: LogFields): Logger
 }
 
-/** The logger of a process: it is to be flushed before the process ends. */
+/** The top-level logger, which must be flushed before the process exits. */
 export interface RootLogger extends Logger {
-  /** Resolves when all that was logged is written, in its order; or after a second, where nobody takes it. */
+  /** Resolves when all lines have been written in order, or after a second if the log is stuck. */
   flush(): Promise<void>
-  /** The same before it returns, for last words. */
+  /** A synchronous `flush` for use at exit. */
   flushNow(): void
 }
 
 export interface LoggerOptions {
   readonly level: LogLevel
-  /** For a person at a terminal instead of one JSON object a line. */
+  /** Selects human-readable output instead of one JSON object per line. */
   readonly pretty: boolean
-  /** With `pretty`; the default is none. */
+  /** Colors the `pretty` output. Off by default. */
   readonly colors?: boolean
-  /** File descriptor; standard error if not given. */
+  /** The file descriptor to write to. Defaults to standard error. */
   readonly descriptor?: number
 }
 
-/** Logging never waits for the disk or pipe that takes the log; what that costs is said in log-writer.ts. */
+/** Logging never blocks on the disk or pipe. It drops lines instead, as log-writer.ts describes. */
 export function createLogger({
   level,
   pretty: isPretty,
@@ -63,7 +63,7 @@ export function createLogger({
   }
 }
 
-/** Gives each event to `write` as a line of JSON. */
+/** Passes each event to `write` as a line of JSON. */
 export function loggerTo(level: LogLevel, write: (line: string) => void): Logger {
   const options = {
     level,

@@ -1,6 +1,6 @@
-/** Which of the known words was probably meant; null when none is near enough to be more than a guess. */
+/** Returns the known word that was probably intended, or null if none is close enough. */
 export function nearest(word: string, known: readonly string[]): string | null {
-  // A long text is no misspelt word, and the work grows with its length.
+  // A long text is not a misspelled word, and the cost grows with its length.
   if (word.length > wordCharsMax) return null
   let best: string | null = null
   let bestDistance = Math.min(distanceMax, Math.floor((word.length + 1) / 3)) + 1
@@ -16,7 +16,7 @@ export function nearest(word: string, known: readonly string[]): string | null {
 const wordCharsMax = 64
 const distanceMax = 3
 
-/** Slips between two words: letters more, letters less, others, and neighbours that changed places. Row by row. */
+/** Counts insertions, deletions, substitutions and adjacent transpositions, one matrix row at a time. */
 function editDistance(a: string, b: string): number {
   let before: number[] = []
   let row = Array.from({ length: b.length + 1 }, (_, i) => i)

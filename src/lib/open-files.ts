@@ -1,6 +1,6 @@
 /**
- * How many files and sockets this process may have open at one time; null where the system does not say, or sets no limit.
- * Node.js raises the soft limit to the hard one when it starts, so what `ulimit -n` says in a shell may be less.
+ * Returns this process's limit on open files and sockets, or null if it is unknown or unlimited. Node.js raises the
+ * soft limit to the hard limit at startup, so `ulimit -n` in a shell may show less.
  */
 import { readFileSync } from 'node:fs'
 
@@ -8,14 +8,14 @@ export function openFilesMax(): number | null {
   try {
     return parseLimits(readFileSync('/proc/self/limits', 'utf8'))
   } catch {
-    // Not Linux. A report of the process takes a while, and its limits are the same.
+    // Outside Linux, use the process report, which has the same limits but is slow to generate.
     const { userLimits } = process.report.getReport() as { userLimits?: { open_files?: { soft?: unknown } } }
     const soft = userLimits?.open_files?.soft
     return typeof soft === 'number' ? soft : null
   }
 }
 
-/** The soft limit in the text of /proc/self/limits. */
+/** Extracts the soft limit from the contents of /proc/self/limits. */
 export function parseLimits(text: string): number | null {
   const soft = /^Max open files\s+(\d+)/m.exec(text)?.[1]
   return soft === undefined ? null : Number(soft)

@@ -3,8 +3,8 @@ import type { Bytes } from './bytes.ts'
 import { varintBytes, writeVarint } from './varint.ts'
 
 /**
- * Byte strings one after another in one array, each behind its length as a varint: thousands of small ones are one object to
- * keep, to pass on and to collect.
+ * Byte strings concatenated in one array, each prefixed with its length as a varint. Thousands of small values become a
+ * single object to store, pass around and garbage-collect.
  */
 export interface Packed {
   readonly bytes: Bytes
@@ -24,24 +24,24 @@ export function pack(parts: readonly Bytes[]): Packed {
   return { bytes, count: parts.length }
 }
 
-/** Views. Throws Malformed. */
+/** Returns views of the byte strings. Throws Malformed. */
 export function unpack(bytes: Bytes): Bytes[] {
   const parts: Bytes[] = []
   for (const walk = new PackedWalk(bytes); walk.next(); ) parts.push(bytes.subarray(walk.from, walk.to))
   return parts
 }
 
-/** Throws Malformed where the bytes are not whole byte strings. */
+/** Validates and counts packed byte strings. Throws Malformed if one is incomplete. */
 export function asPacked(bytes: Bytes): Packed {
   let count = 0
   for (const walk = new PackedWalk(bytes); walk.next(); ) count++
   return { bytes, count }
 }
 
-/** From one byte string to the next. */
+/** A cursor over packed byte strings. */
 export class PackedWalk {
   private readonly reader: ByteReader
-  /** Where the one that it is at lies, without its length. */
+  /** The range of the current byte string, excluding its length prefix. */
   from = 0
   to = 0
 
@@ -49,7 +49,7 @@ export class PackedWalk {
     this.reader = new ByteReader(bytes)
   }
 
-  /** False behind the last. Throws Malformed. */
+  /** Advances the cursor, and returns false after the last byte string. Throws Malformed. */
   next(): boolean {
     const { reader } = this
     if (reader.isAtEnd) return false

@@ -1,14 +1,14 @@
 /**
- * Reads what comes in pieces off a socket, one thing after another. What is not whole is kept, and put together once it can be read,
- * so that a long value costs its length and not its square.
+ * Base class for parsers that read items from socket chunks. An incomplete item is buffered and concatenated only when
+ * it can be parsed, so a long value takes linear instead of quadratic time.
  */
 export abstract class PieceReader {
   private parts: Buffer[] = []
   private heldBytes = 0
-  /** Before that many are there, nothing new can be read. */
+  /** Parsing cannot make progress until this many bytes are buffered. */
   private neededBytes = 1
 
-  /** Bytes of what is not whole. */
+  /** Number of bytes buffered for an incomplete item. */
   get held(): number {
     return this.heldBytes
   }
@@ -27,10 +27,10 @@ export abstract class PieceReader {
     this.neededBytes = Math.max(this.neededBytes, rest + 1)
   }
 
-  /** Reads one thing from there on; answers where it ends, or `at` where it is not whole. */
+  /** Parses one item starting at `at`. Returns its end offset, or `at` if it is incomplete. */
   protected abstract read(bytes: Buffer, at: number): number
 
-  /** From `read`: what begins there is not whole before it has so many bytes. */
+  /** Called by `read` to declare the minimum size of the incomplete item. */
   protected needs(bytes: number): void {
     this.neededBytes = bytes
   }

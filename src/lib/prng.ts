@@ -1,5 +1,6 @@
 /**
- * Randomness as a port. Production draws from the platform; a simulation from one seed, so that a run can be repeated.
+ * The randomness port. Production uses the platform's generator. Simulations use a seeded one, so that runs are
+ * reproducible.
  */
 export interface Random {
   /** A double in [0, 1). */
@@ -9,14 +10,14 @@ export interface Random {
   bytes(length: number): Uint8Array
 }
 
-/** The platform's: not to be repeated, good enough for ids. */
+/** The platform's generator. It is not reproducible, and its bytes are suitable for IDs. */
 export const systemRandom: Random = {
   next: () => Math.random(),
   below: bound => Math.floor(Math.random() * bound),
   bytes: length => crypto.getRandomValues(new Uint8Array(length)),
 }
 
-/** xoshiro128** (Blackman, Vigna 2018), seeded through splitmix32: small, fast, the same on every machine. */
+/** xoshiro128** (Blackman, Vigna 2018), seeded through splitmix32. It is small, fast and identical on every machine. */
 export class Prng implements Random {
   private a: number
   private b: number
@@ -65,7 +66,10 @@ export class Prng implements Random {
     return out
   }
 
-  /** A child generator: parts of a simulation draw from their own, so that one more draw here changes nothing there. */
+  /**
+   * Creates a child generator. Each part of a simulation has its own, so an extra draw in one does not affect the
+   * others.
+   */
   fork(): Prng {
     return new Prng(this.uint32())
   }

@@ -1,28 +1,28 @@
 /**
- * Reads text as editors, shells and spreadsheets save it: UTF-8 or UTF-16, with or without a byte order mark, with
- * LF, CRLF or CR line endings, and with or without a final line ending.
+ * Reads text as editors, shells and spreadsheets save it: UTF-8 or UTF-16, with or without a byte order mark, with LF,
+ * CRLF or CR line endings, and with or without a final line ending.
  *
  *     for await (const lines of linesOf(source, { lineBytesMax })) …   // a stream: UTF-8 Buffers without line endings
- *     const text = textOf(readFileSync(path))                          // a whole file: with LF line endings
+ *     const text = textOf(readFileSync(path))                          // a whole file, with LF line endings
  *     isUtf16(bytes)                                                   // for bytes that are stored unchanged
  *
- * Both produce the same lines, however a stream is chunked, and a stream buffers only one chunk and one line. Invalid
- * UTF-8 passes through a stream unchanged, because its lines may be binary, but is an error in a whole file.
+ * `linesOf` and `textOf` produce the same lines, however the stream is chunked. `linesOf` buffers one chunk and one
+ * line, and passes invalid UTF-8 through because lines may be binary. `textOf` rejects invalid UTF-8.
  */
 import { isUtf8 } from 'node:buffer'
 
 export type Source = AsyncIterable<Uint8Array | string>
 
 export interface LineOptions {
-  /** The limit in UTF-8 bytes, excluding the line ending. */
+  /** Measured in UTF-8, without the line ending. */
   readonly lineBytesMax: number
-  /** Returns true if the source was interrupted. An unterminated last line is then incomplete and is dropped. */
+  /** Returns true if the source was interrupted. Its unterminated last line is then incomplete and is dropped. */
   readonly isCut?: () => boolean
-  /** Splits only at LF and changes nothing else: no byte order mark, CR or encoding is interpreted. */
+  /** Splits on LF only, without decoding and without removing a byte order mark or CR. */
   readonly isRaw?: boolean
 }
 
-/** The bytes are not valid text. The message completes "FILE: …". */
+/** The input is not valid text. The message is meant to follow "FILE: ". */
 export class UnreadableText extends Error {
   override readonly name = 'UnreadableText'
 }
@@ -30,7 +30,7 @@ export class UnreadableText extends Error {
 /** Thrown after all earlier lines have been yielded. */
 export class LineTooLarge extends Error {
   override readonly name = 'LineTooLarge'
-  /** The line number, from 1. */
+  /** The line number, starting at 1. */
   readonly line: number
 
   constructor(line: number, bytes: number, bytesMax: number) {
@@ -41,7 +41,7 @@ export class LineTooLarge extends Error {
   }
 }
 
-/** An oversized line is read up to this size, so that the error can report its length. */
+/** An oversized line is read up to this limit in order to report its size. */
 const countedBytesMax = 64 * 2 ** 20
 
 function viewOf(piece: Uint8Array | string): Buffer {
@@ -57,7 +57,7 @@ export function isBlank(line: Uint8Array): boolean {
 
 // --- Whole files ----------------------------------------------------------------------------------------------------
 
-/** Decodes a file, removes the byte order mark and converts line endings to LF. Throws UnreadableText. */
+/** Decodes a file, removes its byte order mark and converts its line endings to LF. Throws UnreadableText. */
 export function textOf(bytes: Uint8Array): string {
   const encoding = encodingOf(viewOf(bytes), true)!
   let text: string
@@ -69,7 +69,7 @@ export function textOf(bytes: Uint8Array): string {
   return text.includes('\n') ? text.replace(/\r(\n|$)/g, '\n') : text.replaceAll('\r', '\n')
 }
 
-/** Whether the bytes look like UTF-16 text, which other programs would not expect in a stored value. */
+/** Whether the bytes look like UTF-16 text, which other programs would not recognize if it were stored unchanged. */
 export function isUtf16(bytes: Uint8Array): boolean {
   const encoding = encodingOf(viewOf(bytes), true)!
   if (encoding === 'utf-8') return false
@@ -112,17 +112,17 @@ const marks: readonly (readonly [Encoding, readonly number[]])[] = [
 const firstLineBytesMax = 64 * 1024
 
 /**
- * Detects the encoding from the byte order mark. Without one, the text is UTF-16 only if its first two characters are
- * Latin (as in RFC 4627 §3) and its first line ending is UTF-16 too, which rules out binary records that contain zeros.
+ * Detects the encoding from the byte order mark. Input without one is UTF-16 only if its first two characters are Latin
+ * (as in RFC 4627 §3) and its first line ending is also UTF-16, which rules out binary records that contain zeros.
  * Returns null if more bytes are needed.
  */
 function encodingOf(head: Buffer, isWhole: boolean): Encoding | null {
   for (const [encoding, mark] of marks) {
-    const isBegun = mark.every((byte, at) => head[at] === undefined || head[at] === byte)
-    if (isBegun && head.length >= mark.length) return encoding
-    if (isBegun && !isWhole) return null
+    const isPrefix = mark.every((byte, at) => head[at] === undefined || head[at] === byte)
+    if (isPrefix && head.length >= mark.length) return encoding
+    if (isPrefix && !isWhole) return null
   }
-  // `zero` is the position of the zero byte within each character.
+  // `zero` is the index of the zero byte within a Latin character.
   for (const [encoding, zero] of [
     ['utf-16le', 1],
     ['utf-16be', 0],
@@ -144,7 +144,7 @@ function encodingOf(head: Buffer, isWhole: boolean): Encoding | null {
 
 // --- Streams --------------------------------------------------------------------------------------------------------
 
-/** Yields lines as they arrive. Throws LineTooLarge, or UnreadableText for invalid UTF-16. */
+/** Yields batches of lines as they arrive. Throws LineTooLarge, or UnreadableText for invalid UTF-16. */
 export async function* linesOf(source: Source, options: LineOptions): AsyncGenerator<Buffer[]> {
   const { lineBytesMax, isRaw = false } = options
   if (isRaw) {
@@ -153,7 +153,7 @@ export async function* linesOf(source: Source, options: LineOptions): AsyncGener
   }
   const encoded = await opened(source, encodingOf)
   const text = encoded.found === 'utf-8' ? withoutMark(encoded.all) : decoded(encoded.all, encoded.found)
-  // In text that contains LF, a lone CR is part of a line, as in the output of progress bars.
+  // If the text uses LF, a lone CR is part of its line, as in the output of progress bars.
   const lines = await opened(text, (head, isWhole, seenBytes) => {
     const first = head.subarray(0, lineBytesMax + 2)
     if (first.includes(10, seenBytes)) return 'lf'
@@ -174,7 +174,10 @@ export async function* textLinesOf(source: Source, lineBytesMax: number): AsyncG
     }
 }
 
-/** Reads until `decide` returns a result, and returns it with the complete source. `isWhole` means the source has ended. */
+/**
+ * Reads ahead until `decide` returns a result, then replays the whole source. `isWhole` means that the source has
+ * ended.
+ */
 async function opened<T>(
   source: Source,
   decide: (head: Buffer, isWhole: boolean, seenBytes: number) => T | null,
@@ -232,7 +235,7 @@ async function* decoded(source: AsyncIterable<Buffer>, encoding: Encoding): Asyn
   yield next()
 }
 
-/** Converts CR and CRLF to LF. A CR at the end of a chunk is held back, because LF may follow. */
+/** Converts CR and CRLF to LF. A CR at the end of a chunk is held back, because an LF may follow. */
 async function* withLf(source: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
   let waiting = ''
   for await (const piece of source) {
@@ -249,17 +252,17 @@ async function* viewsOf(source: Source): AsyncGenerator<Buffer> {
 
 async function* split(source: AsyncIterable<Buffer>, options: LineOptions): AsyncGenerator<Buffer[]> {
   const { lineBytesMax, isCut = () => false, isRaw = false } = options
-  /** The chunks of the current line. Once the line is too large, only its size is tracked. */
-  let begun: Buffer[] = []
-  let begunBytes = 0
+  /** The chunks of the unterminated line. Once the line is too large, only its size is tracked. */
+  let partial: Buffer[] = []
+  let partialBytes = 0
   let count = 0
   const lineFrom = (last: Buffer): Buffer => {
-    const whole = begun.length === 0 ? last : Buffer.concat([...begun, last])
+    const whole = partial.length === 0 ? last : Buffer.concat([...partial, last])
     const line = !isRaw && whole.at(-1) === 13 ? whole.subarray(0, -1) : whole
-    const bytes = begunBytes + last.length - (whole.length - line.length)
+    const bytes = partialBytes + last.length - (whole.length - line.length)
     if (bytes > lineBytesMax) throw new LineTooLarge(count + 1, bytes, lineBytesMax)
-    begun = []
-    begunBytes = 0
+    partial = []
+    partialBytes = 0
     count += 1
     return line
   }
@@ -278,10 +281,10 @@ async function* split(source: AsyncIterable<Buffer>, options: LineOptions): Asyn
     if (lines.length > 0) yield lines
     if (from === piece.length) continue
     const last = piece.subarray(from)
-    begunBytes += last.length
-    if (begunBytes > lineBytesMax + 1) begun = [last.subarray(-1)]
-    else begun.push(last)
-    if (begunBytes > countedBytesMax) throw new LineTooLarge(count + 1, begunBytes, lineBytesMax)
+    partialBytes += last.length
+    if (partialBytes > lineBytesMax + 1) partial = [last.subarray(-1)]
+    else partial.push(last)
+    if (partialBytes > countedBytesMax) throw new LineTooLarge(count + 1, partialBytes, lineBytesMax)
   }
-  if (begunBytes > 0 && !isCut()) yield [lineFrom(Buffer.alloc(0))]
+  if (partialBytes > 0 && !isCut()) yield [lineFrom(Buffer.alloc(0))]
 }

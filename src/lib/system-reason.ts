@@ -1,6 +1,6 @@
 import { getSystemErrorMap } from 'node:util'
 
-/** What the system says about a failed call, for people: "EACCES: permission denied", without call and path. */
+/** Describes a failed system call without the call's name or path, such as "EACCES: permission denied". */
 export function systemReason(error: unknown): string {
   const { code, errno, message } = error as NodeJS.ErrnoException
   const text = errno === undefined ? undefined : getSystemErrorMap().get(errno)?.[1]

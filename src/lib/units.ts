@@ -1,7 +1,7 @@
-/** Durations (`250ms`, `1h30m`, `7d`) and sizes (`64MiB`) as people write them. */
+/** Parses and formats human-readable durations (`250ms`, `1h30m`, `7d`) and sizes (`64MiB`). */
 const durationUnits = { h: 3_600_000, m: 60_000, s: 1_000, ms: 1 } as const
 
-/** Milliseconds, written `250ms`, `1.5s`, `15m`, `1h30m`; a bare 0 needs no unit. Undefined: it is none. */
+/** Parses `250ms`, `1.5s`, `15m`, `1h30m` or a bare `0` into milliseconds. Returns undefined if it is invalid. */
 export function parseDuration(value: string): number | undefined {
   if (value === '0') return 0
   if (!/^([0-9]+(\.[0-9]+)?(h|ms|m|s))+$/.test(value)) return undefined
@@ -12,7 +12,7 @@ export function parseDuration(value: string): number | undefined {
   return Number.isSafeInteger(ms) ? ms : undefined
 }
 
-/** A duration that may begin with days: `7d`, `1d12h`. */
+/** Like `parseDuration`, but also accepts days: `7d`, `1d12h`. */
 export function parseAge(text: string): number | undefined {
   const days = /^([0-9]+)d(.*)$/.exec(text)
   if (days === null) return parseDuration(text)
@@ -35,7 +35,7 @@ export function formatDuration(ms: number): string {
 
 const sizeUnits = { GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 } as const
 
-/** Bytes, or undefined. */
+/** Returns the size in bytes, or undefined if it is invalid. */
 export function parseSize(value: string): number | undefined {
   const match = /^([0-9]{1,15}(?:\.[0-9]{1,6})?)(GiB|MiB|KiB|B)?$/.exec(value)
   if (match === null) return undefined

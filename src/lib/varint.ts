@@ -1,13 +1,13 @@
-/** Varints (LEB128) of safe integers ≥ 0, for who writes into bytes of a size that is known before. */
+/** Varints (LEB128) of nonnegative safe integers, for writing into a preallocated buffer. */
 
-/** How many bytes `value` takes: seven bits a byte. */
+/** Returns the encoded size of `value`, at seven bits per byte. */
 export function varintBytes(value: number): number {
   let bytes = 1
   for (let rest = value; rest >= 0x80; rest = Math.floor(rest / 0x80)) bytes++
   return bytes
 }
 
-/** Answers where it ends. */
+/** Returns the offset after the varint. */
 export function writeVarint(out: Uint8Array, at: number, value: number): number {
   let next = at
   let rest = value

@@ -1,9 +1,9 @@
 /**
- * A typed line into words, quoted as in a shell: '…' takes everything as it is, in "…" a backslash escapes " and \, and
- * outside of quotes it takes the next character as it is. Nothing else has a meaning: no variables, no patterns.
+ * Splits a command line into words with shell quoting. Single quotes are literal. Inside double quotes, a backslash
+ * escapes " and \. Outside quotes, it escapes any character. There are no variables or globs.
  */
 
-/** Throws UnfinishedLine where a quote is not closed or the last character is a lone backslash. */
+/** Throws UnfinishedLine if a quote is not closed or the line ends with a lone backslash. */
 export function splitWords(line: string): string[] {
   const words: string[] = []
   let word: string | null = null
@@ -15,7 +15,7 @@ export function splitWords(line: string): string[] {
       else word += char
     } else if (char === '\\') {
       const next = line[i + 1]
-      if (next === undefined) throw new UnfinishedLine('a backslash at the end')
+      if (next === undefined) throw new UnfinishedLine('trailing backslash')
       const isEscape = quote === null || next === '"' || next === '\\'
       word = (word ?? '') + (isEscape ? next : char + next)
       i += 1
@@ -30,7 +30,7 @@ export function splitWords(line: string): string[] {
       word = null
     } else word = (word ?? '') + char
   }
-  if (quote !== null) throw new UnfinishedLine(`a ${quote} that is not closed`)
+  if (quote !== null) throw new UnfinishedLine(`unclosed ${quote}`)
   return word === null ? words : [...words, word]
 }
 

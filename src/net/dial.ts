@@ -1,14 +1,14 @@
 /**
- * A connection for HTTP/2 as gRPC makes one, without gRPC: TCP, and TLS where the credentials say so, with the certificates
- * that are current now.
+ * Opens a socket for HTTP/2 the way gRPC does, but without a gRPC channel: TCP, then TLS with the current certificates
+ * if the credentials require it.
  */
 import { connect, type Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import { splitAddress } from './address.ts'
 
 /**
- * Calls `done` once, with a socket or with why there is none (`code` ECONNREFUSED: nobody listens there). The answer gives it
- * up: `done` is not called then.
+ * Calls `done` once, with a socket or an error (ECONNREFUSED means that no process is listening). Returns a function
+ * that aborts the dial, in which case `done` is not called.
  */
 export function dial(
   address: string,
@@ -23,7 +23,7 @@ export function dial(
     socket.destroy()
     done(error, null)
   }
-  // Stays: without a listener an error that comes later would end the process.
+  // This listener is never removed: without one, a later error would crash the process.
   socket.on('error', fail)
   socket.once('connect', () => {
     socket.setNoDelay()

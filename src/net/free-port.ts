@@ -1,6 +1,9 @@
 import { createServer } from 'node:net'
 
-/** `port`, or any that is free; null: somebody listens there. Another program may take it a moment later. */
+/**
+ * Returns `port` if it is free, or null if it is in use. Port 0 selects any free port. Another program may take the
+ * port a moment later.
+ */
 export function freePort(port = 0): Promise<number | null> {
   return new Promise(resolve => {
     const probe = createServer()

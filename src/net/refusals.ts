@@ -1,18 +1,20 @@
-/** Reports refusals to the operator without flooding the log: the first few of ten seconds, then how many more there were. */
+/**
+ * Reports rejected calls without flooding the log: the first few in each ten-second window, then a count of the rest.
+ */
 import type { Clock } from '../lib/clock.ts'
 
 export interface Refusal {
-  /** The method that was called; `connection` where none was. */
+  /** The method that was called, or `connection` if the connection itself was rejected. */
   readonly method: string
-  /** host:port of the caller. */
+  /** The caller's host:port. */
   readonly from: string
   readonly why: string
-  /** Refusals before this one that were not reported. */
+  /** Number of earlier rejections that were not reported. */
   readonly unreported: number
 }
 
 const reportLimits = {
-  /** Refusals that are reported within `windowMs`, by default; the rest is counted. */
+  /** Default number of rejections reported per `windowMs`. The rest are only counted. */
   reportsMax: 10,
   windowMs: 10_000,
 } as const
@@ -35,7 +37,7 @@ export class Refusals {
     this.reportsMax = reportsMax
   }
 
-  /** `before`: others that were not reported, counted in this one. */
+  /** `before` is a number of earlier, unreported rejections to add to the count. */
   report(method: string, from: string, why: string, before = 0): void {
     const nowMs = this.clock.now()
     if (nowMs - this.windowFromMs > reportLimits.windowMs) {

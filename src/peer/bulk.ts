@@ -1,7 +1,7 @@
 /**
- * Chunks of snapshots from one peer: a StreamCommand of its own on a connection of its own. Answers come in the order of
- * the requests, so a queue of those who wait is all the bookkeeping. A stream that fails or is late fails all of them; they
- * ask again and go on where they stopped.
+ * Fetches snapshot chunks from one peer, over a dedicated StreamCommand call on a dedicated connection. Responses
+ * arrive in request order, so a queue of pending requests is the only state. An error or timeout on the stream fails
+ * all pending requests; their callers retry and resume where they stopped.
  */
 import { type ClientDuplexStream, Metadata, type ServiceError } from '@grpc/grpc-js'
 import { isErrorCode, RemoteError, RoundhouseError } from '../errors.ts'
@@ -32,14 +32,14 @@ export class BulkStream {
   private readonly waiting: Waiting[] = []
   private readonly onEnd: () => void
   private isOver = false
-  private askedAtMs = 0
+  private requestedAtMs = 0
 
-  /** `onEnd` is called once, when no chunk can come over it any more. */
+  /** `onEnd` is called once, when the stream can deliver no more chunks. */
   constructor(channel: Channel, clock: Clock, onEnd: () => void) {
     this.channel = channel
     this.clock = clock
     this.onEnd = onEnd
-    this.call = channel.begin()
+    this.call = channel.startCall()
     const raw = (bytes: Buffer) => bytes
     this.stream = channel.client.makeBidiStreamRequest(path, raw, raw, new Metadata(), {})
     this.stream.on('data', (bytes: Buffer) => this.settle(bytes))
@@ -49,19 +49,19 @@ export class BulkStream {
     this.stream.on('end', () => this.finish(this.closed()))
   }
 
-  /** For how long nothing was asked, ms. */
+  /** Time since the last request, or 0 while a request is pending. */
   get idleMs(): number {
-    return this.waiting.length > 0 ? 0 : this.clock.now() - this.askedAtMs
+    return this.waiting.length > 0 ? 0 : this.clock.now() - this.requestedAtMs
   }
 
   fetch(transfer: Transfer, timeoutMs: number): Promise<Bytes> {
     if (this.isOver) return Promise.reject(this.closed())
-    this.askedAtMs = this.clock.now()
+    this.requestedAtMs = this.clock.now()
     const chunk = deferred<Bytes>()
     const cancelTimeout = this.clock.after(timeoutMs, () => {
       const { snapshot, part, position } = transfer
       const what = `${snapshot}/${part} at ${position} from ${this.channel.address}`
-      this.channel.missed()
+      this.channel.recordTimeout()
       this.finish(new RoundhouseError('DEADLINE', { afterMs: timeoutMs, what }))
     })
     this.waiting.push({ transfer, chunk, cancelTimeout })
@@ -74,10 +74,10 @@ export class BulkStream {
   }
 
   private settle(bytes: Buffer): void {
-    this.channel.heard()
+    this.channel.recordResponse()
     const next = this.waiting.shift()
     if (next === undefined) {
-      this.finish(this.broken('an answer that nobody asked for'))
+      this.finish(this.broken('unsolicited response'))
       return
     }
     next.cancelTimeout()
@@ -94,17 +94,17 @@ export class BulkStream {
       if (isErrorCode(code)) throw new RemoteError(code, error)
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${this.channel.address}: ${error}` })
     }
-    if (response?.$case !== 'value') throw this.broken('an answer without a chunk')
+    if (response?.$case !== 'value') throw this.broken('the response has no chunk')
     const chunk = response.value
     const where = `${part} at ${position} from ${this.channel.address}`
     if (chunk.length > length) {
       throw new RoundhouseError('CORRUPT', {
         where,
-        what: `${chunk.length} bytes came where ${length} were asked`,
+        what: `received ${chunk.length} bytes but requested ${length}`,
       })
     }
     if (BigInt(crc32(chunk)) !== id)
-      throw new RoundhouseError('CORRUPT', { where, what: 'the checksum differs' })
+      throw new RoundhouseError('CORRUPT', { where, what: 'checksum mismatch' })
     return chunk
   }
 
@@ -112,7 +112,7 @@ export class BulkStream {
     try {
       return decodeMessage(CommandResponse, bytes)
     } catch {
-      throw this.broken('an answer that is no protobuf clusterpb.CommandResponse')
+      throw this.broken('the response is not a valid clusterpb.CommandResponse')
     }
   }
 

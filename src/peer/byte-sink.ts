@@ -1,24 +1,26 @@
 /**
- * Protobuf's primitives into a buffer of a size that is known before. Between nodes all numbers are safe integers, and
- * every message is written while groups wait: a size pass and plain arithmetic cost a fraction of growing a buffer, moving
- * what lies behind a length, and bigint.
+ * Writes protobuf primitives into a buffer whose size is known in advance. Raft groups wait while peer messages are
+ * encoded, and all numbers between nodes are safe integers. A sizing pass with plain arithmetic costs a fraction of
+ * growing a buffer, shifting bytes after a length prefix and using bigint.
  */
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { writeVarint } from '../lib/varint.ts'
 
-/** From here on a byte string may be handed on as it is. */
+/** A gathering sink references byte strings of at least this size instead of copying them. */
 export const apartBytesMin = 8 * 1024
 
 export class ByteSink {
   private readonly buffer: Buffer
   private at = 0
-  /** Of what was handed on and what is before it; where the rest begins. */
+  /**
+   * The finished parts, up to the last referenced byte string. The rest of the output starts at `from` in the buffer.
+   */
   private readonly parts: Buffer[] = []
   private from = 0
   private readonly isGathering: boolean
 
-  /** `isGathering`: byte strings from `apartBytesMin` up are not copied, and not among `bytes`. */
+  /** If `isGathering` is set, byte strings of `apartBytesMin` or more are not copied, and `bytes` must exclude them. */
   constructor(bytes: number, isGathering = false) {
     this.buffer = Buffer.allocUnsafe(bytes)
     this.isGathering = isGathering
@@ -36,7 +38,7 @@ export class ByteSink {
   bytes(value: Bytes): void {
     this.varint(value.length)
     if (this.isGathering && value.length >= apartBytesMin) {
-      this.cut()
+      this.seal()
       this.parts.push(Buffer.from(value.buffer, value.byteOffset, value.length))
       return
     }
@@ -44,21 +46,21 @@ export class ByteSink {
     this.at += value.length
   }
 
-  private cut(): void {
+  private seal(): void {
     if (this.from < this.at) this.parts.push(this.buffer.subarray(this.from, this.at))
     this.from = this.at
   }
 
-  /** All of it, in pieces. */
+  /** Returns the whole output as a list of buffers. */
   gathered(): Buffer[] {
     const last = this.finish()
     if (this.parts.length === 0) return [last]
-    this.cut()
+    this.seal()
     return this.parts
   }
 
   finish(): Buffer {
-    assert(this.at === this.buffer.length, () => `${this.at} bytes written, ${this.buffer.length} foreseen`)
+    assert(this.at === this.buffer.length, () => `${this.at} bytes written, ${this.buffer.length} expected`)
     return this.buffer
   }
 }

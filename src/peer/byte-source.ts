@@ -1,6 +1,6 @@
 /**
- * Protobuf's primitives out of a buffer, for numbers that are safe integers; the other side of ByteSink. It believes
- * nothing: every read checks its bounds and throws INVALID_ARGUMENT.
+ * Reads protobuf primitives whose numbers are safe integers; the counterpart of ByteSink. The input is untrusted: every
+ * read checks its bounds and throws INVALID_ARGUMENT.
  */
 import { RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -22,14 +22,14 @@ export class ByteSource {
     return this.buffer.length
   }
 
-  /** A varint of at most 2^53 - 1. */
+  /** Reads a varint of at most 2^53 - 1. */
   number(): number {
     const { buffer } = this
     let value = 0
     let scale = 1
-    // Eight bytes carry 56 bits; a ninth one that adds something is beyond a safe integer in any case.
+    // Eight bytes carry 56 bits, so a value that needs a ninth byte is never a safe integer.
     for (let i = 0; i < 8; i++) {
-      if (this.at >= buffer.length) throw malformedFrame('whole numbers')
+      if (this.at >= buffer.length) throw malformedFrame('a complete varint')
       const byte = buffer[this.at++]!
       value += (byte & 0x7f) * scale
       if (byte < 0x80) {
@@ -41,14 +41,14 @@ export class ByteSource {
     throw malformedFrame('numbers from 0 to 2^53 - 1')
   }
 
-  /** Reads a length and returns where what it measures ends, within `end`. */
+  /** Reads a length prefix and returns the end offset of its payload, which must not exceed `end`. */
   lengthWithin(end: number): number {
     const length = this.number()
-    if (length > end - this.at) throw malformedFrame('lengths that fit into one another')
+    if (length > end - this.at) throw malformedFrame('fields that fit within their enclosing message')
     return this.at + length
   }
 
-  /** A view. */
+  /** Reads a length-prefixed byte string and returns it as a view. */
   bytesWithin(end: number): Bytes {
     const to = this.lengthWithin(end)
     const bytes = this.buffer.subarray(this.at, to)
@@ -56,7 +56,7 @@ export class ByteSource {
     return bytes
   }
 
-  /** Passes over a field of a later version. */
+  /** Skips an unknown field, such as one added by a later release. */
   skip(tag: number, end: number): void {
     switch (tag & 7) {
       case varint:
@@ -72,17 +72,17 @@ export class ByteSource {
         this.at += 4
         break
       default:
-        throw malformedFrame('wire types of proto3')
+        throw malformedFrame('a proto3 wire type')
     }
   }
 
-  /** Calls `field` for each field up to `end`; those that it does not take (false) are skipped. */
+  /** Calls `field` for each field up to `end`, and skips the fields for which it returns false. */
   fields(end: number, field: (tag: number) => boolean): void {
     while (this.at < end) {
       const tag = this.number()
       if (!field(tag)) this.skip(tag, end)
     }
-    if (this.at !== end) throw malformedFrame('lengths that fit into one another')
+    if (this.at !== end) throw malformedFrame('fields that fit within their enclosing message')
   }
 }
 

@@ -1,9 +1,9 @@
 /**
- * Calls and replies as clusterpb messages, both directions: the client wire reads requests and writes responses, a node
- * that forwards writes requests and reads responses.
+ * Converts calls and replies to and from clusterpb messages. The gRPC server reads requests and writes responses; a
+ * forwarding node writes requests and reads responses.
  *
- *   request   `key` is args[0]; `key_bytes` (a key that is not UTF-8) wins over it; enums and 64-bit numbers are checked
- *   response  nil: no field of the oneof · value · success (+ affected) · count · list (of keys, values or both)
+ *   request   `key` is args[0]; `key_bytes` (for keys that are not UTF-8) overrides it; enums and 64-bit numbers are checked
+ *   response  nil (no oneof field is set) · value · success (+ affected) · count · list (of keys, values or both)
  */
 import { isUtf8 } from 'node:buffer'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
@@ -27,7 +27,7 @@ export const callLimits = {
   argumentsMax: 100_000,
   sessionBytes: 16,
   hopsMax: 1,
-  /** Of one piece of a snapshot. */
+  /** Size limit of one snapshot chunk. */
   chunkBytesMax: 1024 * 1024,
   nameCharsMax: 512,
 } as const
@@ -39,17 +39,20 @@ function asBuffer(bytes: Bytes): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-function refuse(what: string, accepted: string): never {
+function throwInvalid(what: string, accepted: string): never {
   throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
 }
 
 // --- Requests -------------------------------------------------------------------------------------------------------
 
-/** From here on a request's arguments are not copied. A shorter one may be a view of much else, which they would keep alive. */
+/**
+ * The arguments of a request of at least this size are not copied. A shorter request may be a view of a much larger
+ * buffer, which its arguments would retain.
+ */
 const longRequestBytes = 64 * 1024
 const argsField = 3
 
-/** As `decodeMessage` does it. The generated code copies every argument; here those of a long request stay views. */
+/** Like `decodeMessage`, but the arguments of a long request are views. The generated code copies every argument. */
 export function decodeRequest(bytes: Bytes): CommandRequest {
   if (bytes.length < longRequestBytes) return decodeMessage(CommandRequest, bytes)
   const reader = new BinaryReader(bytes)
@@ -64,30 +67,32 @@ export function decodeRequest(bytes: Bytes): CommandRequest {
       others.push(bytes.subarray(from, reader.pos))
     }
   }
-  // The router's limit counts arguments: short ones must not keep a request alive that is long for other reasons.
+  // The router's memory limit counts only arguments, so short arguments must not retain a request that is mostly other
+  // fields.
   if (2 * args.reduce((sum, { length }) => sum + length, 0) < bytes.length)
     return decodeMessage(CommandRequest, bytes)
   return Object.assign(decodeMessage(CommandRequest, Buffer.concat(others)), { args })
 }
 
-/** What a request says of a call; how long it may take is the wire's to add. Throws INVALID_ARGUMENT. */
+/** The part of a call that the request message specifies. The protocol layer adds the timeout and abort signal. */
 export type RequestedCall = Omit<Call, 'timeoutMs' | 'signal'>
 
 /**
- * `isKeyed` tells whether a command has keys: then an empty key still is args[0] (and the command refuses it by name);
- * the others take a key only when it is not empty.
+ * `isKeyed` returns whether a command takes keys. If it does, even an empty key becomes args[0], so that the command
+ * can reject it with a specific error. Other commands receive the key only if it is not empty. Throws INVALID_ARGUMENT.
  */
 export function readRequest(request: CommandRequest, isKeyed: (command: string) => boolean): RequestedCall {
-  if (request.command === '') refuse('command', 'a name')
+  if (request.command === '') throwInvalid('command', 'a name')
   const key = request.keyBytes.length > 0 ? request.keyBytes : fromUtf8(request.key)
   const takesKey = key.length > 0 || isKeyed(request.command)
   if (request.args.length > callLimits.argumentsMax) {
-    refuse(`number of arguments ${request.args.length}`, `at most ${callLimits.argumentsMax}`)
+    throwInvalid(`number of arguments ${request.args.length}`, `at most ${callLimits.argumentsMax}`)
   }
   if (request.read !== 0 && request.read !== 1)
-    refuse(`read ${request.read}`, '0 (linearizable) or 1 (stale)')
-  if (request.hops > callLimits.hopsMax) refuse(`hops ${request.hops}`, `at most ${callLimits.hopsMax}`)
-  if (request.shard !== undefined && request.hops === 0) refuse('shard', 'only what another node forwards')
+    throwInvalid(`read ${request.read}`, '0 (linearizable) or 1 (stale)')
+  if (request.hops > callLimits.hopsMax) throwInvalid(`hops ${request.hops}`, `at most ${callLimits.hopsMax}`)
+  if (request.shard !== undefined && request.hops === 0)
+    throwInvalid('shard', 'a shard only in calls forwarded by another node')
   return {
     command: request.command,
     args: takesKey ? [key, ...request.args] : request.args,
@@ -106,13 +111,15 @@ export function readSession(
   const id = request.session
   if (id.length === 0) return null
   if (id.length !== callLimits.sessionBytes)
-    refuse(`session of ${id.length} bytes`, `${callLimits.sessionBytes} bytes`)
+    throwInvalid(`session of ${id.length} bytes`, `${callLimits.sessionBytes} bytes`)
   const sequence = toSafeInteger(request.sequence, 'sequence')
-  if (sequence === 0) refuse('sequence 0', 'an integer from 1 up')
+  if (sequence === 0) throwInvalid('sequence 0', 'a positive integer')
   return { id, sequence, ackedBelow: toSafeInteger(request.ackedBelow, 'acked_below') }
 }
 
-/** For forwarding. The first argument travels as `key_bytes`: no text is made of it on either side. */
+/**
+ * Builds the request for a forwarded call. The first argument goes in `key_bytes`, so neither side converts it to text.
+ */
 export function writeRequest(call: Call): CommandRequest {
   const [first, ...rest] = call.args as Buffer[]
   const hasKey = first !== undefined && first.length > 0
@@ -137,10 +144,10 @@ export function writeRequest(call: Call): CommandRequest {
 /** Throws INVALID_ARGUMENT. */
 export function readTransfer(transfer: WireTransfer): Transfer {
   const { snapshot, part, length } = transfer
-  if (snapshot === '' || snapshot.length > callLimits.nameCharsMax) refuse('snapshot', 'the id of a snapshot')
-  if (part === '' || part.length > callLimits.nameCharsMax) refuse('part', 'the name of a part')
+  if (snapshot === '' || snapshot.length > callLimits.nameCharsMax) throwInvalid('snapshot', 'a snapshot ID')
+  if (part === '' || part.length > callLimits.nameCharsMax) throwInvalid('part', 'the name of a part')
   if (length < 1 || length > callLimits.chunkBytesMax)
-    refuse(`length ${length}`, `1 to ${callLimits.chunkBytesMax}`)
+    throwInvalid(`length ${length}`, `1 to ${callLimits.chunkBytesMax}`)
   return {
     shard: toSafeInteger(transfer.shard, 'shard'),
     snapshot,
@@ -186,8 +193,8 @@ export function writeResponse(result: CallResult, id: bigint): CommandResponse {
 }
 
 /**
- * The bytes of `writeResponse`. The answers that are given most are written by hand: the generated writer takes 2.5 µs for
- * one of ten bytes, a twentieth of a whole call. A test holds both side by side.
+ * Produces the same bytes as encoding `writeResponse`, which a test verifies. The most common replies are encoded
+ * directly: the generated encoder takes 2.5 µs for a ten-byte response, a twentieth of a whole call.
  */
 export function encodeResponse(result: CallResult, id: bigint): Buffer {
   const { reply, revision } = result
@@ -217,7 +224,7 @@ export function encodeResponse(result: CallResult, id: bigint): Buffer {
 const varint = 0
 const lengthDelimited = 2
 
-/** -1: the reply is no number; null: it is not one of those that are written by hand. */
+/** Returns the reply's numeric value, -1 if it is nil or a byte string, or null if it needs the generated encoder. */
 function scalarOf(reply: Reply): number | null {
   if (reply.kind === 'nil' || reply.kind === 'value') return -1
   if (reply.kind === 'success') return reply.integer !== undefined ? null : reply.success ? 1 : 0
@@ -225,7 +232,7 @@ function scalarOf(reply: Reply): number | null {
   return Number.isSafeInteger(reply.count) && reply.count >= 0 ? reply.count : null
 }
 
-/** A field from 16 to 2,047 has a tag of two bytes; a zero is left out. */
+/** Encoded size of a varint field numbered 16 to 2,047, whose tag takes two bytes. Zero values are omitted. */
 function tailBytes(value: number): number {
   return value === 0 ? 0 : 2 + varintBytes(value)
 }
@@ -260,7 +267,7 @@ function writeItem({ key, value }: ListItem): KeyValue {
   }
 }
 
-/** An error in band, for streams: the call failed, the stream goes on. */
+/** Builds an in-band error, which fails one call on a stream without closing the stream. */
 export function writeErrorResponse(id: bigint, error: string, code: string, leader: string): CommandResponse {
   return { error, response: undefined, id, code, leader, revision: 0n, lagMs: 0 }
 }
@@ -272,7 +279,7 @@ export function writeChunk(bytes: Bytes, crc: number): CommandResponse {
   }
 }
 
-/** Of a response without error. Throws INVALID_ARGUMENT where a number is beyond what this version can hold. */
+/** Reads a successful response. Throws INVALID_ARGUMENT if a number is too large for this release. */
 export function readResponse(response: CommandResponse): CallResult {
   return {
     reply: readReply(response),
@@ -300,11 +307,11 @@ function readReply({ response, affected, cursor }: CommandResponse): Reply {
       return cursor === undefined ? { kind: 'list', items } : { kind: 'list', items, cursor }
     }
     case 'map':
-      return refuse('reply', 'anything but a map')
+      return throwInvalid('reply', 'anything but a map')
   }
 }
 
-/** Exact: a number where that is safe, else the bigint. */
+/** Returns a number if the value is a safe integer, and otherwise the bigint. */
 function toCount(value: bigint): number | bigint {
   const count = Number(value)
   return Number.isSafeInteger(count) ? count : value

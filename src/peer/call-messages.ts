@@ -1,10 +1,11 @@
 /**
- * The messages of Peer.Calls. Each is a roundhouse.v1.Packed with any number of calls, or of outcomes
- * (commands/machine/packed-calls.ts). An outcome names its call, so a slow shard holds up no other.
+ * The messages of Peer.Calls. Each is a roundhouse.v1.Packed that holds a batch of calls or outcomes
+ * (commands/machine/packed-calls.ts). An outcome carries the ID of its call, so a slow shard does not delay other
+ * shards.
  *
  * ```
- *  to the leader   varint id · varint time-out ms · call
- *  back            varint id · outcome
+ *  to the leader     varint id · varint timeout ms · call
+ *  from the leader   varint id · outcome
  * ```
  */
 import {
@@ -22,14 +23,14 @@ import type { Call } from '../node/ports.ts'
 import { ByteSink } from './byte-sink.ts'
 import { malformedFrame } from './byte-source.ts'
 
-/** Sent and not answered on one stream: as many as a connection may have calls of gRPC. */
-export const unansweredMax = 1_000
-/** A message that has so much takes nothing more. */
+/** Limit on in-flight calls per stream. It equals the limit on concurrent gRPC calls per connection. */
+export const inFlightCallsMax = 1_000
+/** No more items are added to a message that has reached this size. */
 const fullBytes = 256 * 1024
-/** Field 1, with a length. */
+/** The tag of field 1, length-delimited. */
 const packedTag = 0x0a
 
-/** One message in the making. */
+/** Builds one message. */
 export class PackedWriter {
   private readonly writer = new ByteWriter()
 
@@ -61,7 +62,7 @@ export class PackedWriter {
   }
 }
 
-/** `bytes`: what each took of the message. Throws INVALID_ARGUMENT. */
+/** `bytes` is the encoded size of each call. Throws INVALID_ARGUMENT. */
 export function decodeCalls(message: Bytes): { id: number; call: Call; bytes: number }[] {
   return decodeAll(message, reader => {
     const from = reader.at
@@ -70,7 +71,7 @@ export function decodeCalls(message: Bytes): { id: number; call: Call; bytes: nu
 }
 
 /** Throws INVALID_ARGUMENT. */
-export function decodeAnswers(message: Bytes): { id: number; outcome: Outcome }[] {
+export function decodeResponses(message: Bytes): { id: number; outcome: Outcome }[] {
   return decodeAll(message, reader => ({ id: reader.varint(), outcome: readOutcome(reader) }))
 }
 
@@ -79,11 +80,11 @@ function decodeAll<Item>(message: Bytes, read: (reader: ByteReader) => Item): It
   const items: Item[] = []
   try {
     if (reader.byte() !== packedTag || reader.varint() !== reader.remaining) throw new Malformed('no Packed')
-    while (!reader.isAtEnd && items.length < unansweredMax) items.push(read(reader))
+    while (!reader.isAtEnd && items.length < inFlightCallsMax) items.push(read(reader))
     reader.end()
     return items
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    throw malformedFrame(`up to ${unansweredMax} packed calls or outcomes`)
+    throw malformedFrame(`up to ${inFlightCallsMax} packed calls or outcomes`)
   }
 }

@@ -1,13 +1,14 @@
 /**
- * Calls that are forwarded to one node, on one long-lived call of Peer.Calls: all of a turn of the event loop are one message,
- * and so are their answers. A call of gRPC for each cost the forwarder ten times what the leader's work costs.
+ * Forwards calls to one node over a long-lived Peer.Calls stream. The calls of one event loop turn share a message, and
+ * so do their responses. A separate gRPC call for each costs the forwarder ten times as much as the leader's work.
  *
- * It is a short cut, and taken only while it is known to work. At any other time (it dials, the peer is of an older release,
- * stops or is silent) a call goes as a RunCommand of its own, which finds out what is wrong and says so.
+ * The stream is a fast path, used only while it is known to work. While it is dialing, or if the peer runs an older
+ * release, is shutting down or is unresponsive, each call is sent as its own RunCommand, which reports the specific
+ * error.
  *
- *   dialling ──admitted──▶ open ──GOAWAY, silence, no use──▶ ending ──nobody waits──▶ closed
+ *   dialing ──admitted──▶ open ──GOAWAY, silence or idle──▶ ending ──no pending calls──▶ closed
  *
- * What was sent is never sent again from here: without an answer its outcome is unknown.
+ * This class never resends a call: without a response, the call's outcome is unknown.
  */
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
@@ -26,18 +27,18 @@ import { requestBlock, statusIn } from '../net/http2/grpc-call.ts'
 import type { Stream } from '../net/http2/stream.ts'
 import type { Call, CallResult } from '../node/ports.ts'
 import { malformedFrame } from './byte-source.ts'
-import { decodeAnswers, PackedWriter, unansweredMax } from './call-messages.ts'
+import { decodeResponses, inFlightCallsMax, PackedWriter } from './call-messages.ts'
 import { channelOptions } from './channel.ts'
 
 export const callStreamLimits = {
-  /** Calls wait and nothing comes for so long: the connection may be gone without a word. */
+  /** If calls are pending and nothing arrives for this long, the connection may have been dropped silently. */
   silentMsMax: 1_000,
-  /** It ends before a firewall would forget it. */
+  /** An idle stream is closed before a firewall would drop it. */
   idleMsMax: 10_000,
   dialMsMax: 2_000,
-  /** From one dial of a node to the next. */
+  /** Minimum interval between dials to a node. */
   redialMs: 1_000,
-  /** Between two looks at all these, and at deadlines. */
+  /** Interval between checks of these limits and of call deadlines. */
   reviewMs: 50,
 } as const
 
@@ -46,7 +47,7 @@ export interface CallStreamOptions {
   readonly credentials: ChannelCredentials
   readonly proof: string | null
   readonly clock: Clock
-  /** The other way, for a call that has not been sent. */
+  /** The fallback for a call that has not been sent: a separate RunCommand. */
   readonly sendAlone: (call: Call) => Promise<CallResult>
   readonly onClosed: () => void
 }
@@ -60,39 +61,39 @@ interface PendingCall {
 
 export class CallStream {
   private readonly options: CallStreamOptions
-  private state: 'dialling' | 'open' | 'ending' | 'closed' = 'dialling'
+  private state: 'dialing' | 'open' | 'ending' | 'closed' = 'dialing'
   private connection: ClientConnection | null = null
   private stream: Stream | null = null
   private readonly reader = new GrpcReader(channelOptions['grpc.max_receive_message_length'], () =>
-    malformedFrame('an answer that is not compressed, nor too long'),
+    malformedFrame('an uncompressed response within the size limit'),
   )
   private readonly unsent = new Fifo<PendingCall>()
-  /** By id. null: its caller's time is over, and it still counts at the peer. */
+  /** In-flight calls by ID. A null entry has timed out here but still counts toward the peer's limit. */
   private readonly sent = new BusyMap<number, PendingCall | null>()
   private lastId = 0
   private isFlushDue = false
-  private readonly dialledAtMs: number
-  /** When something came last, or a call was sent while none waited. */
-  private heardAtMs: number
-  private readonly giveUpDial: () => void
+  private readonly dialedAtMs: number
+  /** The last time data arrived, or a call was sent while none was in flight. */
+  private activeAtMs: number
+  private readonly abortDial: () => void
   private cancelReview: () => void = () => {}
 
   constructor(options: CallStreamOptions) {
     this.options = options
-    this.dialledAtMs = this.heardAtMs = options.clock.now()
-    this.giveUpDial = dial(options.address, options.credentials, (error, socket) =>
+    this.dialedAtMs = this.activeAtMs = options.clock.now()
+    this.abortDial = dial(options.address, options.credentials, (error, socket) =>
       socket === null ? this.close(error!.message) : this.connected(socket),
     )
     this.review()
   }
 
-  /** It takes no more calls, and it is time for another one. */
+  /** True if the stream accepts no more calls and the redial interval has passed. */
   get isSpent(): boolean {
-    if (this.state === 'dialling' || this.state === 'open') return false
-    return this.options.clock.now() - this.dialledAtMs >= callStreamLimits.redialMs
+    if (this.state === 'dialing' || this.state === 'open') return false
+    return this.options.clock.now() - this.dialedAtMs >= callStreamLimits.redialMs
   }
 
-  /** Rejects as `sendAlone` does. */
+  /** Rejects with the same errors as `sendAlone`. */
   execute(call: Call): Promise<CallResult> {
     if (this.state !== 'open') return this.options.sendAlone(call)
     return new Promise((resolve, reject) => {
@@ -106,7 +107,7 @@ export class CallStream {
     this.state = 'closed'
     this.cancelReview()
     this.connection?.destroy(errorCodes.none)
-    this.giveUpDial()
+    this.abortDial()
     this.divertUnsent()
     const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
       why: `a call at ${this.options.address}: ${why}`,
@@ -131,7 +132,7 @@ export class CallStream {
         headers: list => {
           const status = statusIn(list)
           if (status !== null) this.close(status.text || status.name)
-          else if (this.state === 'dialling') this.state = 'open'
+          else if (this.state === 'dialing') this.state = 'open'
         },
         data: bytes => this.received(bytes),
         complete: ended,
@@ -140,28 +141,28 @@ export class CallStream {
     )
   }
 
-  /** After all sockets have been read that have something now. */
+  /** Flushes after all readable sockets have been read, so that their calls share a message. */
   private flushSoon(): void {
     if (this.isFlushDue) return
     this.isFlushDue = true
     setImmediate(() => {
       this.isFlushDue = false
-      if (this.connection!.room === 0) this.end()
+      if (this.connection!.availableStreams === 0) this.end()
       while (this.maySend) this.sendSome()
     })
   }
 
   private get maySend(): boolean {
-    return this.unsent.length > 0 && this.sent.size < unansweredMax
+    return this.unsent.length > 0 && this.sent.size < inFlightCallsMax
   }
 
   private sendSome(): void {
     const nowMs = this.options.clock.now()
-    if (this.sent.size === 0) this.heardAtMs = nowMs
+    if (this.sent.size === 0) this.activeAtMs = nowMs
     const message = new PackedWriter()
     while (this.maySend && !message.isFull) {
       const pending = this.unsent.shift()!
-      if (this.refuseLate(pending, nowMs)) continue
+      if (this.rejectIfExpired(pending, nowMs)) continue
       this.sent.set(++this.lastId, pending)
       message.call(this.lastId, pending.deadline - nowMs, pending.call)
     }
@@ -169,11 +170,11 @@ export class CallStream {
   }
 
   private received(bytes: Buffer): void {
-    this.heardAtMs = this.options.clock.now()
+    this.activeAtMs = this.options.clock.now()
     this.reader.push(bytes)
     try {
       for (let message = this.reader.next(); message !== null; message = this.reader.next())
-        for (const { id, outcome } of decodeAnswers(message)) {
+        for (const { id, outcome } of decodeResponses(message)) {
           const pending = this.sent.get(id)
           this.sent.delete(id)
           if (outcome instanceof Error) pending?.reject(outcome)
@@ -181,7 +182,7 @@ export class CallStream {
         }
     } catch (error) {
       if (!isError(error)) throw error
-      this.close("an answer can't be read")
+      this.close('malformed response')
     }
     if (this.maySend) this.flushSoon()
   }
@@ -191,13 +192,13 @@ export class CallStream {
     const { dialMsMax, silentMsMax, idleMsMax, reviewMs } = callStreamLimits
     this.cancelReview = clock.after(reviewMs, () => this.review())
     const nowMs = clock.now()
-    if (this.state === 'dialling') {
-      if (nowMs - this.dialledAtMs >= dialMsMax) this.close('no connection')
+    if (this.state === 'dialing') {
+      if (nowMs - this.dialedAtMs >= dialMsMax) this.close('no connection')
       return
     }
-    const isQuiet = nowMs - this.heardAtMs >= (this.sent.size > 0 ? silentMsMax : idleMsMax)
-    if (isQuiet || this.connection!.room === 0) this.end()
-    while (this.unsent.length > 0 && this.refuseLate(this.unsent.first!, nowMs)) this.unsent.shift()
+    const isQuiet = nowMs - this.activeAtMs >= (this.sent.size > 0 ? silentMsMax : idleMsMax)
+    if (isQuiet || this.connection!.availableStreams === 0) this.end()
+    while (this.unsent.length > 0 && this.rejectIfExpired(this.unsent.first!, nowMs)) this.unsent.shift()
     let isAwaited = false
     for (const [id, pending] of this.sent.entries()) {
       if (pending === null) continue
@@ -208,10 +209,13 @@ export class CallStream {
         pending.reject(new RoundhouseError('DEADLINE', { afterMs, what: `a call at ${address}` }))
       }
     }
-    if (this.state === 'ending' && !isAwaited) this.close('it has ended')
+    if (this.state === 'ending' && !isAwaited) this.close('the stream has ended')
   }
 
-  /** What was sent is still answered. A node that stops waits for that, as for the calls of any client. */
+  /**
+   * Stops sending. Calls in flight still get responses: a node that is shutting down waits for them as it does for any
+   * client's calls.
+   */
   private end(): void {
     if (this.state !== 'open') return
     this.state = 'ending'
@@ -223,12 +227,14 @@ export class CallStream {
     const { clock, sendAlone } = this.options
     const nowMs = clock.now()
     for (let pending = this.unsent.shift(); pending !== undefined; pending = this.unsent.shift())
-      if (!this.refuseLate(pending, nowMs))
+      if (!this.rejectIfExpired(pending, nowMs))
         pending.resolve(sendAlone({ ...pending.call, timeoutMs: pending.deadline - nowMs }))
   }
 
-  /** Of one that was not sent, so it certainly was not applied. False: it has time left. */
-  private refuseLate({ deadline, reject }: PendingCall, nowMs: number): boolean {
+  /**
+   * Rejects an unsent call if its deadline has passed, and returns whether it did. The call was definitely not applied.
+   */
+  private rejectIfExpired({ deadline, reject }: PendingCall, nowMs: number): boolean {
     if (deadline > nowMs) return false
     const why = `the call could not be sent to ${this.options.address} in time`
     reject(new RoundhouseError('NOT_READY', { why }))

@@ -1,8 +1,8 @@
 /**
- * Cancels a call, but never from within another call's callback. Such a callback may run while nghttp2 reads a RST_STREAM
- * of the same connection, and a RST_STREAM that Node sends from there makes it write for ever: the loop hangs and memory
- * grows by gigabytes a second (nodejs/node#52952). It was seen when a process that had been stopped for a minute woke up
- * to a connection whose streams the other side had reset.
+ * Cancels a call outside of any other call's callback. Such a callback may run while nghttp2 is reading a RST_STREAM on
+ * the same connection, and sending a RST_STREAM at that point makes it write forever: the event loop hangs and memory
+ * grows by gigabytes per second (nodejs/node#52952). This can happen when a suspended process resumes on a connection
+ * whose streams the peer has reset.
  */
 export function cancelSoon(call: { cancel(): void }): void {
   setImmediate(() => call.cancel())

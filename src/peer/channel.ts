@@ -1,8 +1,10 @@
 /**
- * One connection to one address, shared by everything that goes there but bulk data, which has its own (a megabyte of a
- * snapshot must not stand before a vote). Tells, for a call that failed, whether it certainly never left this node: while
- * it was open the channel was not once connected. (grpc-js knows that of every call and does not hand it on; its error
- * texts are no interface.)
+ * One gRPC connection to one address. Bulk data uses a separate channel, so that a megabyte of snapshot cannot delay a
+ * vote.
+ *
+ * The channel can tell that a failed call never left this node: that is certain if the channel was never connected
+ * while the call was open. grpc-js tracks this for each call but does not expose it, and its error texts are not a
+ * stable interface.
  */
 import { type ChannelCredentials, Client, connectivityState, type ServiceError, status } from '@grpc/grpc-js'
 import { peerHeader } from '../auth/peer-proof.ts'
@@ -11,57 +13,57 @@ import { headerInterceptor } from '../net/grpc/call-header.ts'
 import { remoteErrorOf } from '../net/grpc/status.ts'
 
 export const channelOptions = {
-  // Connections are not shared between channels: bulk data would find its way back onto the others' connection.
+  // Do not share connections between channels, or bulk data would end up on the main connection.
   'grpc.use_local_subchannel_pool': 1,
-  // A proxy of the environment is for the outside.
+  // Proxy environment variables are meant for external traffic.
   'grpc.enable_http_proxy': 0,
   'grpc.service_config_disable_resolution': 1,
-  // Nothing is sent twice behind our back but what the server's HTTP/2 says it never saw.
+  // Disable implicit retries, except for requests that the server's HTTP/2 layer reports as unprocessed.
   'grpc.enable_retries': 0,
   'grpc.enable_channelz': 0,
   'grpc.initial_reconnect_backoff_ms': 50,
   'grpc.max_reconnect_backoff_ms': 1000,
-  // A container that comes back may have another address under its name.
+  // A restarted container may have a new address under the same name.
   'grpc.dns_min_time_between_resolutions_ms': 1000,
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5_000,
   'grpc.keepalive_permit_without_calls': 1,
   'grpc.max_receive_message_length': 20 * 1024 * 1024,
-  // What may be on its way to us unread: 64 KiB, the default, is 3 MB/s over a line of 20 ms.
+  // The default window of 64 KiB would limit throughput to 3 MB/s at a round-trip time of 20 ms.
   'grpc-node.flow_control_window': 2 * 1024 * 1024,
 } as const
 
 const identity = (bytes: Buffer) => bytes
 
 /**
- * A connection on which nothing came for so long though something was asked may be gone without a word: a cable, a firewall
- * that forgot it. TCP itself would try for minutes, ever more seldom.
+ * If requests are pending and nothing arrives for this long, a cable or firewall may have dropped the connection
+ * silently. TCP would keep retransmitting for minutes with growing backoff.
  */
 const silentMsMax = 1_000
-/** A dial whose packets were dropped is repeated ever more seldom, too. */
+/** TCP also backs off when the packets of a dial are dropped, so a dial is abandoned after this long. */
 const dialMsMax = 3_000
 
 export class Channel {
   readonly address: string
   readonly client: Client
-  /** Calls and streams that are open. */
+  /** Number of open calls and streams. */
   private open = 0
   private idleSinceMs: number
   private readonly now: () => number
   private isClosed = false
   private isConnected = false
-  /** How often the connection was made. */
+  /** Number of times the channel has connected. */
   private connections = 0
-  private readonly madeAtMs: number
-  /** Since when calls are open and nothing came; null: none is. */
-  private unansweredSinceMs: number | null = null
+  private readonly createdAtMs: number
+  /** Start of the current period with open calls and no response, or null if no call is open. */
+  private waitingSinceMs: number | null = null
   private isSilent = false
 
   constructor(address: string, credentials: ChannelCredentials, now: () => number, proof: string | null) {
     this.address = address
     this.now = now
     this.idleSinceMs = now()
-    this.madeAtMs = now()
+    this.createdAtMs = now()
     this.client = new Client(address, credentials, {
       ...channelOptions,
       ...(proof === null ? {} : { interceptors: [headerInterceptor(peerHeader, proof)] }),
@@ -69,71 +71,73 @@ export class Channel {
     this.watch()
   }
 
-  /** For how long nothing was open, ms. */
+  /** Time since the last call ended, or 0 while a call is open. */
   get idleMs(): number {
     return this.open > 0 ? 0 : this.now() - this.idleSinceMs
   }
 
-  /** A call found out that nothing comes over this connection, or none comes about: the next one takes another. */
+  /** True if a call found the connection unresponsive or the dial stalled. The next call then uses a new channel. */
   get isLost(): boolean {
-    return this.isSilent && (this.isConnected || this.now() - this.madeAtMs >= dialMsMax)
+    return this.isSilent && (this.isConnected || this.now() - this.createdAtMs >= dialMsMax)
   }
 
-  /** Whether a new connection is worth a try, for a caller that has just reached the address. */
+  /** Whether a caller that has just reached the address another way should replace this channel. */
   get isDoubtful(): boolean {
     if (this.isClosed) return false
     const state = this.state()
-    if (state === connectivityState.CONNECTING) return this.now() - this.madeAtMs >= silentMsMax
+    if (state === connectivityState.CONNECTING) return this.now() - this.createdAtMs >= silentMsMax
     return state === connectivityState.TRANSIENT_FAILURE || this.isSilent || this.silenceMs >= silentMsMax
   }
 
   private get silenceMs(): number {
-    return this.unansweredSinceMs === null ? 0 : this.now() - this.unansweredSinceMs
+    return this.waitingSinceMs === null ? 0 : this.now() - this.waitingSinceMs
   }
 
-  /** An answer came. */
-  heard(): void {
+  /** Records a response. */
+  recordResponse(): void {
     this.isSilent = false
-    this.unansweredSinceMs = this.now()
+    this.waitingSinceMs = this.now()
   }
 
-  /** An answer did not come in time. */
-  missed(): void {
+  /** Records a timeout. */
+  recordTimeout(): void {
     if (this.silenceMs >= silentMsMax) this.isSilent = true
   }
 
-  /** Call it as a call begins; the answer's `neverSent` is asked when it has failed, `end` when it is over. */
-  begin(): { readonly neverSent: () => boolean; readonly end: () => void } {
+  /** Registers the start of a call. Use the returned `neverSent` if the call fails, and call `end` when it finishes. */
+  startCall(): { readonly neverSent: () => boolean; readonly end: () => void } {
     const wasConnected = this.isConnected
     const connections = this.connections
     this.open++
-    this.unansweredSinceMs ??= this.now()
+    this.waitingSinceMs ??= this.now()
     return {
       neverSent: () => !wasConnected && this.connections === connections,
       end: () => {
         this.open--
-        if (this.open === 0) this.unansweredSinceMs = null
+        if (this.open === 0) this.waitingSinceMs = null
         this.idleSinceMs = this.now()
       },
     }
   }
 
-  /** One request, one answer. Rejects with RemoteError, UNREACHABLE (it certainly was not executed), DEADLINE, OUTCOME_UNKNOWN. */
+  /**
+   * Makes a unary call. Rejects with RemoteError, UNREACHABLE (definitely not executed), DEADLINE or OUTCOME_UNKNOWN.
+   */
   unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      const { neverSent, end } = this.begin()
+      const { neverSent, end } = this.startCall()
       const deadline = Date.now() + timeoutMs
-      this.client.makeUnaryRequest(path, identity, identity, request, { deadline }, (error, answer) => {
-        if (error === null || remoteErrorOf(error) !== null) this.heard()
-        else if (error.code === status.DEADLINE_EXCEEDED) this.missed()
+      this.client.makeUnaryRequest(path, identity, identity, request, { deadline }, (error, response) => {
+        if (error === null || remoteErrorOf(error) !== null) this.recordResponse()
+        else if (error.code === status.DEADLINE_EXCEEDED) this.recordTimeout()
         end()
-        if (error === null) resolve(answer!)
+        if (error === null) resolve(response!)
         else reject(this.failure(error, neverSent(), path, timeoutMs))
       })
     })
   }
 
-  /** What a failed call means to those above. */
+  /** Maps a gRPC failure to a typed error. */
   failure(
     error: ServiceError,
     neverSent: boolean,
@@ -170,14 +174,14 @@ export class Channel {
   }
 }
 
-/** The channels in use, made on demand and closed when unused. */
+/** A pool of channels, created on demand and closed when idle. */
 export class Channels {
   private readonly credentials: ChannelCredentials
   private readonly now: () => number
   private readonly proof: string | null
   private readonly byAddress = new Map<string, Channel>()
 
-  /** `proof`: what each call says to be known as a node's; null: nothing. */
+  /** `proof` is sent with each call to authenticate it as a node's. If it is null, no header is added. */
   constructor(credentials: ChannelCredentials, now: () => number, proof: string | null = null) {
     this.proof = proof
     this.credentials = credentials
@@ -198,7 +202,7 @@ export class Channels {
     return channel
   }
 
-  /** A channel that failed waits before it tries again: who knows that it is worth it now takes a new one. */
+  /** Replaces a failed channel, skipping its backoff. Call it when the address is known to be reachable again. */
   renew(address: string): void {
     const channel = this.byAddress.get(address)
     if (channel?.isDoubtful) this.drop(channel)
@@ -208,7 +212,7 @@ export class Channels {
     for (const channel of this.byAddress.values()) if (channel.idleMs >= idleMs) this.drop(channel)
   }
 
-  /** Calls that are under way on it go on. */
+  /** Calls in flight on the channel continue. */
   private drop(channel: Channel): undefined {
     this.byAddress.delete(channel.address)
     channel.close()

@@ -1,7 +1,7 @@
 /**
- * The name that stands for all nodes (CLUSTER_DNS), and the addresses behind it as of the last look. Addresses come and go,
- * and no certificate can list those to come: what is dialled because the name led there may prove itself by the name. It
- * must be of the cluster's CA all the same, and say by its identity which node it is.
+ * The DNS name of the whole cluster (CLUSTER_DNS) and its addresses as of the last lookup. A certificate cannot list
+ * future addresses, so a host found through this name may present a certificate for the name instead. The certificate
+ * must still be issued by the cluster's CA and identify the node.
  */
 import type { LookupAddress } from 'node:dns'
 
@@ -15,14 +15,14 @@ export class ClusterName {
     this.lookup = lookup
   }
 
-  /** The addresses behind it now. Rejects where it is not known; those of the last look count until then. */
+  /** Resolves the name. If the lookup fails, the promise rejects and the previous addresses stay in effect. */
   async look(): Promise<readonly string[]> {
     const found = (await this.lookup(this.name)).map(({ address }) => address)
     this.behind = new Set(found)
     return found
   }
 
-  /** By which other name the certificate of this host may be good; null: by none. */
+  /** Returns the alternative name that this host's certificate may match, or null if there is none. */
   nameOf(host: string): string | null {
     return this.behind.has(host) ? this.name : null
   }

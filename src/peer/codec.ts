@@ -1,11 +1,12 @@
 /**
- * One Raft message of one group as roundhouse.v1.GroupMessage and back, by hand: the generated codec speaks bigint and
- * copies every entry, and this is what a node does most. The bytes are the same (a test holds both side by side).
- * Entries are views of the frame they came in: a frame is mostly entries, and a caller that keeps a small piece of one for long
- * copies it.
+ * Encodes and decodes one Raft message as roundhouse.v1.GroupMessage. This is a node's hottest path, so it avoids the
+ * generated codec, which uses bigint and copies every entry. A test verifies that both produce the same bytes.
  *
- * Reading believes nothing: kinds that don't travel, numbers beyond 2^53 - 1, entries that don't follow one another and
- * broken lengths are refused.
+ * Decoded entries are views of their frame, which consists mostly of entries. A caller that retains a small part of a
+ * frame for long must copy it.
+ *
+ * The input is untrusted. The decoder rejects local-only message kinds, numbers above 2^53 - 1, nonconsecutive entries
+ * and invalid lengths.
  */
 import { assert } from '../lib/assert.ts'
 import { type Bytes, emptyBytes } from '../lib/bytes.ts'
@@ -15,7 +16,10 @@ import type { PeerMessage } from '../shard/ports.ts'
 import { apartBytesMin, type ByteSink } from './byte-sink.ts'
 import { type ByteSource, malformedFrame } from './byte-source.ts'
 
-/** etcd's numbers; ours from 64 on. One that was used once keeps its meaning; null: never between nodes (proposals are forwarded as calls). */
+/**
+ * Message type numbers match etcd's, and our own start at 64. A number never changes its meaning. null marks kinds that
+ * are never sent between nodes (proposals are forwarded as calls).
+ */
 const numberOfKind: Record<MessageKind, number | null> = {
   MsgProp: null,
   MsgApp: 3,
@@ -43,25 +47,26 @@ for (const [kind, number] of Object.entries(numberOfKind)) {
   if (number !== null) kindOfNumber[number] = kind as MessageKind
 }
 
-/** Members of a group are few; a list beyond this is no configuration. */
+/** Groups are small, so a longer list cannot be a valid configuration. */
 const replicasMax = 1000
 const groupMax = 2 ** 32 - 1
-/** Far above what Raft puts into one message, whose limit counts two dozen bytes an entry besides its data. */
+/** Far more than Raft puts in one message, whose size limit counts 24 bytes per entry in addition to the data. */
 const entriesMax = 2 ** 18
 
 const noEntries: readonly Entry[] = []
 const noMessages: readonly Message[] = []
 
-// --- Sizes: one pass before writing, because a length stands before what it measures ------------------------------
+// --- Sizes (computed before writing, because each length precedes its payload)
+// ----------------------------------------
 
-/** Tags of all fields here take one byte; a zero is left out. */
+/** Every tag here takes one byte. Zero values are omitted. */
 const numberBytes = (value: number): number => (value === 0 ? 0 : 1 + varintBytes(value))
 const lengthed = (bytes: number): number => 1 + varintBytes(bytes) + bytes
 const blobBytes = (value: Bytes): number => (value.length === 0 ? 0 : lengthed(value.length))
 
 export function messageBytes({ group, message: m }: PeerMessage): number {
   const kind = numberOfKind[m.kind]
-  assert(kind !== null, () => `${m.kind} does not travel between nodes`)
+  assert(kind !== null, () => `${m.kind} is never sent between nodes`)
   let bytes =
     numberBytes(group) +
     numberBytes(kind) +
@@ -81,7 +86,7 @@ export function messageBytes({ group, message: m }: PeerMessage): number {
   return bytes
 }
 
-/** Of a message's bytes those that a gathering sink hands on. */
+/** Number of bytes in a message that a gathering sink references instead of copying. */
 export function apartBytes({ message }: PeerMessage): number {
   let bytes = apartOf(message.context) + (message.snapshot === null ? 0 : apartOf(message.snapshot.data))
   for (const { data } of message.entries) bytes += apartOf(data)
@@ -143,7 +148,7 @@ function putLength(sink: ByteSink, field: number, bytes: number): void {
   sink.varint(bytes)
 }
 
-/** Exactly `messageBytes` bytes. */
+/** Writes exactly `messageBytes` bytes. */
 export function writeMessage(sink: ByteSink, { group, message: m }: PeerMessage): void {
   putNumber(sink, 1, group)
   putNumber(sink, 2, numberOfKind[m.kind]!)
@@ -192,7 +197,7 @@ function putList(sink: ByteSink, field: number, ids: readonly number[]): void {
 
 // --- Reading ----------------------------------------------------------------------------------------------------------
 
-/** The message that ends at `end`. Its bytes are views. Throws INVALID_ARGUMENT. */
+/** Reads the message that ends at `end`. Its byte strings are views of the source. Throws INVALID_ARGUMENT. */
 export function readMessage(source: ByteSource, end: number): PeerMessage {
   let group = 0
   let kind: MessageKind | undefined
@@ -263,12 +268,12 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
         source.skip(tag, end)
     }
   }
-  if (source.at !== end) throw malformedFrame('lengths that fit into one another')
-  if (kind === undefined) throw malformedFrame('kinds of messages that travel')
+  if (source.at !== end) throw malformedFrame('fields that fit within their enclosing message')
+  if (kind === undefined) throw malformedFrame('a message kind that is sent between nodes')
   if (group > groupMax) throw malformedFrame(`groups up to ${groupMax}`)
-  if (to === 0 || from === 0) throw malformedFrame('messages from a replica to a replica')
+  if (to === 0 || from === 0) throw malformedFrame('nonzero sender and recipient replica IDs')
   if ((snapshot !== null) !== (kind === 'MsgSnap'))
-    throw malformedFrame('a snapshot in MsgSnap and nowhere else')
+    throw malformedFrame('a snapshot in every MsgSnap and in no other message')
   if (entries !== null) checkEntries(kind, index, entries)
   return {
     group,
@@ -292,14 +297,14 @@ export function readMessage(source: ByteSource, end: number): PeerMessage {
   }
 }
 
-/** Raft takes it for granted that a MsgApp's entries follow on its index, terms never falling. */
+/** Raft assumes that the entries of a MsgApp are consecutive after its index and that their terms never decrease. */
 function checkEntries(kind: MessageKind, index: number, entries: readonly Entry[]): void {
-  if (kind !== 'MsgApp') throw malformedFrame('entries in MsgApp and nowhere else')
+  if (kind !== 'MsgApp') throw malformedFrame('entries only in MsgApp')
   let term = 0
   for (let i = 0; i < entries.length; i++) {
     const entry = entries[i]!
     if (entry.index !== index + 1 + i || entry.term < term || entry.term === 0) {
-      throw malformedFrame('entries that follow one another')
+      throw malformedFrame('consecutive entries with nondecreasing terms')
     }
     term = entry.term
   }
@@ -329,8 +334,8 @@ function readEntry(source: ByteSource, end: number): Entry {
         source.skip(tag, end)
     }
   }
-  if (source.at !== end) throw malformedFrame('lengths that fit into one another')
-  if (kind > 1) throw malformedFrame('entries of the kinds 0 and 1')
+  if (source.at !== end) throw malformedFrame('fields that fit within their enclosing message')
+  if (kind > 1) throw malformedFrame('entry kind 0 or 1')
   return { term, index, kind: kind === 1 ? 'confChange' : 'normal', data }
 }
 
@@ -362,7 +367,7 @@ function readConfState(source: ByteSource, end: number): ConfState {
     else if ((tag & 7) === lengthDelimited) {
       const to = source.lengthWithin(end)
       while (source.at < to) putReplica(list, source.number())
-      if (source.at !== to) throw malformedFrame('lengths that fit into one another')
+      if (source.at !== to) throw malformedFrame('fields that fit within their enclosing message')
     } else return false
     return true
   })

@@ -1,7 +1,7 @@
 /**
- * roundhouse.v1.Frame: what travels on a stream between nodes. The first frame of a stream is the handshake, every other
- * one a list of messages, at most `frameBytesMax` long, so that two groups' entries take turns on the connection; a
- * message that is larger alone travels alone.
+ * roundhouse.v1.Frame is the unit sent on a stream between nodes. The first frame of a stream is the handshake. Every
+ * later frame is a list of messages of at most `frameBytesMax` bytes, so that the entries of different groups
+ * interleave on the connection. A larger message gets a frame of its own.
  *
  *   Frame { 1 handshake · 2 messages repeated GroupMessage }
  */
@@ -20,23 +20,25 @@ export type Lane = (typeof lanes)[number]
 
 export const frameLimits = {
   frameBytesMax: 1024 * 1024,
-  /** A message beyond this can't be sent: the callee's server would cut the stream. */
+  /** A larger message cannot be sent, because the receiving server would close the stream. */
   messageBytesMax: 18 * 1024 * 1024,
-  /** Read before the sender is known. */
+  /** The handshake is parsed before the sender is known. */
   handshakeBytesMax: 4 * 1024,
 } as const
 
 const messagesTag = 0x12
 
 export interface EncodedFrame {
-  /** Its bytes, in pieces: a large entry is not copied for each of those who are to have it. */
+  /** The encoded frame, in parts so that a large entry is not copied for each recipient. */
   readonly parts: readonly Buffer[]
   readonly bytes: number
-  /** How many messages are in it. */
+  /** Number of messages in the frame. */
   readonly messages: number
 }
 
-/** In order, as few frames as the limit allows. `tooLarge` counts the messages that are left out. */
+/**
+ * Packs messages, in order, into as few frames as the limit allows. `tooLarge` counts the messages that were dropped.
+ */
 export function encodeFrames(messages: readonly PeerMessage[]): { frames: EncodedFrame[]; tooLarge: number } {
   const frames: EncodedFrame[] = []
   const sizes = new Array<number>(messages.length)
@@ -75,7 +77,7 @@ function encodeFrame(
   const sink = new ByteSink(bytes - apart, true)
   let count = 0
   for (let i = from; i < to; i++) {
-    // No message is empty: this one was too large.
+    // No message is empty, so size 0 marks one that was too large.
     if (sizes[i] === 0) continue
     sink.byte(messagesTag)
     sink.varint(sizes[i]!)
@@ -89,14 +91,14 @@ export function encodeHandshake(identity: Identity, lane: Lane): Buffer {
   return encodeMessage(Frame, { handshake: { ...identity, lane }, messages: [] })
 }
 
-/** The first frame of a stream. Throws INVALID_ARGUMENT where it is no handshake. */
+/** Reads the first frame of a stream. Throws INVALID_ARGUMENT if it is not a handshake. */
 export function readHandshake(bytes: Bytes): { identity: Identity; lane: Lane } {
   if (bytes.length > frameLimits.handshakeBytesMax)
     throw malformedFrame(`a handshake of at most ${frameLimits.handshakeBytesMax} bytes`)
   const { handshake, messages } = decodeFirst(bytes)
   const lane = lanes.find(each => each === handshake?.lane)
   if (handshake === undefined || lane === undefined || messages.length > 0) {
-    throw malformedFrame(`a handshake for one of the lanes ${lanes.join(', ')} before anything else`)
+    throw malformedFrame(`a handshake as the first frame, for lane ${lanes.join(' or ')}`)
   }
   return { identity: identityOf(handshake), lane }
 }
@@ -113,13 +115,13 @@ export function identityOf({ clusterId, nodeId, storeId }: Handshake): Identity 
   return { clusterId, nodeId, storeId }
 }
 
-/** Every other frame. The messages hold views of `bytes`. Throws INVALID_ARGUMENT. */
+/** Decodes a frame after the handshake. The messages hold views of `bytes`. Throws INVALID_ARGUMENT. */
 export function decodeFrame(bytes: Bytes): PeerMessage[] {
   const source = new ByteSource(bytes)
   const messages: PeerMessage[] = []
   while (source.at < source.length) {
-    if (source.number() !== messagesTag) throw malformedFrame('a list of messages and nothing else')
-    // A small message takes many times its bytes in memory.
+    if (source.number() !== messagesTag) throw malformedFrame('only messages after the handshake')
+    // A small message takes many times its encoded size in memory, so an oversized frame may hold only one message.
     if (messages.length > 0 && source.length > frameLimits.frameBytesMax)
       throw malformedFrame(`one message in a frame over ${frameLimits.frameBytesMax} bytes`)
     messages.push(readMessage(source, source.lengthWithin(source.length)))

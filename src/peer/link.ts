@@ -1,13 +1,13 @@
 /**
- * The way to one peer: a connection of its own with two long-lived calls of Peer.Frames, so that a vote does not wait behind
- * a megabyte of entries. It loses and never blocks: what does not fit, and what is sent while the peer can't be reached, is
- * dropped and counted, since Raft repeats what matters.
+ * Carries Raft messages to one peer. A link has its own connection with two long-lived Peer.Frames calls, so a vote
+ * does not wait behind a megabyte of entries. It is lossy and never blocks: if the queue is full or the peer is
+ * unreachable, messages are dropped and counted, and Raft retransmits what it needs.
  *
- *   dialling ──TCP, TLS──▶ open ──a call or the connection fails──▶ waiting (backoff, jitter) ──▶ dialling
- *       │ refused: the process is certainly not running                ▲
- *       └──────────────────────────────────────────────────────────────┘
+ *   dialing ──TCP, TLS──▶ open ──a call or the connection fails──▶ waiting (backoff, jitter) ──▶ dialing
+ *       │ ECONNREFUSED: the process is definitely not running         ▲
+ *       └─────────────────────────────────────────────────────────────┘
  *
- * What is sent while it dials leaves once it is open: a vote that is late is better than one more election.
+ * Messages sent while dialing are queued until the link opens, because a late vote is better than another election.
  */
 import type { Socket } from 'node:net'
 import type { ChannelCredentials } from '@grpc/grpc-js'
@@ -26,20 +26,20 @@ import type { Channels } from './channel.ts'
 import { type EncodedFrame, encodeFrames, encodeHandshake, type Lane, lanes } from './frames.ts'
 
 export const linkLimits = {
-  /** Encoded and not yet taken by the connection, both lanes together. */
+  /** Limit on encoded bytes that the connection has not yet written, across both lanes. */
   queuedBytesMax: 64 * 1024 * 1024,
-  /** Of these, what only heartbeats, votes and acks may use. */
+  /** The part of that limit reserved for heartbeats, votes and acks. */
   controlReserveBytes: 4 * 1024 * 1024,
   backoffMinMs: 50,
   backoffMaxMs: 1000,
-  /** TCP, and TLS where it is. */
+  /** Covers the TCP connect and the TLS handshake, if any. */
   dialTimeoutMs: 2000,
   /**
-   * A peer that was silent for so long is asked whether it is there; when it is for as long again, the link is lost and dialled
-   * anew. TCP would find out much later, and go on late after a cut: it repeats what was lost ever more seldom.
+   * A peer that is silent for this long is pinged. After a second silent interval, the link is closed and redialed.
+   * Because of its retransmission backoff, TCP would be much slower both to detect a partition and to recover from one.
    */
   aliveMs: 1_500,
-  /** What it may send us unread: it answers calls of frames with their end. */
+  /** The window is small because the peer sends only the final response of each Frames call. */
   receiveWindowBytes: 65_535,
 } as const
 
@@ -54,21 +54,27 @@ export interface LinkOptions {
   readonly address: string
   readonly credentials: ChannelCredentials
   readonly proof: string | null
-  /** The node's other connections: they may be dead, or wait before they dial again, where this one has just got through. */
+  /**
+   * The node's other channel pools. When this link connects, their channels to the peer may still be dead or in
+   * backoff, so they are renewed.
+   */
   readonly channels: readonly Channels[]
   readonly identity: () => Identity
   readonly clock: Clock
   readonly random: Random
   readonly counters: LinkCounters
-  /** The node's process refused a dial. */
+  /** Called when a dial fails with ECONNREFUSED. */
   readonly onRefused: () => void
-  /** The link broke or did not come about; told again when the reason is another, or it was up in between. */
+  /**
+   * Called when the link breaks or fails to connect. It is called again only if the reason changes or the link was up
+   * in between.
+   */
   readonly onLost: (why: string) => void
 }
 
 const framesPath = '/roundhouse.v1.Peer/Frames'
 
-/** Frames of a lane in their order. */
+/** A frame queued while dialing. The frames of a lane stay in order. */
 interface Early {
   readonly lane: Lane
   readonly frame: LinkFrame
@@ -85,13 +91,13 @@ export class Link {
   readonly address: string
   private readonly options: LinkOptions
   private open: Open | null = null
-  /** null: it does not dial. */
+  /** Frames queued during a dial, or null if no dial is in progress. */
   private early: Early[] | null = null
   private queuedBytes = 0
   private failures = 0
   private isClosed = false
   private reportedWhy: string | null = null
-  /** Of the wait, the dial, or what looks after an open connection. */
+  /** Cancels the backoff timer, the dial or the keepalive timer, whichever is active. */
   private cancel: () => void = () => {}
 
   constructor(options: LinkOptions) {
@@ -136,7 +142,7 @@ export class Link {
 
   private writeTo(open: Open, lane: Lane, { parts, bytes }: LinkFrame): void {
     const taken = () => {
-      // Of a connection that was given up the bytes are no longer counted.
+      // The bytes of an abandoned connection are no longer counted.
       if (this.open === open) this.queuedBytes -= bytes
     }
     if (parts.length === 1) writeMessage(open.streams[lane], parts[0]!, taken)
@@ -147,7 +153,7 @@ export class Link {
     const { clock, credentials, onRefused, counters } = this.options
     counters.connects++
     this.early = []
-    const giveUp = dial(this.address, credentials, (error, socket) => {
+    const abortDial = dial(this.address, credentials, (error, socket) => {
       cancelTimeout()
       if (socket !== null) {
         this.opened(socket)
@@ -157,12 +163,12 @@ export class Link {
       if (error!.code === 'ECONNREFUSED') onRefused()
     })
     const cancelTimeout = clock.after(linkLimits.dialTimeoutMs, () => {
-      giveUp()
+      abortDial()
       this.lose(`no connection within ${linkLimits.dialTimeoutMs} ms`)
     })
     this.cancel = () => {
       cancelTimeout()
-      giveUp()
+      abortDial()
     }
   }
 
@@ -198,7 +204,7 @@ export class Link {
   }
 
   private openLane(connection: ClientConnection): Stream {
-    let why = 'the peer ended it'
+    let why = 'the peer ended the stream'
     const lost = () => {
       if (this.open?.connection === connection) this.lose(why)
     }
@@ -215,7 +221,7 @@ export class Link {
           const status = statusIn(list)
           if (status !== null) why = status.text || status.name
           else if (this.open?.connection === connection) {
-            // The callee sends its headers when it has admitted us.
+            // The peer sends its response headers once it has admitted this node.
             this.failures = 0
             this.reportedWhy = null
           }

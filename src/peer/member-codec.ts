@@ -1,14 +1,14 @@
 /**
- * Gossip's member records as clusterpb.Node and back. Load and leaderships are hints and travel as JSON text:
+ * Converts gossip member records to and from clusterpb.Node. Load and leaderships are hints, sent as JSON text:
  *
  *   {"load":[replicas, leaders, storedBytes, freeBytes, operationsPerSecond],"leads":[shard, term, shard, term, …],
- *    "disk":"full" where it is not ok, "stops":true where it is about to,
- *    "redis":port where it speaks Redis Cluster, "rules":digest where it has some,
- *    "expires":ms since 1970 at which its first TLS certificate expires,
+ *    "disk":"full" (omitted if ok), "stops":true (if the node is shutting down),
+ *    "redis":port (if it serves Redis Cluster), "rules":digest (if it has access rules),
+ *    "expires":earliest expiry of its TLS certificates, in ms since 1970,
  *    "duplicate":address of a rejected copy of the node, "diverged":number of its diverged replicas}
  *
- * Broken hints cost only themselves. A record without a state (the predecessors' heartbeats) or with a broken one is left
- * out; whether the others are well formed and members is gossip's to judge.
+ * Invalid hints are ignored without affecting the rest of the record. A record whose state is invalid or missing (as in
+ * the predecessors' heartbeats) is dropped. Gossip validates the remaining records and checks their membership.
  */
 import type { Node } from '../gen/clusterpb/cluster.ts'
 import {
@@ -23,7 +23,7 @@ import {
   textCharsMax,
 } from '../gossip/member.ts'
 
-/** Room for every shard of the largest cluster and then some. */
+/** More than enough for every shard of the largest cluster. */
 const hintsCharsMax = 256 * 1024
 
 export function writeMember(record: MemberRecord): Node {
@@ -73,7 +73,7 @@ export function readMember(node: Node): MemberRecord | null {
   }
 }
 
-/** Records that can be read, the sender's own first. */
+/** Returns the valid records, starting with the sender's own. */
 export function readMembers(self: Node | undefined, peers: readonly Node[]): MemberRecord[] {
   const nodes = self === undefined ? peers : [self, ...peers]
   return nodes.map(readMember).filter(record => record !== null)
@@ -146,7 +146,7 @@ function parse(text: string): Readonly<Record<string, unknown>> | null {
   }
 }
 
-/** `value` where it is an array of `min` to `max` finite numbers ≥ 0. */
+/** Returns `value` if it is an array of `min` to `max` finite numbers ≥ 0, and otherwise null. */
 function numbers(value: unknown, min: number, max: number): number[] | null {
   if (!Array.isArray(value) || value.length < min || value.length > max) return null
   return value.every(each => typeof each === 'number' && Number.isFinite(each) && each >= 0) ? value : null

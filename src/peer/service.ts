@@ -1,6 +1,6 @@
 /**
- * roundhouse.v1.Peer, the server side: frames of other nodes in, after a handshake that says who sends them; questions
- * answered. A frame that can't be read ends its stream with a reason and nothing else.
+ * The server side of roundhouse.v1.Peer. It receives frames from other nodes, after a handshake that identifies the
+ * sender, and serves their requests. A malformed frame closes its stream with an error and has no other effect.
  */
 import { requireIdentity } from '../auth/caller.ts'
 import type { Principal } from '../auth/principal.ts'
@@ -13,7 +13,7 @@ import type { GrpcStatus } from '../net/grpc/status.ts'
 import { malformedFrame } from './byte-source.ts'
 import { decodeFrame, identityOf, readHandshake } from './frames.ts'
 
-/** Messages stay bytes, so that the handler can say what is wrong with a malformed one. */
+/** Leaves messages undecoded, so that the handler can report what is wrong with a malformed one. */
 function rawMethod({
   path,
   requestStream,
@@ -28,31 +28,33 @@ export const peerMethods = {
 }
 
 /**
- * Without TLS, any caller may open a stream of frames or send requests in the name of a node. A node has one stream of each
- * lane; the rest is for those of connections that broke and were not heard to.
+ * Without TLS, any caller can open a frame stream or send requests in a node's name, so both are limited. A node needs
+ * one stream per lane; the extra capacity is for streams on broken connections that have not been detected yet.
  */
 export const peerLimits = {
-  /** Streams of frames at this node. */
+  /** Limit on all incoming frame streams. */
   streamsMax: 2_048,
-  /** Of one node. Beyond it its oldest ends: what is newest is the one that it writes to. */
+  /**
+   * Limit on the streams from one node. Past it the oldest is closed, because the node writes to its newest streams.
+   */
   streamsOfNodeMax: 8,
-  /** From the beginning of a stream to its handshake. */
+  /** Time allowed between the start of a stream and its handshake. */
   handshakeMsMax: 10_000,
-  /** Asked and not answered. More than may wait for records, which is what takes long. */
-  questionsMax: 12_000,
-  /** A question is a small JSON object, and parsed before its sender is known to be a member. */
-  questionBytesMax: 1024 * 1024,
+  /** Limit on requests in flight. It exceeds the limit on requests that wait for records, which are the slow ones. */
+  requestsMax: 12_000,
+  /** A request is a small JSON object, and it is parsed before its sender is known to be a member. */
+  requestBytesMax: 1024 * 1024,
 } as const
 
-/** Counts what a call makes this node hold. */
+/** Accounts for the memory that a call holds on this node. */
 export interface CallWeight {
-  /** The requests that came until now are counted elsewhere, or gone. */
+  /** Stops counting the requests received so far, which have been released or are counted elsewhere. */
   handOver(): void
   answered(bytes: number): void
 }
 
 export interface PeerHandlersOptions {
-  /** Reports what is unexpected and makes the status of any error. */
+  /** Converts any error to a status, and reports it if it is unexpected. */
   readonly statusOf: (error: unknown) => GrpcStatus
   readonly clock: Clock
 }
@@ -67,11 +69,11 @@ type End = (error: RoundhouseError) => void
 export class PeerHandlers {
   private readonly options: PeerHandlersOptions
   private readonly ends = new Set<End>()
-  /** Of those that have not said who they are, and make room for who may be a node; the oldest first. */
-  private readonly strangers = new Set<End>()
-  /** Of the others, by node; the oldest first. */
+  /** Streams without a handshake, oldest first. At the limit, the oldest is evicted for a new stream. */
+  private readonly unidentified = new Set<End>()
+  /** Streams that completed the handshake, by node and oldest first. */
   private readonly endsOf = new Map<string, Set<End>>()
-  private questions = 0
+  private requestsInFlight = 0
 
   constructor(options: PeerHandlersOptions) {
     this.options = options
@@ -93,8 +95,8 @@ export class PeerHandlers {
     const { caller, peerService: service } = stream.principal
     const { streamsMax, handshakeMsMax } = peerLimits
     if (this.ends.size >= streamsMax) {
-      const overloaded = new RoundhouseError('OVERLOADED', { what: 'streams of frames', max: streamsMax })
-      const [longest] = this.strangers
+      const overloaded = new RoundhouseError('OVERLOADED', { what: 'frame streams', max: streamsMax })
+      const [longest] = this.unidentified
       if (longest === undefined) {
         callback(statusOf(overloaded))
         return
@@ -108,7 +110,7 @@ export class PeerHandlers {
       isOver = true
       cancelDeadline()
       this.ends.delete(end)
-      this.strangers.delete(end)
+      this.unidentified.delete(end)
       if (from !== null) this.forget(from, end)
     }
     const end = (error: unknown) => {
@@ -121,7 +123,7 @@ export class PeerHandlers {
       if (from === null) end(malformedFrame(`a handshake within ${handshakeMsMax} ms`))
     })
     this.ends.add(end)
-    this.strangers.add(end)
+    this.unidentified.add(end)
     stream.on('data', (bytes: Buffer) => {
       memory.handOver()
       if (isOver) return
@@ -132,9 +134,9 @@ export class PeerHandlers {
           service.admit(identity)
           from = identity.nodeId
           cancelDeadline()
-          this.strangers.delete(end)
+          this.unidentified.delete(end)
           this.remember(from, end)
-          // Headers before the end of a stream that has none: they tell the sender that it was admitted.
+          // Early response headers tell the sender that it was admitted.
           stream.sendHeaders()
         } else service.receive(from, decodeFrame(bytes))
       } catch (error) {
@@ -163,42 +165,42 @@ export class PeerHandlers {
     const { statusOf } = this.options
     const { caller, peerService: service } = call.principal
     const memory = call.memory
-    const refuse = (error: unknown) => callback(statusOf(error))
-    const max = peerLimits.questionsMax
-    if (this.questions >= max) {
-      refuse(new RoundhouseError('OVERLOADED', { what: 'questions of other nodes', max }))
+    const reject = (error: unknown) => callback(statusOf(error))
+    const max = peerLimits.requestsMax
+    if (this.requestsInFlight >= max) {
+      reject(new RoundhouseError('OVERLOADED', { what: 'requests from other nodes', max }))
       return
     }
     try {
-      const { from, method, body } = readChangesRequest(call.request)
+      const { from, method, body } = readAskRequest(call.request)
       requireIdentity(caller, from.nodeId)
-      this.questions++
+      this.requestsInFlight++
       service
         .ask(identityOf(from), method, body)
         .finally(() => {
-          this.questions--
+          this.requestsInFlight--
         })
-        .then(answer => {
-          const bytes = encodeMessage(AskResponse, { body: answer })
+        .then(response => {
+          const bytes = encodeMessage(AskResponse, { body: response })
           memory.answered(bytes.length)
           callback(null, bytes)
-        }, refuse)
+        }, reject)
     } catch (error) {
-      refuse(error)
+      reject(error)
     }
   }
 }
 
-function readChangesRequest(bytes: Buffer): AskRequest & { from: NonNullable<AskRequest['from']> } {
-  if (bytes.length > peerLimits.questionBytesMax)
-    throw malformedFrame(`a question of at most ${peerLimits.questionBytesMax} bytes`)
-  let question: AskRequest
+function readAskRequest(bytes: Buffer): AskRequest & { from: NonNullable<AskRequest['from']> } {
+  if (bytes.length > peerLimits.requestBytesMax)
+    throw malformedFrame(`a request of at most ${peerLimits.requestBytesMax} bytes`)
+  let request: AskRequest
   try {
-    question = decodeMessage(AskRequest, bytes)
+    request = decodeMessage(AskRequest, bytes)
   } catch {
     throw malformedFrame('a protobuf roundhouse.v1.AskRequest')
   }
-  const { from, method, body } = question
-  if (from === undefined || method === '') throw malformedFrame('a question with its sender and method')
+  const { from, method, body } = request
+  if (from === undefined || method === '') throw malformedFrame('a request with a sender and a method')
   return { from, method, body }
 }

@@ -1,9 +1,10 @@
 /**
- * A node's certificates as gRPC's credentials, for its port and for dialling peers. Both take new certificates for new
- * connections and leave those that are open alone. TLS 1.2 is the least, Node.js's default, and 1.3 what two of us speak.
+ * Turns a node's certificates into gRPC credentials for its listener and for dialing peers. Reloaded certificates apply
+ * to new connections and do not affect open ones. The minimum version is TLS 1.2, the Node.js default; two nodes
+ * negotiate TLS 1.3.
  *
- * The port asks for certificates and lets the handshake pass without a good one: a caller is refused by its first call,
- * with words, where a broken handshake would only tell it that the connection is gone (see caller.ts).
+ * The listener requests a client certificate but completes the handshake without a valid one. The client's first call
+ * is then rejected with a clear error, whereas a failed handshake would look like a lost connection (see caller.ts).
  */
 import type { ChannelCredentials } from '@grpc/grpc-js'
 import type { CertificateWatch } from '../net/tls/certificate-watch.ts'
@@ -12,16 +13,16 @@ import { TlsChannelCredentials } from '../net/tls/channel.ts'
 import type { NodeCertificates } from '../net/tls/node-certificates.ts'
 
 export interface NodeCredentials {
-  /** Of the port. */
+  /** The listener's certificates. */
   readonly server: CertificateWatch<NodeCertificates>
   readonly channel: ChannelCredentials
-  /** Those for peers, as they are now. */
+  /** Returns the current certificates for dialing peers. */
   readonly certificates: () => Certificates
-  /** With a CA for callers each of them must have a certificate of it. */
+  /** True if a client CA is configured, in which case every caller needs a certificate issued by it. */
   readonly areCallersChecked: boolean
 }
 
-/** `nameOf`: by which other name the certificate of a host that is dialled may be good. */
+/** `nameOf` returns an alternative name that the certificate of a dialed host may match. */
 export function nodeCredentials(
   watch: CertificateWatch<NodeCertificates>,
   nameOf: (host: string) => string | null = () => null,

@@ -1,6 +1,6 @@
 /**
- * How this node reaches the others: Raft's frames over links by node id; questions, gossip, forwarded calls and chunks by
- * address. Everything is made when it is first needed and closed when it is not needed any more.
+ * The transport to other nodes. Raft frames go over links, addressed by node ID. Requests, gossip, forwarded calls and
+ * snapshot chunks are sent by address. Connections are opened on first use and closed when no longer needed.
  */
 import { type ChannelCredentials, credentials as grpcCredentials } from '@grpc/grpc-js'
 import { isError, RemoteError, RoundhouseError } from '../errors.ts'
@@ -26,25 +26,25 @@ import { Link, type LinkCounters } from './link.ts'
 import { readMembers, writeMember } from './member-codec.ts'
 
 export interface GrpcPeersOptions {
-  /** Who this node is; asked at every dial, for a joiner learns its cluster late. */
+  /** Returns this node's identity. It is called on every dial, because a joining node learns its cluster ID late. */
   readonly identity: () => Identity
-  /** host:port for peers of a node; null: not a member (any more). */
+  /** Returns a node's peer address as host:port, or null if it is not a member. */
   readonly addressOf: (node: string) => string | null
   readonly clock: Clock
   readonly random: Random
-  /** Insecure where it is left out. */
+  /** Defaults to insecure credentials. */
   readonly credentials?: ChannelCredentials
-  /** What proves to others that this is a node, where they have rules (proof.ts). */
+  /** Authenticates this node to peers that have access rules (proof.ts). */
   readonly proof?: string | null
-  /** Told after each heartbeat whether the other node refuses to take this one for a node. */
+  /** Called after each heartbeat with whether the other node accepts this one as a peer. */
   readonly onRecognized?: (address: string, isRecognized: boolean) => void
-  /** Why an address can't be reached, where more is to be known than gRPC says; null: nothing more. */
+  /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
   readonly explain?: (address: string) => Promise<string | null>
-  /** A link to a peer broke or does not come about: once for each reason. It is tried again, and so it goes on. */
+  /** Called once per reason when a link breaks or fails to connect. The link keeps redialing. */
   readonly onLost?: (node: string, address: string, why: string) => void
 }
 
-/** What was unused for this long is closed. */
+/** Channels and bulk streams that are idle for this long are closed. */
 export const idleMs = 120_000
 const sweepMs = 30_000
 
@@ -55,7 +55,7 @@ export class GrpcPeers implements Peers {
   private readonly bulkChannels: Channels
   private readonly links = new Map<string, Link>()
   private readonly bulk = new Map<string, BulkStream>()
-  /** By address the newest; one before it may still wait for answers. */
+  /** The newest stream for each address. An older one may still be waiting for responses. */
   private readonly callStreams = new Map<string, CallStream>()
   private readonly unclosedCallStreams = new Set<CallStream>()
   private readonly refusedListeners: ((node: string) => void)[] = []
@@ -88,8 +88,8 @@ export class GrpcPeers implements Peers {
       body,
     })
     try {
-      const answer = await this.channels.to(address).unary('/roundhouse.v1.Peer/Ask', request, timeoutMs)
-      return answered(address, () => decodeMessage(AskResponse, answer).body)
+      const response = await this.channels.to(address).unary('/roundhouse.v1.Peer/Ask', request, timeoutMs)
+      return decodeResponse(address, () => decodeMessage(AskResponse, response).body)
     } catch (error) {
       const why = isError(error, 'UNREACHABLE') ? await this.options.explain?.(address) : null
       throw typeof why === 'string' ? new RoundhouseError('UNREACHABLE', { address, why }) : error
@@ -110,13 +110,13 @@ export class GrpcPeers implements Peers {
         throw error
       })
     this.options.onRecognized?.(address, true)
-    return answered(address, () => {
-      const answer = decodeMessage(HeartbeatResponse, bytes)
+    return decodeResponse(address, () => {
+      const response = decodeMessage(HeartbeatResponse, bytes)
       return {
-        clusterId: answer.clusterId,
-        view: readMembers(undefined, answer.peers),
-        wallMs: toSafeInteger(answer.wallMs, 'wall_ms'),
-        clusterMs: toSafeInteger(answer.clusterMs, 'cluster_ms'),
+        clusterId: response.clusterId,
+        view: readMembers(undefined, response.peers),
+        wallMs: toSafeInteger(response.wallMs, 'wall_ms'),
+        clusterMs: toSafeInteger(response.clusterMs, 'cluster_ms'),
       }
     })
   }
@@ -145,7 +145,7 @@ export class GrpcPeers implements Peers {
       .to(address)
       .unary('/clusterpb.ClusterNode/RunCommand', request, call.timeoutMs)
       .then(
-        bytes => answered(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
+        bytes => decodeResponse(address, () => readResponse(decodeMessage(CommandResponse, bytes))),
         (error: unknown) => {
           throw asForwarder(error, address)
         },
@@ -155,11 +155,11 @@ export class GrpcPeers implements Peers {
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes> {
     let stream = this.bulk.get(address)
     if (stream === undefined) {
-      const made = new BulkStream(this.bulkChannels.to(address), this.options.clock, () => {
-        if (this.bulk.get(address) === made) this.bulk.delete(address)
+      const created = new BulkStream(this.bulkChannels.to(address), this.options.clock, () => {
+        if (this.bulk.get(address) === created) this.bulk.delete(address)
       })
-      this.bulk.set(address, made)
-      stream = made
+      this.bulk.set(address, created)
+      stream = created
     }
     return stream.fetch(transfer, timeoutMs)
   }
@@ -168,7 +168,7 @@ export class GrpcPeers implements Peers {
     this.refusedListeners.push(listener)
   }
 
-  /** Since the start, but for `queuedBytes`, which is now. */
+  /** The counters are cumulative since startup. `queuedBytes`, `links` and `channels` are current values. */
   stats(): Readonly<Record<string, number>> {
     let queuedBytes = 0
     for (const link of this.links.values()) queuedBytes += link.queued
@@ -185,7 +185,7 @@ export class GrpcPeers implements Peers {
     this.cancelSweep()
     for (const link of this.links.values()) link.close()
     for (const stream of [...this.bulk.values()]) stream.close()
-    for (const stream of this.unclosedCallStreams) stream.close('this node stops')
+    for (const stream of this.unclosedCallStreams) stream.close('this node is shutting down')
     this.links.clear()
     this.channels.close()
     this.bulkChannels.close()
@@ -196,7 +196,7 @@ export class GrpcPeers implements Peers {
     const address = this.options.addressOf(node)
     const known = this.links.get(node)
     if (known !== undefined && known.address === address) return known
-    // The node moved, or is no member any more.
+    // The node changed its address or is no longer a member.
     known?.close()
     this.links.delete(node)
     if (address === null) return null
@@ -239,18 +239,18 @@ export class GrpcPeers implements Peers {
   }
 }
 
-/** What the other node has against this one is not the client's to mend: to it, the leader can't be reached. */
+/** A client cannot fix an authentication failure between nodes, so report the leader as unreachable. */
 function asForwarder(error: unknown, address: string): unknown {
   const isOurs =
     error instanceof RemoteError && ['UNAUTHENTICATED', 'DENIED', 'NOT_A_PEER'].includes(error.code)
   return isOurs ? new RoundhouseError('UNREACHABLE', { address, why: error.message }) : error
 }
 
-/** An answer came, so what was asked was done or not: one that can't be read does not say which. */
-function answered<T>(address: string, read: () => T): T {
+/** Decodes a response. If it is malformed, there is no way to tell whether the request was executed. */
+function decodeResponse<T>(address: string, read: () => T): T {
   try {
     return read()
   } catch {
-    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${address} gave an answer that can't be read` })
+    throw new RoundhouseError('OUTCOME_UNKNOWN', { why: `${address} sent a malformed response` })
   }
 }

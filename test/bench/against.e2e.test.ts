@@ -6,7 +6,7 @@ import { BinaryWriter } from '@bufbuild/protobuf/wire'
 import { runAgainst } from '../../src/bench/against/against.ts'
 import { putRequest, rangeRequest, rangeValue, statusOf } from '../../src/bench/against/etcd-messages.ts'
 import { etcdBinary, metricsIn } from '../../src/bench/against/etcd-side.ts'
-import { figuresIn, h2loadArguments } from '../../src/bench/against/h2load.ts'
+import { h2loadArguments, parseH2loadOutput } from '../../src/bench/against/h2load.ts'
 import type { AgainstPlan, AgainstResult } from '../../src/bench/against/ports.ts'
 import { inTurn, median, ratioOf } from '../../src/bench/against/ratio.ts'
 import { cpuIn, cpuOf, inPath, OwnProcess } from '../../src/bench/own-process.ts'
@@ -78,14 +78,14 @@ req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
 `
 
   it('is understood', () => {
-    assert.deepEqual(figuresIn(printed), {
+    assert.deepEqual(parseH2loadOutput(printed), {
       requestsPerSecond: 3_089.5,
       succeeded: 3_087,
       failed: 2,
       meanMs: 1.28,
     })
-    assert.equal(figuresIn(printed.replace('1.28ms', '640us'))?.meanMs, 0.64)
-    assert.equal(figuresIn('--warm-up-time: value error'), null)
+    assert.equal(parseH2loadOutput(printed.replace('1.28ms', '640us'))?.meanMs, 0.64)
+    assert.equal(parseH2loadOutput('--warm-up-time: value error'), null)
   })
 
   it('is given a gRPC frame and a time for the window', () => {

@@ -9,7 +9,7 @@ describe('the ledger of a recorded workload', () => {
   })
   const judged = (facts: Partial<Once>, text: string | null, nowMs = 0) => {
     const ledger = new Ledger('')
-    ledger.judgeOnce(once(facts), text, nowMs, nowMs, 10, 'node1')
+    ledger.checkOnce(once(facts), text, nowMs, nowMs, 10, 'node1')
     return Object.entries(ledger.verdicts).flatMap(([name, count]) => (count > 0 ? [name] : []))
   }
   const expiry = { earliestMs: 1_000, latestMs: 1_200 }
@@ -37,7 +37,7 @@ describe('the ledger of a recorded workload', () => {
       Object.assign(series, { acknowledged: 2, unknown: 1 })
       for (const each of ['a', 'b']) series.elements.add(each)
       for (const each of ['a', 'b', 'c']) series.sent.add(each)
-      ledger.judgeEnd(series, text, 'node1')
+      ledger.checkFinal(series, text, 'node1')
       return Object.entries(ledger.verdicts).flatMap(([name, count]) => (count > 0 ? [name] : []))
     }
     assert.deepEqual(verdicts('counter', '2'), [])

@@ -142,10 +142,10 @@ describe('consume', () => {
     const deliver: FakeBehaviour['deliver'] = (some, send) =>
       send(some.filter(({ offset }) => offset !== 120n))
     const gap = await bench(['consume'], passes(10), { deliver, responseRecords: 40 })
-    assert.match(gap.out, /failed \d+ × .*offset 121 where 120 was due/)
+    assert.match(gap.out, /failed \d+ × .*expected offset 120 but received 121/)
     const empty = await bench(['consume'], passes(10), { deliver: () => {} })
     assert.equal(empty.code, 1)
-    assert.match(empty.out, /failed \d+ × a partition without records/)
+    assert.match(empty.out, /failed \d+ × the partition has no records/)
   })
 
   it('reads at the rate that was asked for, over the ends of partitions too', async () => {
@@ -209,7 +209,7 @@ describe('end-to-end', () => {
     })
     const [{ operations, failures }] = JSON.parse(out).cases
     assert.equal(failures.length, 1)
-    assert.match(failures[0].what, /^follower: offset 777 where 20 was due$/)
+    assert.match(failures[0].what, /^follower: expected offset 20 but received 777$/)
     assert.ok(operations > 100, `${operations}`)
     assert.deepEqual(
       consumed.flat().map(({ offset }) => offset),
@@ -260,7 +260,7 @@ describe('a response as a follower reads it', () => {
   })
 
   it('is refused where an offset is left out, or bytes are', () => {
-    assert.throws(() => readArrived(response([5, 7])), /offset 7 where 6 was due/)
+    assert.throws(() => readArrived(response([5, 7])), /expected offset 6 but received 7/)
     const whole = response([299, 300])
     for (let bytes = 1; bytes < 300; bytes++) assert.throws(() => readArrived(whole.subarray(0, bytes)))
   })

@@ -612,7 +612,7 @@ describe('the client', () => {
       await assert.rejects(connect({ addresses, ...options }), TypeError)
     assert.throws(() => client.with({ read: 'fresh' as never }), TypeError)
     await assert.rejects(connect({ addresses, tls: { ca: '/nowhere/ca.crt' } }), {
-      message: /tls: \/nowhere\/ca.crt: can't be read/,
+      message: /tls: \/nowhere\/ca.crt: cannot be read/,
     })
   })
 })

@@ -96,7 +96,7 @@ describe('three nodes with TLS', () => {
     const { ca } = home.of('root')
     await refused(
       {},
-      /TLS connection to .* failed: it speaks TLS and no certificates are given; TLS_CA_PATH/,
+      /TLS connection to .* failed: the node uses TLS, but no certificates are configured; set TLS_CA_PATH/,
       'get',
       'a',
     )
@@ -115,7 +115,7 @@ describe('three nodes with TLS', () => {
       ...['get', 'a'],
     )
     const { code, err } = await roundhouse({ TLS_CA_PATH: ca, TLS_CERT_PATH: theirs.cert }, 'get', 'a')
-    assert.deepEqual([code, /a certificate without its key/.test(err)], [2, true])
+    assert.deepEqual([code, /the certificate is configured without its key/.test(err)], [2, true])
   })
 
   it('refuse a node that comes with another’s certificate, and it says why it does not start', async () => {
@@ -124,7 +124,7 @@ describe('three nodes with TLS', () => {
     assert.equal((await impostor.ended).code, 2)
     assert.match(
       impostor.output,
-      /the certificate of node3 is not this node's: roundhouse:\/\/node\/node4 must be/,
+      /the certificate of node3 does not identify this node: roundhouse:\/\/node\/node4 must be/,
     )
   })
 
@@ -172,7 +172,7 @@ describe('a node without TLS', () => {
       assert.equal(found.code, 1)
       assert.match(
         found.err,
-        /TLS connection to 127\.0\.0\.1:\d+ failed: it speaks no TLS and certificates are given; without TLS_CA_PATH/,
+        /TLS connection to 127\.0\.0\.1:\d+ failed: the node does not use TLS, but certificates are configured; unset TLS_CA_PATH/,
       )
     } finally {
       await node.kill()

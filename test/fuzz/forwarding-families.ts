@@ -6,7 +6,7 @@ import { ByteWriter } from '../../src/lib/byte-writer.ts'
 import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
 import { type Call, plainCall } from '../../src/node/ports.ts'
 import { decodeBatch, decodeOutcomes, encodeOutcomes } from '../../src/node/routing/write-batch.ts'
-import { decodeAnswers, decodeCalls, PackedWriter } from '../../src/peer/call-messages.ts'
+import { decodeCalls, decodeResponses, PackedWriter } from '../../src/peer/call-messages.ts'
 import { decodes, type Family } from './family.ts'
 import { Mutator } from './mutate.ts'
 
@@ -57,7 +57,7 @@ export const forwardingFamilies: readonly Family[] = [
   family(
     'forwarded-outcomes',
     () => packed(message => outcomes.map((each, id) => message.outcome(id, each))),
-    decodeAnswers,
+    decodeResponses,
   ),
   family(
     'write-batches',

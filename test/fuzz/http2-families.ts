@@ -415,7 +415,7 @@ const http2Answers: Family = {
         await turn()
         if (closings.length !== 1) throw new Error(`it is closed ${closings.length} times`)
         if (ends.some(times => times !== 1)) throw new Error(`its calls are closed ${ends} times`)
-        if (connection.openStreams !== 0 || connection.room !== 0)
+        if (connection.openStreams !== 0 || connection.availableStreams !== 0)
           throw new Error('it has calls, or room for them')
         return isRefused ? 'refused' : 'taken'
       },

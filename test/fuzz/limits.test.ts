@@ -155,7 +155,7 @@ describe('from a peer', () => {
     ask({ request, metadata: {} }, error => {
       told = error?.details ?? null
     })
-    assert.match(told ?? '', /a question of at most 1048576 bytes/)
+    assert.match(told ?? '', /a request of at most 1048576 bytes/)
   })
 
   it('an answer that is none leaves the outcome of what was asked unknown', async () => {

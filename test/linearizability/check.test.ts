@@ -109,7 +109,7 @@ describe('the checker', () => {
   it('throws on a function that the model does not have', () => {
     assert.throws(
       () => verdictOf([['a', 'incr', [], '1', 0, 1]]),
-      /no function "incr": accepted are read, write, cas/,
+      /no function "incr": expected one of read, write, cas/,
     )
   })
 

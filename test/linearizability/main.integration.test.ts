@@ -56,7 +56,7 @@ describe('npm run check-history', () => {
     assert.deepEqual([text.code, json.code], [1, 1])
     assert.match(
       text.out,
-      /^NOT linearizable: 2 operations[\s\S]*key "k": these 2 operations can't be put in order,\nwhichever of the 0 others/,
+      /^NOT linearizable: 2 operations[\s\S]*key "k": these 2 operations cannot be ordered,\nwhichever of the 0 others/,
     )
     assert.match(text.out, /\n {2}2–3 +a +set 1 +ok +├───┤\n {2}4–5 +b +get +nil +├───┤\n$/)
     const { verdict, window } = JSON.parse(json.out)

@@ -6,7 +6,7 @@
 import { createReadStream } from 'node:fs'
 import { getSystemErrorMap } from 'node:util'
 import yargs from 'yargs'
-import { check, type Figures, type Progress, type Verdict } from '../../src/bench/linearizability/check.ts'
+import { type CheckStats, check, type Progress, type Verdict } from '../../src/bench/linearizability/check.ts'
 import { HistoryError } from '../../src/bench/linearizability/event.ts'
 import type { Operation } from '../../src/bench/linearizability/operation.ts'
 import { type History, type ModelName, models } from '../../src/bench/linearizability/read-history.ts'
@@ -148,7 +148,7 @@ function count(number: number, noun: string): string {
   return `${number} ${noun}${number === 1 ? '' : 's'}`
 }
 
-function figuresText({ operations, unknown, keys, configurations, elapsedMs }: Figures): string {
+function figuresText({ operations, unknown, keys, configurations, elapsedMs }: CheckStats): string {
   return (
     `${count(operations, 'operation')} on ${count(keys, 'key')}, ${unknown} of unknown outcome; ` +
     `${count(configurations, 'configuration')}, ${seconds(elapsedMs)} s`

@@ -75,11 +75,11 @@ describe('a Jepsen log', () => {
       /^line 2: not an operation: accepted is INFO {2}jepsen\.util - PROCESS :invoke/,
     )
     await refuses(log(call) + 'nonsense\n', 'register', /^line 2: not a line of a Jepsen log: accepted is/)
-    await refuses(log(call, call), 'register', /^line 2: process 0 calls while its call of 1 is open/)
+    await refuses(log(call, call), 'register', /^line 2: process 0 starts a call while its call at 1 is open/)
     await refuses(
       log('0\t:ok\t:write\t2'),
       'register',
-      /^line 1: ok of process 0, which has no open call: invoke comes first/,
+      /^line 1: ok for process 0, which has no open call: expected invoke first/,
     )
     await refuses(
       log(call, '0\t:ok\t:write\t3'),
@@ -101,7 +101,7 @@ describe('a Jepsen log', () => {
       'register',
       /^line 1: the value of :cas is wrong: accepted is a pair/,
     )
-    await refuses(log(call), 'kv', /^line 1: the kv model has no function "write": accepted are get, set/)
+    await refuses(log(call), 'kv', /^line 1: the kv model has no function "write": expected one of get, set/)
   })
 })
 
@@ -233,67 +233,63 @@ describe('our own format', () => {
       const { operations } = await read(text.slice(0, -1 - cut))
       assert.deepEqual([operations.length, operations[0]!.returnedAt], [1, never])
     }
-    await refuses(`${text.slice(0, -5)}\n{}\n`, null, /^line 3: not JSON .*: accepted is one object a line/)
+    await refuses(`${text.slice(0, -5)}\n{}\n`, null, /^line 3: not JSON .*: expected one object per line/)
   })
 
   it('is refused with the number of the wrong line and what is accepted', async () => {
     const header = '{"format":"roundhouse-history","version":1}\n'
     const invoke = '{"type":"invoke","process":1,"f":"get","time":5}\n'
-    await refuses(header, null, /^line 1: the history names no model: say which it is, register or kv/)
-    await refuses('{"format":"x"}\n', 'kv', /^line 1: "format" is "x": accepted is "roundhouse-history"/)
-    await refuses(header.replace('1', '2'), 'kv', /^line 1: "version" is 2: accepted is 1/)
+    await refuses(header, null, /^line 1: the history names no model: specify register or kv/)
+    await refuses('{"format":"x"}\n', 'kv', /^line 1: "format" is "x": expected "roundhouse-history"/)
+    await refuses(header.replace('1', '2'), 'kv', /^line 1: "version" is 2: expected 1/)
     await refuses(
       header.replace('}', ',"model":"queue"}'),
       null,
-      /^line 1: model "queue": accepted are register, kv/,
+      /^line 1: model "queue": expected one of register, kv/,
     )
-    await refuses(`${header}[]\n`, 'kv', /^line 2: no object/)
-    await refuses(`${header}{"type":"begin"}\n`, 'kv', /^line 2: "type" is "begin": accepted are "invoke"/)
+    await refuses(`${header}[]\n`, 'kv', /^line 2: not an object/)
+    await refuses(`${header}{"type":"begin"}\n`, 'kv', /^line 2: "type" is "begin": expected "invoke"/)
     await refuses(
       `${header}${invoke.replace('time', 'tim')}`,
       'kv',
-      /^line 2: field "tim": accepted here are type, process, f/,
+      /^line 2: field "tim": expected one of type, process, f/,
     )
     await refuses(
       `${header}${invoke.replace('1', '{}')}`,
       'kv',
-      /^line 2: "process" is \{\}: accepted is a string or an integer/,
+      /^line 2: "process" is \{\}: expected a string or an integer/,
     )
     await refuses(
       `${header}${invoke.replace('"get"', '"cas"')}`,
       'kv',
-      /^line 2: cas has 0 arguments: accepted is cas EXPECTED NEW/,
+      /^line 2: cas has 0 arguments: expected cas EXPECTED NEW/,
     )
     await refuses(
       `${header}${invoke.replace('5', '"5"')}`,
       'kv',
-      /^line 2: "time" is "5": accepted are milliseconds/,
+      /^line 2: "time" is "5": expected a number of milliseconds/,
     )
     await refuses(
       `${header}${invoke}{"type":"ok","process":1,"value":1.5}\n`,
       'kv',
-      /^line 3: "value" has 1\.5: accepted are strings/,
+      /^line 3: "value" has 1\.5: expected a string/,
     )
     await refuses(
       `${header}${invoke}{"type":"ok","process":1,"value":null,"time":4}\n`,
       'kv',
-      /^line 3: time goes back from 5 to 4/,
+      /^line 3: time decreases from 5 to 4/,
     )
     await refuses(
       `${header}${invoke.replace('get', 'incr')}{"type":"ok","process":1,"value":"x"}\n`,
       'kv',
-      /^line 3: incr answers an integer/,
+      /^line 3: incr must return an integer/,
     )
   })
 })
 
 describe('reading', () => {
   it('refuses what has no known format, and what is empty', async () => {
-    await refuses(
-      'once upon a time\n',
-      'kv',
-      /^line 1: no known format: accepted are a Jepsen log .*EDN.*JSON/,
-    )
+    await refuses('once upon a time\n', 'kv', /^line 1: unknown format: expected a Jepsen log .*EDN.*JSON/)
     await refuses('\n\n', 'kv', /^the history is empty/)
     await refuses('INFO  jepsen.util - 0\t:invoke\t:read\tnil\n', null, /^line 1: the history names no model/)
   })

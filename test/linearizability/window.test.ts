@@ -205,7 +205,7 @@ describe('the timeline', () => {
       ['d', 'write', [null], undefined, 36, null],
     ])
     assert.deepEqual(timeline(operations, 100), [
-      '  line   process  operation  answer',
+      '  line   process  operation  result',
       '  12–30  a        write 1    ok           ├───────┤',
       '  15–40  b        cas 1 2    true             ├───────────────┤',
       '  35–50  c        read       "two words"              ├───────────┤',
@@ -221,7 +221,7 @@ describe('the timeline', () => {
       returnedMs: 99,
     }))
     const lines = timeline(operations, 100)
-    assert.equal(lines[0], '  … 10 before these')
+    assert.equal(lines[0], '  … 10 earlier operations')
     assert.equal(lines.length, 62)
     assert.match(lines[2]!, /^ {2}20–21 +a +write 1 +ok +10\.000–99\.000 +├/)
   })

@@ -6,7 +6,7 @@ import { Packed } from '../../src/gen/roundhouse/v1/peer.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { deferred } from '../../src/lib/deferred.ts'
 import { type CallResult, plainCall } from '../../src/node/ports.ts'
-import { PackedWriter, unansweredMax } from '../../src/peer/call-messages.ts'
+import { inFlightCallsMax, PackedWriter } from '../../src/peer/call-messages.ts'
 import { CallStream, callStreamLimits } from '../../src/peer/call-stream.ts'
 import { HandClock } from '../lib/hand-clock.ts'
 import { startServer, until } from '../wire/grpc/harness.ts'
@@ -97,9 +97,9 @@ describe('the stream of forwarded calls', () => {
     // Small answers show the node that it has room for many.
     await Promise.all(Array.from({ length: 20 }, () => ask('small')))
     const short = ask('slow', 100)
-    const long = Array.from({ length: unansweredMax - 1 }, () => ask('slow'))
+    const long = Array.from({ length: inFlightCallsMax - 1 }, () => ask('slow'))
     const unsent = ask('slow', 100)
-    await held(unansweredMax)
+    await held(inFlightCallsMax)
     await clock.pass(200)
     assert.deepEqual([await short, await unsent], ['DEADLINE', 'NOT_READY'])
     release()

@@ -134,7 +134,7 @@ describe('questions', () => {
     const { service, question } = setUp()
     const wait = deferred<string>()
     service.onAsk = () => wait.promise
-    const asked = Array.from({ length: peerLimits.questionsMax }, question)
+    const asked = Array.from({ length: peerLimits.requestsMax }, question)
     const refused = await question()
     assert.equal(refused !== 'answered' && refused.code, status.RESOURCE_EXHAUSTED)
     wait.resolve('{}')

@@ -74,14 +74,19 @@ describe('certificates of a node', () => {
 
   it('come whole or not at all', () => {
     const { cert, key, ca } = own()
-    assert.deepEqual(mistakes({ 'tls-cert-path': cert }), [`TLS: ${cert}: a certificate without its key`])
-    assert.deepEqual(mistakes({ 'tls-ca-path': ca }), [
-      `TLS: ${ca}: given for TLS, and no certificate for the port`,
+    assert.deepEqual(mistakes({ 'tls-cert-path': cert }), [
+      `TLS: ${cert}: the certificate is configured without its key`,
     ])
-    assert.deepEqual(mistakes({ 'tls-key-path': key })[0], `TLS: ${key}: a key without its certificate`)
+    assert.deepEqual(mistakes({ 'tls-ca-path': ca }), [
+      `TLS: ${ca}: TLS is configured, but the node has no server certificate`,
+    ])
+    assert.deepEqual(
+      mistakes({ 'tls-key-path': key })[0],
+      `TLS: ${key}: the key is configured without its certificate`,
+    )
     assert.deepEqual(
       mistakes({ 'peer-tls-cert-file': cert, 'peer-tls-key-file': key }).map(each => each.slice(-39)),
-      ['given for TLS, and no certificate for the port'.slice(-39)],
+      ['TLS is configured, but the node has no server certificate'.slice(-39)],
     )
   })
 
@@ -96,26 +101,26 @@ describe('certificates of a node', () => {
     })
     assert.deepEqual(found, [
       '--port: "eighty" is not an integer from 1 to 65535',
-      `TLS: ${home.file('missing.crt')}: can't be read: ENOENT: no such file or directory`,
+      `TLS: ${home.file('missing.crt')}: cannot be read: ENOENT: no such file or directory`,
       `TLS: ${own().key}: holds a private key, not a certificate`,
-      `TLS: ${garbage}: is not a private key in PEM (no BEGIN PRIVATE KEY in it)`,
+      `TLS: ${garbage}: is not a PEM private key (no BEGIN PRIVATE KEY block)`,
     ])
   })
 
   it('need the key that fits, not encrypted, and PEM that can be understood', () => {
     const wrongKey = { ...own(), key: home.of('node2').key }
     assert.deepEqual(mistakes(flagsOf(wrongKey)), [
-      `TLS: ${wrongKey.key}: the key does not fit the certificate in ${wrongKey.cert}`,
+      `TLS: ${wrongKey.key}: the key does not match the certificate in ${wrongKey.cert}`,
     ])
     const encrypted = home.file('encrypted.key')
     openssl('pkcs8', '-topk8', '-v2', 'aes128', '-passout', 'pass:x', '-in', own().key, '-out', encrypted)
     assert.deepEqual(mistakes(flagsOf({ ...own(), key: encrypted })), [
-      `TLS: ${encrypted}: the key is encrypted; one without a passphrase is accepted`,
+      `TLS: ${encrypted}: the key is encrypted; use a key without a passphrase`,
     ])
     const broken = home.file('broken.crt')
     writeFileSync(broken, '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n')
     assert.deepEqual(mistakes(flagsOf({ ...own(), cert: broken })), [
-      `TLS: ${broken}: certificate 1 of 1 can't be understood`,
+      `TLS: ${broken}: certificate 1 of 1 cannot be parsed`,
     ])
   })
 
@@ -128,18 +133,18 @@ describe('certificates of a node', () => {
     })
     assert.match(mistakes(flagsOf(expired)).join(), /expired\.crt: the certificate of node1 expired on 20/)
     const yesterday = loadCertificates(own(), Date.now() - 86_400_000)
-    assert.match(yesterday.ok ? '' : yesterday.mistakes.join(), /of node1 is valid from 20.*Z on only/)
+    assert.match(yesterday.ok ? '' : yesterday.mistakes.join(), /of node1 is not valid until 20.*Z/)
   })
 
   it('are this node’s, and of the CA that the others ask for', () => {
     const other = home.of('node2')
     assert.deepEqual(mistakes(flagsOf(other)), [
-      `TLS: ${other.cert}: the certificate of node2 is not this node's: roundhouse://node/node1 must be among its ` +
-        'subject alternative names, which have roundhouse://node/node2',
+      `TLS: ${other.cert}: the certificate of node2 does not identify this node: roundhouse://node/node1 must be among its ` +
+        'subject alternative names (found roundhouse://node/node2)',
     ])
     assert.match(
       mistakes(flagsOf(home.of('root'))).join(),
-      /certificate of root is not this node's.*which have no URI/,
+      /certificate of root does not identify this node.*found no URI/,
     )
     const abroad = new CertificateDirectory('node1')
     assert.deepEqual(mistakes(flagsOf({ ...abroad.of('node1'), ca: own().ca })), [

@@ -45,13 +45,13 @@ describe('npm start with TLS', () => {
       /is set without TLS_CA_PATH/,
     )
     const missing = mistakesOf(() => checkCertificates(devTlsOf(env('root')), ['node1', 'node3', 'node4']))
-    assert.match(missing, /node3\.crt: can't be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3" to create/)
+    assert.match(missing, /node3\.crt: cannot be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3" to create/)
     assert.match(missing, /\.\/certs\.sh node4 makes/)
     assert.doesNotMatch(missing, /node1/)
     rmSync(home.file('admin.key'))
     assert.match(
       mistakesOf(() => devTlsOf(env('root'))),
-      /admin\.key: can't be read.*\n.*an admin certificate.*\.\/certs\.sh/,
+      /admin\.key: cannot be read.*\n.*an admin certificate.*\.\/certs\.sh/,
     )
   })
 })

@@ -38,7 +38,7 @@ describe('a node without TLS whose seed speaks it', () => {
       assert.deepEqual([warning?.message, warning?.fields.address], ['TLS keeps nodes apart', address])
       assert.match(
         String(warning?.fields.why),
-        /^it speaks TLS and no certificates are given; TLS_CA_PATH names/,
+        /^the node uses TLS, but no certificates are configured; set TLS_CA_PATH/,
       )
       assert.deepEqual(more, [])
     } finally {

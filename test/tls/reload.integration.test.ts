@@ -46,7 +46,7 @@ const ping = (client: ClusterNodeClient) =>
 
 const levels = (log: readonly LogLine[]) => log.map(({ level, message }) => `${level} ${message}`)
 const reloaded = 'info certificates reloaded'
-const unusable = 'warn certificates have changed and can’t be used: the old ones stay'
+const unusable = 'warn the changed certificates are invalid; keeping the old ones'
 
 describe('certificates that change on disk', () => {
   let home: CertificateDirectory
@@ -102,13 +102,13 @@ describe('certificates that change on disk', () => {
     home.replace('node1', home.of('node2'))
     await until('the warning', () => next() > from)
     assert.deepEqual(levels(server.log.slice(from)), [unusable])
-    assert.match(String(server.log[from]!.fields.why), /certificate of node2 is not this node's/)
+    assert.match(String(server.log[from]!.fields.why), /certificate of node2 does not identify this node/)
     writeFileSync(home.file('node1.key'), 'half a k')
     await until('the next warning', () => next() > from + 1)
-    assert.match(String(server.log[from + 1]!.fields.why), /node1\.key: is not a private key in PEM/)
+    assert.match(String(server.log[from + 1]!.fields.why), /node1\.key: is not a PEM private key/)
     rmSync(home.file('node1.crt'))
     await until('one more', () => next() > from + 2)
-    assert.match(String(server.log[from + 2]!.fields.why), /node1\.crt: can't be read: ENOENT/)
+    assert.match(String(server.log[from + 2]!.fields.why), /node1\.crt: cannot be read: ENOENT/)
     assert.equal(await serialOf(server.port), used)
     home.replace('node1', fresh('healed'))
     await until('the reload', () => next() > from + 3)

@@ -1,10 +1,10 @@
 import { isUtf8 } from 'node:buffer'
 import { toUtf8 } from '../../lib/bytes.ts'
 
-/** Bytes in JSON: a string where they are UTF-8, `{"base64": "…"}` where they are not. */
+/** The JSON form of bytes: a string if they are valid UTF-8, and otherwise `{"base64": "…"}`. */
 export type JsonBytes = string | { readonly base64: string }
 
-/** The text, with its byte order mark if it has one; undefined where the bytes are not UTF-8. */
+/** Decodes UTF-8, preserving a byte order mark. Returns undefined if the bytes are not valid UTF-8. */
 export function utf8Of(bytes: Uint8Array): string | undefined {
   return isUtf8(bytes) ? toUtf8(bytes) : undefined
 }
@@ -13,14 +13,14 @@ export function jsonOf(bytes: Uint8Array): JsonBytes {
   return utf8Of(bytes) ?? { base64: Buffer.from(bytes).toString('base64') }
 }
 
-/** The other way round; null where it is neither of the two. */
+/** The inverse of `jsonOf`. Returns null if `given` has neither form. */
 export function bytesOfJson(given: unknown): Buffer | null {
   if (typeof given === 'string') return Buffer.from(given)
   const base64 = (given as { readonly base64?: unknown } | null)?.base64
   return typeof base64 === 'string' ? bytesOfBase64(base64) : null
 }
 
-/** null: it is none, where Buffer would read as much as it understands. */
+/** Returns null for invalid base64, which Buffer would silently decode in part. */
 export function bytesOfBase64(text: string): Buffer | null {
   const bytes = Buffer.from(text, 'base64')
   return bytes.toString('base64').replace(/=+$/, '') === text.replace(/=+$/, '') ? bytes : null

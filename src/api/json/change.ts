@@ -1,14 +1,14 @@
-/** A key's change in JSON: what `watch -o json` prints and HTTP sends. */
+/** The JSON form of a key change, as `watch -o json` prints it and HTTP sends it. */
 import { jsonOf } from './bytes.ts'
 
 export interface KeyChange {
   readonly kind: string
   readonly key: Uint8Array
   readonly type: string
-  /** null: what it holds is no string, or too long to be kept. */
+  /** Null if the value is not a string or is too long to be retained. */
   readonly value: Uint8Array | null
   readonly revision: number
-  /** Within its entry. */
+  /** The position of the change within its log entry. */
   readonly number: number
   readonly shard: number
   readonly timestampMs: number

@@ -1,8 +1,8 @@
-/** A command's reply in JSON: what `run -o json` prints and HTTP answers. */
+/** The JSON form of a command's reply, as `run -o json` prints it and HTTP returns it. */
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import { jsonOf } from './bytes.ts'
 
-/** `{type, reply, revision, …}`: what a tool needs to tell one reply from another without guessing. */
+/** Returns `{type, reply, revision, …}`. `type` lets a program distinguish the kinds of reply. */
 export function replyJson(response: CommandResponse): Record<string, unknown> {
   const reply = response.response
   const revision = Number(response.revision)
@@ -42,7 +42,7 @@ function itemJson(item: KeyValue): unknown {
   return item.value === undefined ? { key: jsonOf(key) } : { key: jsonOf(key), value: jsonOf(item.value) }
 }
 
-/** undefined in lists of values; an empty field of a hash is a field. */
+/** Returns undefined for an item that has only a value. An empty hash field name is still a key. */
 export function keyOf(item: KeyValue): Uint8Array | undefined {
   if (item.keyBytes.length > 0) return item.keyBytes
   return item.key === undefined ? undefined : Buffer.from(item.key)

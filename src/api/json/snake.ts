@@ -1,6 +1,6 @@
 /**
- * The same with keys as tools expect them: `inFlight` → `in_flight`. Numbers of 64 bits become numbers. Names that are data,
- * such as error codes, begin with a capital and stay.
+ * Recursively converts keys to snake case (`inFlight` → `in_flight`) and bigints to numbers. Keys that start with a
+ * capital letter are data, such as error codes, and are left unchanged.
  */
 export function snakeJson(value: object): Record<string, unknown>
 export function snakeJson(value: unknown): unknown

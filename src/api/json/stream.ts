@@ -1,4 +1,4 @@
-/** Streams and their partitions in JSON: what `stream list` and `stream describe -o json` print and HTTP answers. */
+/** The JSON form of streams and partitions, shared by `stream list`, `stream describe` and HTTP. */
 
 export interface StreamFacts {
   readonly name: string
@@ -6,7 +6,7 @@ export interface StreamFacts {
   readonly partitions: number
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
-  /** null or absent: all records of a key stay. */
+  /** Null or absent if the stream is not compacted. */
   readonly compactAfterMs?: number | null
   readonly createdMs: number
 }
@@ -16,13 +16,13 @@ export interface PartitionFacts {
   readonly shard: number
   readonly leader: string | null
   readonly replicas: readonly string[]
-  /** null, as `end` and `bytes`: `error` says why that is not known. */
+  /** `start`, `end` and `bytes` are null if they are unknown, in which case `error` gives the reason. */
   readonly start: number | null
   readonly end: number | null
   readonly bytes: number | null
-  /** Fewer than there are offsets where the partition was compacted. */
+  /** Less than `end - start` after compaction. */
   readonly records: number | null
-  /** Of the last record; null: there was none. */
+  /** The timestamp of the last record, or null if there was none. */
   readonly lastMs: number | null
   readonly error: string | null
 }

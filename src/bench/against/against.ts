@@ -1,6 +1,6 @@
 /**
- * Ours beside etcd on the same machine in the same minutes: three nodes each, durable writes and linearizable reads, A B A B.
- * Both clusters run all the time; the processor time of the idle one is shown beside every figure.
+ * Compares Roundhouse with etcd on the same machine, in alternating runs: three nodes each, durable writes and
+ * linearizable reads. Both clusters stay up throughout, so each result also reports the CPU use of the idle one.
  */
 import { randomBytes } from 'node:crypto'
 import { Prng } from '../../lib/prng.ts'
@@ -39,21 +39,21 @@ interface Comparison {
   readonly keys: readonly string[]
   readonly values: ValueBlock
   readonly random: Prng
-  /** null: not in PATH, or not wanted. */
+  /** Null if h2load is disabled or not in PATH. */
   readonly h2load: { readonly binary: string; readonly directory: string } | null
   readonly signal: AbortSignal
 }
 
 export const runAgainst: RunAgainst = async (plan, setting) => {
-  // Before anything is started.
+  // Fail before starting any process if etcd is not installed.
   etcdBinary()
   const notes: string[] = []
   const { signal } = setting
   const steps = new Steps(plan, setting)
   const binary = plan.mayUseH2load ? inPath('h2load') : null
   if (binary === null && plan.mayUseH2load && plan.calls.length > 0)
-    notes.push('no figures by h2load: it is not in PATH (on Debian and Ubuntu, apt install nghttp2-client)')
-  steps.tell('the clusters start')
+    notes.push('skipped h2load: it is not in PATH (on Debian and Ubuntu, apt install nghttp2-client)')
+  steps.report('starting the clusters')
   let ours: RoundhouseSide | null = null
   let etcd: EtcdSide | null = null
   const directory = temporaryDirectory()
@@ -74,13 +74,13 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
     }
     if (plan.calls.length > 0)
       for (const side of [ours, etcd]) {
-        steps.tell(`${side.name}: ${keys.length} keys are written`)
+        steps.report(`${side.name}: writing ${keys.length} keys`)
         await fill(comparison, side)
       }
-    // Not counted: a server that has just started compiles while it serves, or has yet to grow its heap.
+    // This run is not measured: a new server is still compiling code or growing its heap.
     for (const call of plan.calls)
       for (const side of ['roundhouse', 'etcd'] as const) {
-        steps.next(`${call}: ${side} warms up`)
+        steps.next(`${call}: warming up ${side}`)
         await byOwnClient(comparison, side, call, Math.max(...plan.inFlight))
       }
     const cases: AgainstCase[] = []
@@ -89,17 +89,17 @@ export const runAgainst: RunAgainst = async (plan, setting) => {
       for (const { side, round } of inTurn(plan.rounds)) {
         signal.throwIfAborted()
         steps.next(`${call}, ${inFlight} in flight, ${caller === 'own' ? 'own client' : caller}: ${side}`)
-        const figures =
+        const result =
           caller === 'own'
             ? await byOwnClient(comparison, side, call, inFlight)
             : await byH2load(comparison, side, call, inFlight)
-        runs.push({ side, round, ...figures })
+        runs.push({ side, round, ...result })
       }
       cases.push(caseOf(call, caller, inFlight, runs))
     }
     let failover: FailoverResult | null = null
     if (plan.kills > 0 && running !== null)
-      notes.push('no leader was killed: the cluster that was named runs for somebody')
+      notes.push('skipped the failover test: it does not kill nodes of an existing cluster')
     else if (plan.kills > 0) failover = await failovers(comparison, steps)
     if (running !== null) await ours.remove([...keys, h2loadKey])
     const sides = [ours, etcd].map((side: Side) => ({
@@ -150,10 +150,10 @@ function keyNames({ keys, keyBytes }: AgainstPlan): string[] {
   )
 }
 
-/** Every key, and the one of h2load. */
+/** Writes every key, including the one that h2load uses. */
 async function fill({ keys, values, signal }: Comparison, side: Side): Promise<void> {
   const all = [...keys, h2loadKey]
-  await side.askLeaders()
+  await side.refreshLeaders()
   let next = 0
   const work = async () => {
     while (next < all.length) {
@@ -171,7 +171,7 @@ function clientOf(side: Side, key: string) {
 
 // --- One run --------------------------------------------------------------------------------------------------------
 
-type Figures = Omit<AgainstRun, 'side' | 'round'>
+type RunResult = Omit<AgainstRun, 'side' | 'round'>
 
 interface Moment {
   readonly atMs: number
@@ -193,12 +193,12 @@ async function byOwnClient(
   name: SideName,
   call: CallName,
   inFlight: number,
-): Promise<Figures> {
+): Promise<RunResult> {
   const { plan, keys, values, random, signal } = comparison
   const side = comparison.sides[name]
-  await side.askLeaders()
-  // A cluster that is just choosing a leader is asked again.
-  const timer = setInterval(() => void side.askLeaders().catch(() => {}), leadersEveryMs)
+  await side.refreshLeaders()
+  // Ignore errors: if the cluster is holding an election, the next refresh tries again.
+  const timer = setInterval(() => void side.refreshLeaders().catch(() => {}), leadersEveryMs)
   const path = side.path(call)
   let first: Promise<Moment> | null = null
   let last: Promise<Moment> | null = null
@@ -235,24 +235,27 @@ async function byOwnClient(
   }
 }
 
-/** One key, to its leader. h2load sees no gRPC status: calls of our own look before and after, and the server counts. */
+/**
+ * Sends requests for one key to its leader. h2load ignores gRPC statuses, so the run is validated by reading the key
+ * before and after it and by checking the server's counters.
+ */
 async function byH2load(
   comparison: Comparison,
   name: SideName,
   call: CallName,
   inFlight: number,
-): Promise<Figures> {
+): Promise<RunResult> {
   const { plan, values, signal } = comparison
   const { binary, directory } = comparison.h2load!
   const side = comparison.sides[name]
-  await side.askLeaders()
+  await side.refreshLeaders()
   const leader = side.leaderOf(h2loadKey)
   if (leader === null) throw new Error(`${name} has no leader`)
   const value = values.next()
   await clientOf(side, h2loadKey).ask(side.path('set'), side.message('set', h2loadKey, value), callMsMax)
   await assertReads(side, value)
   const from = await momentOf(comparison, name)
-  const figures = await h2load(
+  const result = await h2load(
     {
       ...{ binary, directory, inFlight, path: side.path(call) },
       address: side.nodes.find(({ id }) => id === leader)!.address,
@@ -264,27 +267,28 @@ async function byH2load(
   )
   const to = await momentOf(comparison, name)
   await assertReads(side, value)
-  await side.askLeaders()
+  await side.refreshLeaders()
   const servedAt = (moment: Moment) =>
     moment.nodes.find(each => each?.nodeId === leader)?.served?.[call] ?? null
   const [before, after] = [servedAt(from), servedAt(to)]
   const served = before === null || after === null ? null : after - before
   const failures = []
-  if (figures.failed > 0) failures.push({ what: 'failed as HTTP calls', count: figures.failed })
-  // Those of the warm-up are served as well, so it must be more.
-  if (served !== null && served < figures.succeeded)
-    failures.push({ what: 'answered by HTTP, not served', count: figures.succeeded - served })
-  if (side.leaderOf(h2loadKey) !== leader) failures.push({ what: 'the leader changed meanwhile', count: 1 })
-  // With the warm-up, as the processor time.
-  const operations = served ?? (figures.requestsPerSecond * (to.atMs - from.atMs)) / 1_000
+  if (result.failed > 0) failures.push({ what: 'failed at the HTTP level', count: result.failed })
+  // The server's count includes the warm-up, so it must be at least h2load's.
+  if (served !== null && served < result.succeeded)
+    failures.push({ what: 'succeeded at the HTTP level but not served', count: result.succeeded - served })
+  if (side.leaderOf(h2loadKey) !== leader)
+    failures.push({ what: 'the leader changed during the run', count: 1 })
+  // This count includes the warm-up, as the CPU time does.
+  const operations = served ?? (result.requestsPerSecond * (to.atMs - from.atMs)) / 1_000
   return {
-    operationsPerSecond: figures.requestsPerSecond,
-    meanMs: figures.meanMs,
+    operationsPerSecond: result.requestsPerSecond,
+    meanMs: result.meanMs,
     latencyMs: null,
     failures,
     nodes: costsOf(from.nodes, to.nodes, operations),
     clientCpuUsPerOperation:
-      figures.cpuS === null || operations === 0 ? null : (figures.cpuS * 1e6) / operations,
+      result.cpuS === null || operations === 0 ? null : (result.cpuS * 1e6) / operations,
     otherSideIdleCpuPercent: idlePercent(from, to),
   }
 }
@@ -294,7 +298,7 @@ async function assertReads(side: Side, value: Uint8Array): Promise<void> {
   const answer = await clientOf(side, h2loadKey).ask(path, side.message('get', h2loadKey, value), callMsMax)
   const found = side.valueIn(answer)
   if (found === null || Buffer.compare(found, value) !== 0)
-    throw new Error(`${side.name}: the key of h2load does not hold what was written`)
+    throw new Error(`${side.name}: the h2load key does not hold the value that was written`)
 }
 
 export function costsOf(
@@ -315,11 +319,11 @@ export function costsOf(
   })
 }
 
-/** Of one core. */
+/** CPU use of the idle side, as a percentage of one core. */
 function idlePercent(from: Moment, to: Moment): number | null {
   const seconds = (to.atMs - from.atMs) / 1_000
-  const taken = from.others.map((before, place) => {
-    const after = to.others[place]
+  const taken = from.others.map((before, index) => {
+    const after = to.others[index]
     const isKnown = before?.cpuS !== null && before?.cpuS !== undefined
     return isKnown && after?.cpuS !== null && after?.cpuS !== undefined ? after.cpuS - before.cpuS! : null
   })
@@ -338,13 +342,13 @@ class Steps {
     this.total = Math.max(1, 2 * (plan.calls.length + cases * plan.rounds + plan.kills))
   }
 
-  tell(text: string): void {
+  report(text: string): void {
     this.onProgress({ text, done: this.made / this.total })
   }
 
-  /** Begins one. */
+  /** Starts the next step. */
   next(text: string): void {
-    this.tell(text)
+    this.report(text)
     this.made += 1
   }
 }

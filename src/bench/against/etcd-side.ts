@@ -1,6 +1,6 @@
 /**
- * Three etcds on this machine with etcd's own defaults, each in a process of its own, started for the comparison and gone
- * after it. Writes and reads go to the leader, where they cost it least.
+ * A local etcd cluster with default settings and one process per member, which exists only for the comparison. Requests
+ * go to the leader, which is the cheapest route for etcd.
  */
 import { join } from 'node:path'
 import { securityOf } from '../../client/core/tls.ts'
@@ -16,11 +16,11 @@ const pollMs = 100
 const callMsMax = 2_000
 const readyMsMax = 60_000
 
-/** Throws, with what to install, where there is no etcd. */
+/** Returns the path of etcd. If it is missing, throws an error that says how to install it. */
 export function etcdBinary(path?: string): string {
   const binary = inPath('etcd', path)
   if (binary !== null) return binary
-  const mistake = 'there is no etcd in PATH: on Debian and Ubuntu, apt install etcd-server etcd-client'
+  const mistake = 'etcd is not in PATH: on Debian and Ubuntu, apt install etcd-server etcd-client'
   throw new RoundhouseError('CONFIG', { mistakes: [mistake] })
 }
 
@@ -30,7 +30,7 @@ interface Member {
   readonly client: RawClient
   readonly command: readonly string[]
   process: OwnProcess
-  /** As etcd numbers it. */
+  /** The etcd member ID. */
   number: bigint
 }
 
@@ -50,11 +50,11 @@ export class EtcdSide implements Side {
     const binary = etcdBinary()
     const side = new EtcdSide(signal)
     try {
-      const places = []
+      const endpoints = []
       for (let number = 1; number <= nodes; number++)
-        places.push({ id: `etcd${number}`, client: await ownPort(), peer: await ownPort() })
-      const initial = places.map(({ id, peer }) => `${id}=http://${host}:${peer}`).join(',')
-      for (const { id, client, peer } of places) {
+        endpoints.push({ id: `etcd${number}`, client: await ownPort(), peer: await ownPort() })
+      const initial = endpoints.map(({ id, peer }) => `${id}=http://${host}:${peer}`).join(',')
+      for (const { id, client, peer } of endpoints) {
         const [clientUrl, peerUrl] = [`http://${host}:${client}`, `http://${host}:${peer}`]
         const command = [
           ...[binary, '--name', id, '--data-dir', join(side.directory, id), '--logger', 'zap'],
@@ -84,8 +84,8 @@ export class EtcdSide implements Side {
     return this.leader
   }
 
-  /** As a majority of those that run sees it. */
-  async askLeaders(): Promise<void> {
+  /** Records a leader only if all running members agree on it. */
+  async refreshLeaders(): Promise<void> {
     const running = this.members.filter(({ process }) => process.isRunning)
     const found = await Promise.all(
       running.map(async member => {
@@ -100,7 +100,7 @@ export class EtcdSide implements Side {
     this.leader = isOne ? (running.find(({ number }) => number === leader)?.id ?? null) : null
   }
 
-  /** All keys are in one group. */
+  /** etcd has a single Raft group, so one key is enough. */
   keysLedBy(nodeId: string): readonly string[] {
     return nodeId === this.leader ? ['bench:kill'] : []
   }
@@ -155,7 +155,7 @@ export class EtcdSide implements Side {
 
   private member(nodeId: string): Member {
     const member = this.members.find(each => each.id === nodeId)
-    if (member === undefined) throw new Error(`there is no ${nodeId}`)
+    if (member === undefined) throw new Error(`unknown node ${nodeId}`)
     return member
   }
 
@@ -164,26 +164,26 @@ export class EtcdSide implements Side {
     return new OwnProcess({ name, command, env, directory: this.directory, isSupervised: false })
   }
 
-  /** All answer and name one leader. */
+  /** Waits until all members respond and agree on the leader. */
   private async ready(): Promise<void> {
     const untilMs = performance.now() + readyMsMax
     for (;;) {
-      const trouble = await this.askLeaders().then(
+      const reason = await this.refreshLeaders().then(
         () => (this.leader === null ? 'it has no leader' : null),
         (error: Error) => error.message,
       )
-      if (trouble === null) return
+      if (reason === null) return
       this.signal.throwIfAborted()
       const ended = this.members.find(({ process }) => !process.isRunning)
-      if (ended !== undefined) throw new Error(`${ended.id} has ended:\n${ended.process.lastLines()}`)
+      if (ended !== undefined) throw new Error(`${ended.id} has exited:\n${ended.process.lastLines()}`)
       if (performance.now() > untilMs)
-        throw new Error(`etcd is not in place after ${readyMsMax / 1_000} s: ${trouble}`)
+        throw new Error(`etcd is not ready after ${readyMsMax / 1_000} s: ${reason}`)
       await new Promise(resolve => setTimeout(resolve, pollMs))
     }
   }
 }
 
-/** null: it does not answer. */
+/** Returns null if the member does not respond. */
 async function metricsOf(address: string): Promise<ReadonlyMap<string, number> | null> {
   try {
     const response = await fetch(`http://${address}/metrics`, { signal: AbortSignal.timeout(callMsMax) })
@@ -193,7 +193,10 @@ async function metricsOf(address: string): Promise<ReadonlyMap<string, number> |
   }
 }
 
-/** Of Prometheus' text: names without labels, and calls that were answered well as `grpc_server_handled_total Put`. */
+/**
+ * Parses Prometheus text. Returns the metrics without labels, and the successful calls per method under keys such as
+ * `grpc_server_handled_total Put`.
+ */
 export function metricsIn(text: string): Map<string, number> {
   const found = new Map<string, number>()
   for (const line of text.split('\n')) {

@@ -1,26 +1,28 @@
 /**
- * How long writes fail when a leader is killed. While writes of its keys come in through the other nodes, one every
- * few milliseconds whatever becomes of those before it, the leader gets SIGKILL; what counts is the time until a write
- * that was begun after that is acknowledged. (One writer that waits for its answer would measure its own time limit: a
- * write that was passed on to the dead leader just before hangs for seconds in either store.)
+ * Measures how long writes are unavailable after a leader is killed. Writes to the leader's keys are sent through the
+ * other nodes every few milliseconds (open loop), and the leader gets SIGKILL. The result is the time until a write
+ * that started after the kill is acknowledged.
+ *
+ * A closed-loop writer would measure its own timeout instead, because a write that was just forwarded to the dead
+ * leader hangs for seconds in both stores.
  */
 import { Prng } from '../../lib/prng.ts'
 import type { Kill } from './ports.ts'
 import type { RawClient } from './raw-client.ts'
 import type { Side } from './side.ts'
 
-/** Between two writes of one key. */
+/** Interval between writes to one key. */
 const everyMs = 10
-/** Keys that are tried, each in another shard that the victim leads. */
+/** Number of keys to probe, each in a different shard that the victim leads. */
 const keysMax = 4
 const writeMsMax = 10_000
-const underWayMax = 4_000
-/** Until all keys can be written before the kill, and after it. */
+const inFlightMax = 4_000
+/** Timeouts for all keys to become writable before and after the kill. */
 const steadyMsMax = 30_000
 const recoveredMsMax = 120_000
 
 export async function killLeader(side: Side, valueBytes: number, signal: AbortSignal): Promise<Kill> {
-  await side.askLeaders()
+  await side.refreshLeaders()
   const victim = side.leaderOf('bench:kill')
   if (victim === null) throw new Error(`${side.name} has no leader to kill`)
   const survivors = side.nodes.filter(({ id }) => id !== victim).map(({ id }) => side.client(id))
@@ -51,14 +53,14 @@ export async function killLeader(side: Side, valueBytes: number, signal: AbortSi
 }
 
 class Probe {
-  /** Infinity: it lives. */
+  /** Infinity until the leader is killed. */
   killedMs = Number.POSITIVE_INFINITY
   gapMs: number | null = null
   isSteady = false
   private readonly path: string
   private readonly clients: readonly RawClient[]
   private readonly message: Uint8Array
-  private underWay = 0
+  private pending = 0
   private turn = 0
 
   constructor(side: Side, clients: readonly RawClient[], message: Uint8Array) {
@@ -68,19 +70,19 @@ class Probe {
   }
 
   write(): void {
-    if (this.underWay >= underWayMax || this.gapMs !== null) return
-    this.underWay += 1
+    if (this.pending >= inFlightMax || this.gapMs !== null) return
+    this.pending += 1
     this.turn += 1
-    const begunMs = performance.now()
+    const startedMs = performance.now()
     const client = this.clients[this.turn % this.clients.length]!
     client.send(
       this.path,
       this.message,
       failure => {
-        this.underWay -= 1
+        this.pending -= 1
         if (failure !== null) return
         this.isSteady = true
-        if (begunMs > this.killedMs) this.gapMs ??= performance.now() - this.killedMs
+        if (startedMs > this.killedMs) this.gapMs ??= performance.now() - this.killedMs
       },
       writeMsMax,
     )
@@ -91,7 +93,7 @@ async function until(holds: () => boolean, msMax: number, what: string, signal: 
   const untilMs = performance.now() + msMax
   while (!holds()) {
     signal.throwIfAborted()
-    if (performance.now() > untilMs) throw new Error(`not within ${msMax / 1_000} s: ${what}`)
+    if (performance.now() > untilMs) throw new Error(`${what} did not succeed within ${msMax / 1_000} s`)
     await new Promise(resolve => setTimeout(resolve, 5))
   }
 }

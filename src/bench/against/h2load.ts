@@ -1,6 +1,6 @@
 /**
- * Calls made by h2load (nghttp2): one connection, one thread, one and the same request again and again. It knows HTTP/2
- * and not gRPC: a call that was refused is a success to it, so the server is asked, too, how many it served.
+ * Runs h2load (nghttp2), which repeats one request on one connection and one thread. It speaks HTTP/2 but not gRPC and
+ * counts a rejected call as a success, so the caller must also check the server's counters.
  */
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { cpuOf, OwnProcess } from '../own-process.ts'
 
 export interface H2loadCommand {
   readonly binary: string
-  /** host:port, plain HTTP/2. */
+  /** The host:port of a plaintext HTTP/2 server. */
   readonly address: string
   /** /package.Service/Method */
   readonly path: string
@@ -17,13 +17,13 @@ export interface H2loadCommand {
   readonly inFlight: number
   readonly warmUpMs: number
   readonly durationMs: number
-  /** For its file of the request. */
+  /** The directory for the request body file. */
   readonly directory: string
 }
 
-export interface H2loadFigures {
+export interface H2loadResult {
   readonly requestsPerSecond: number
-  /** Answered with 2xx in the window. */
+  /** Number of 2xx responses in the measurement window. */
   readonly succeeded: number
   readonly failed: number
   readonly meanMs: number
@@ -54,7 +54,7 @@ export function h2loadArguments(command: H2loadCommand, bodyPath: string): strin
 export async function h2load(
   command: H2loadCommand,
   signal: AbortSignal,
-): Promise<H2loadFigures & { readonly cpuS: number | null }> {
+): Promise<H2loadResult & { readonly cpuS: number | null }> {
   const body = join(command.directory, 'body')
   writeFileSync(body, grpcFrame(command.message))
   const load = new OwnProcess({
@@ -63,7 +63,7 @@ export async function h2load(
     env: { PATH: process.env.PATH ?? '' },
   })
   let cpuS: number | null = null
-  // What it took is known only while it runs.
+  // A process's CPU time can be read only while it is running.
   const timer = setInterval(() => {
     if (load.isRunning) cpuS = cpuOf(load.pid) ?? cpuS
   }, cpuEveryMs)
@@ -76,13 +76,13 @@ export async function h2load(
     signal.removeEventListener('abort', stop)
   }
   signal.throwIfAborted()
-  const figures = figuresIn(load.output)
-  if (figures === null) throw new Error(`h2load: not understood:\n${load.lastLines()}`)
-  return { ...figures, cpuS }
+  const result = parseH2loadOutput(load.output)
+  if (result === null) throw new Error(`cannot parse the output of h2load:\n${load.lastLines()}`)
+  return { ...result, cpuS }
 }
 
-/** Of what it prints at its end; null: that is not there. */
-export function figuresIn(output: string): H2loadFigures | null {
+/** Parses h2load's final summary. Returns null if the output has none. */
+export function parseH2loadOutput(output: string): H2loadResult | null {
   const rate = /^finished in .*?, ([\d.]+) req\/s/m.exec(output)
   const requests = /(\d+) succeeded, (\d+) failed, (\d+) errored, (\d+) timeout/.exec(output)
   const time = /^time for request: +\S+ +\S+ +([\d.]+)(us|ms|s) /m.exec(output)
@@ -90,7 +90,7 @@ export function figuresIn(output: string): H2loadFigures | null {
   return {
     requestsPerSecond: Number(rate[1]),
     succeeded: Number(requests[1]),
-    // Those that were still under way at the end are no failures, and count in none of these.
+    // Requests still in flight at the end are not failures, and neither of these counts includes them.
     failed: Number(requests[3]) + Number(requests[4]),
     meanMs: time === null ? 0 : Number(time[1]) * { us: 1e-3, ms: 1, s: 1e3 }[time[2] as 'us' | 'ms' | 's'],
   }

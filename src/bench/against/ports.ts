@@ -1,38 +1,41 @@
-/** Input and result of a comparison with another store. */
+/** The inputs and results of a comparison with another store. */
 import type { BenchCluster, Failure, Latency } from '../ports.ts'
 
 export type SideName = 'roundhouse' | 'etcd'
 
 export type CallName = 'set' | 'get'
 
-/** own: the bench's client in this process. h2load: a process of its own in C, so that the client's cost hides less. */
+/**
+ * The load generator. `own` is the built-in client in this process. `h2load` is a separate C program, whose lower
+ * overhead distorts the result less.
+ */
 export type Caller = 'own' | 'h2load'
 
 export interface AgainstPlan {
-  /** Every one of these with every number in flight and every caller is a case. Reads are linearizable on both sides. */
+  /** Each combination of call, concurrency and caller is one case. Reads are linearizable on both sides. */
   readonly calls: readonly CallName[]
   readonly inFlight: readonly number[]
-  /** Each side is measured so often, in turn. */
+  /** Number of runs per side. The sides alternate. */
   readonly rounds: number
   readonly warmUpMs: number
   readonly durationMs: number
-  /** Different keys; h2load knows one. */
+  /** Number of distinct keys. h2load uses only one. */
   readonly keys: number
   readonly keyBytes: number
   readonly valueBytes: number
-  /** Leaders that are killed on each side; 0: none. */
+  /** Number of leader kills per side. 0 skips the failover test. */
   readonly kills: number
-  /** h2load is used where it is in PATH. */
+  /** Allows h2load to be used if it is in PATH. */
   readonly mayUseH2load: boolean
-  /** Of the cluster that is started for it. */
+  /** The size of the clusters that the comparison starts. */
   readonly nodes: number
   readonly shardCount: number
 }
 
 export interface AgainstSetting {
-  /** What starts a node, to be followed by `serve …`. */
+  /** The command that starts a node, without `serve …`. */
   readonly program: readonly string[]
-  /** A cluster that runs already; null: one is started, and gone at the end. Nobody's leader is killed but of our own. */
+  /** An existing cluster, or null to start a temporary one. Leaders are killed only in a temporary cluster. */
   readonly running: BenchCluster | null
   readonly onProgress: (progress: AgainstProgress) => void
   readonly signal: AbortSignal
@@ -40,19 +43,19 @@ export interface AgainstSetting {
 
 export interface AgainstProgress {
   readonly text: string
-  /** 0 … 1, of the whole. */
+  /** Overall progress, from 0 to 1. */
   readonly done: number
 }
 
 export type RunAgainst = (plan: AgainstPlan, setting: AgainstSetting) => Promise<AgainstResult>
 
 export interface AgainstResult {
-  /** Name, version and nodes of each side. */
+  /** The name, version and node count of each side. */
   readonly sides: readonly { readonly name: SideName; readonly version: string; readonly nodes: number }[]
   readonly cases: readonly AgainstCase[]
-  /** null: none were asked for. */
+  /** Null if no leader was killed. */
   readonly failover: FailoverResult | null
-  /** What could not be measured, and why. */
+  /** Explains what could not be measured. */
   readonly notes: readonly string[]
 }
 
@@ -60,9 +63,9 @@ export interface AgainstCase {
   readonly call: CallName
   readonly caller: Caller
   readonly inFlight: number
-  /** In the order in which they were made. */
+  /** In chronological order. */
   readonly runs: readonly AgainstRun[]
-  /** By operations a second, and by mean latency: ours to theirs. null: a side has no run. */
+  /** Ratios of Roundhouse to etcd for throughput and mean latency. Null if a side has no runs. */
   readonly operationsRatio: Ratio | null
   readonly latencyRatio: Ratio | null
 }
@@ -72,45 +75,45 @@ export interface AgainstRun {
   readonly round: number
   readonly operationsPerSecond: number
   readonly meanMs: number
-  /** null: h2load reports the mean only. */
+  /** Null for h2load, which reports only the mean. */
   readonly latencyMs: Latency | null
   readonly failures: readonly Failure[]
   readonly nodes: readonly SideCost[]
-  /** Processor time of this process or of h2load to an operation; null: not known. */
+  /** CPU time per operation of this process or of h2load. Null if it is unknown. */
   readonly clientCpuUsPerOperation: number | null
-  /** What the nodes of the other side took meanwhile for nothing, in % of one core; null: not known. */
+  /** CPU use of the other side's idle nodes during the run, as a percentage of one core. Null if it is unknown. */
   readonly otherSideIdleCpuPercent: number | null
 }
 
 export interface SideCost {
   readonly nodeId: string
   readonly cpuUsPerOperation: number
-  /** null: the node does not count them. */
+  /** Null if the node does not report fsyncs. */
   readonly fsyncsPerOperation: number | null
 }
 
 export interface Ratio {
-  /** Median of our runs, median of theirs. */
+  /** The medians of each side's runs. */
   readonly ours: number
   readonly theirs: number
   readonly ratio: number
-  /** Of the pairs of runs that were made one after the other. */
+  /** The range of the ratio over pairs of consecutive runs. */
   readonly min: number
   readonly max: number
 }
 
 export interface FailoverResult {
-  /** In the order in which they were made. */
+  /** In chronological order. */
   readonly kills: readonly Kill[]
-  /** p50 of the first key of each kill: one shard. And of the last of all keys that were tried. ms. */
+  /** Median recovery times in ms. `one` uses the first key of each kill, and `all` uses the slowest key. */
   readonly one: Ratio | null
   readonly all: Ratio | null
 }
 
-/** ms from `kill -9` of a leader. */
+/** The result of one `kill -9` of a leader. */
 export interface Kill {
   readonly side: SideName
   readonly nodeId: string
-  /** Until a write that was begun after it was acknowledged, for each key that was tried; each in another shard. */
+  /** For each probed key (one per shard), the time from the kill until a write started after it was acknowledged. */
   readonly gapsMs: readonly number[]
 }

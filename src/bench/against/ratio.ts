@@ -1,6 +1,6 @@
 /**
- * What two sides that were measured in turn say together. A machine has better and worse minutes: the medians of all runs
- * give the ratio, and the pairs of neighbours (the same minute) say how far it can be trusted.
+ * Summarizes the alternating runs of two sides. A machine's speed varies over time, so the ratio comes from the medians
+ * of all runs, and the ratios of adjacent runs show how reliable it is.
  */
 import type { Ratio, SideName } from './ports.ts'
 
@@ -9,7 +9,7 @@ export interface Reading {
   readonly value: number
 }
 
-/** null: no values. Of an even number the mean of the two in the middle. */
+/** Returns null for an empty list. For an even count, returns the mean of the two middle values. */
 export function median(values: readonly number[]): number | null {
   if (values.length === 0) return null
   const sorted = [...values].sort((a, b) => a - b)
@@ -17,7 +17,7 @@ export function median(values: readonly number[]): number | null {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2
 }
 
-/** A B A B …, so often each. */
+/** Returns the schedule A B A B …, with `rounds` runs per side. */
 export function inTurn(rounds: number): { readonly side: SideName; readonly round: number }[] {
   return Array.from({ length: rounds }, (_, round) => [
     { side: 'roundhouse' as const, round },
@@ -25,7 +25,7 @@ export function inTurn(rounds: number): { readonly side: SideName; readonly roun
   ]).flat()
 }
 
-/** Of readings in the order in which they were made. null: a side has none, or theirs are nothing to divide by. */
+/** `readings` must be in chronological order. Returns null if a side has no readings or etcd's median is 0. */
 export function ratioOf(readings: readonly Reading[]): Ratio | null {
   const ofSide = (side: SideName) => readings.filter(each => each.side === side).map(each => each.value)
   const [our, their] = [ofSide('roundhouse'), ofSide('etcd')]

@@ -1,12 +1,11 @@
 /**
- * The lean client of both sides: one connection to one node, unary gRPC calls of messages that are bytes already. So
- * the only difference between the sides is what their servers make of a call. Where a node is killed, what is asked of it
- * fails at once, and once.
+ * A minimal client that makes unary gRPC calls with pre-encoded messages over one connection to one node. Both sides
+ * use it, so only the servers differ. Calls to a killed node fail immediately and are not retried.
  */
 import type { Security } from '../../client/core/tls.ts'
 import { Wire } from '../wire.ts'
 
-export type RawAnswer = (failure: string | null, response: Uint8Array) => void
+export type RawCallback = (failure: string | null, response: Uint8Array) => void
 
 const nothing = new Uint8Array()
 
@@ -17,7 +16,7 @@ export class RawClient {
     this.wire = new Wire(address, security)
   }
 
-  send(path: string, message: Uint8Array, answer: RawAnswer, msMax?: number): void {
+  send(path: string, message: Uint8Array, respond: RawCallback, msMax?: number): void {
     let response: Uint8Array = nothing
     const call = this.wire.call(path, {
       message: bytes => {
@@ -25,12 +24,12 @@ export class RawClient {
       },
       end: failure => {
         clearTimeout(timer)
-        answer(failure, failure === null ? response : nothing)
+        respond(failure, failure === null ? response : nothing)
       },
     })
     const late = () => {
       call.cancel()
-      answer(`DEADLINE_EXCEEDED: no answer within ${msMax} ms`, nothing)
+      respond(`DEADLINE_EXCEEDED: no response within ${msMax} ms`, nothing)
     }
     const timer = msMax === undefined ? undefined : setTimeout(late, msMax)
     call.send(message)
@@ -40,7 +39,7 @@ export class RawClient {
   /** Rejects with the server's error. */
   ask(path: string, message: Uint8Array, msMax: number): Promise<Uint8Array> {
     return new Promise((resolve, reject) => {
-      const end: RawAnswer = (failure, response) =>
+      const end: RawCallback = (failure, response) =>
         failure === null ? resolve(response) : reject(new Error(failure))
       this.send(path, message, end, msMax)
     })

@@ -1,4 +1,4 @@
-/** Our side: a cluster that runs already, or one that is started for the comparison. Each call goes to the key's leader. */
+/** The Roundhouse side of a comparison, on an existing or temporary cluster. Each call goes to its key's leader. */
 
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import { ClusterNodeService, CommandRequest, CommandResponse, Read } from '../../gen/clusterpb/cluster.ts'
@@ -52,7 +52,7 @@ export class RoundhouseSide implements Side {
     return this.map.nodes.some(node => node.nodeId === leader) ? leader : null
   }
 
-  async askLeaders(): Promise<void> {
+  async refreshLeaders(): Promise<void> {
     this.map = await this.cluster.map()
   }
 
@@ -89,7 +89,7 @@ export class RoundhouseSide implements Side {
     const known = this.clients.get(nodeId)
     if (known !== undefined) return known
     const node = this.nodes.find(each => each.id === nodeId)
-    if (node === undefined) throw new Error(`there is no ${nodeId}`)
+    if (node === undefined) throw new Error(`unknown node ${nodeId}`)
     const client = new RawClient(node.address, this.cluster.security)
     this.clients.set(nodeId, client)
     return client
@@ -101,7 +101,7 @@ export class RoundhouseSide implements Side {
         const stats = await this.cluster.stats(address)
         if (stats === null) return null
         const { counters } = stats
-        // Whatever the command: while one side is measured nobody else asks it anything.
+        // The counter covers all commands. That is enough, because no other client uses the cluster during a run.
         const calls = counters.calls
         const served = calls === undefined ? null : calls - (counters.calls_refused ?? 0)
         return {
@@ -115,14 +115,14 @@ export class RoundhouseSide implements Side {
   }
 
   async kill(nodeId: string): Promise<void> {
-    if (this.own === null) throw new Error('nodes that run already are not killed')
+    if (this.own === null) throw new Error('cannot kill a node of an existing cluster')
     await this.own.kill(nodeId)
   }
 
   async restart(nodeId: string): Promise<void> {
     this.own?.restart(nodeId)
     await this.own?.ready()
-    await this.askLeaders()
+    await this.refreshLeaders()
   }
 
   async stop(): Promise<void> {
@@ -130,7 +130,7 @@ export class RoundhouseSide implements Side {
     await this.own?.stop()
   }
 
-  /** Where somebody's cluster was measured. */
+  /** Deletes the benchmark's keys from an existing cluster. */
   async remove(keys: readonly string[]): Promise<void> {
     const node = this.nodes[0]!
     for (let from = 0; from < keys.length; from += keysPerDelete) {

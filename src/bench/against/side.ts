@@ -1,4 +1,4 @@
-/** What two stores have in common, as far as they are compared: nodes, a leader for a key, a write and a linearizable read. */
+/** The interface that both compared stores implement: nodes, a leader per key, writes and linearizable reads. */
 import type { CallName, SideName } from './ports.ts'
 import type { RawClient } from './raw-client.ts'
 
@@ -6,37 +6,37 @@ export interface Side {
   readonly name: SideName
   readonly version: string
   readonly nodes: readonly SideNode[]
-  /** Which node a write of this key is proposed by; null: none is known. May be old by a second. */
+  /** Returns the node that leads this key, or null if it is unknown. The result may be a second out of date. */
   leaderOf(key: string): string | null
-  /** From the cluster itself, now. */
-  askLeaders(): Promise<void>
-  /** Keys whose shards are led by this node, each in another shard, at most so many. */
+  /** Fetches the current leaders from the cluster. */
+  refreshLeaders(): Promise<void>
+  /** Returns up to `most` keys that this node leads, each in a different shard. */
   keysLedBy(nodeId: string, most: number): readonly string[]
   path(call: CallName): string
   message(call: CallName, key: string, value: Uint8Array): Uint8Array
-  /** Of the answer to a get; null: there is none. */
+  /** Extracts the value from a get response, or returns null if there is none. */
   valueIn(response: Uint8Array): Uint8Array | null
   client(nodeId: string): RawClient
-  /** Counters of every node now; null: the node did not answer. */
+  /** Reads the current counters of every node, with null for a node that did not respond. */
   read(): Promise<readonly (NodeReading | null)[]>
-  /** Only nodes that were started for the comparison. */
+  /** Works only on nodes that were started for the comparison. */
   kill(nodeId: string): Promise<void>
-  /** Resolves when all is in place again. */
+  /** Resolves when the cluster is ready again. */
   restart(nodeId: string): Promise<void>
   stop(): Promise<void>
 }
 
 export interface SideNode {
   readonly id: string
-  /** host:port, for clients. */
+  /** The host:port for clients. */
   readonly address: string
 }
 
 export interface NodeReading {
   readonly nodeId: string
-  /** s; null: not known. */
+  /** CPU time in seconds, or null if it is unknown. */
   readonly cpuS: number | null
   readonly syncs: number | null
-  /** Calls that it answered well, by what it counts itself; null: it does not. */
+  /** The node's own count of successful calls, or null if it does not report one. */
   readonly served: Readonly<Record<CallName, number>> | null
 }

@@ -1,12 +1,12 @@
 /**
- * The checker: is a history linearizable (Herlihy, Wing 1990) under a model? Each key is an object of its own, and a
- * history is linearizable exactly if each object's part is (Herlihy, Wing, Theorem 1; Horn and Kroening 2015 for what it
- * saves), so keys are searched one by one, small ones first. A key that takes long waits until all others had their
- * first look: a violation elsewhere is a violation.
+ * Checks whether a history is linearizable under a model (Herlihy and Wing 1990). Each key is a separate object, and a
+ * history is linearizable if and only if each object's subhistory is (their Theorem 1; see Horn and Kroening 2015 for
+ * the speedup). Keys are therefore searched one at a time, smallest first. An expensive key is deferred until all
+ * others have had a first pass, because a violation on any key decides the verdict.
  *
- * Linearizable and NOT are proofs; when time or memory end first the verdict is "unknown", never a guess.
+ * Both "linearizable" and "not-linearizable" are proven. If time or memory runs out first, the verdict is "unknown".
  */
-import { type Model, mistakeOf } from './model.ts'
+import { type Model, validationError } from './model.ts'
 import type { Operation } from './operation.ts'
 import { Partition } from './partition.ts'
 import { problemOf } from './problem.ts'
@@ -14,20 +14,20 @@ import { type Budget, search } from './search.ts'
 import { smallestWindow, type Window } from './window.ts'
 
 export interface Limits {
-  /** For the verdict, milliseconds. */
+  /** Time limit for reaching a verdict. */
   readonly timeoutMs: number
-  /** For configurations and states of one key's search; the operations themselves come on top. */
+  /** Memory limit for the configurations and states of one key's search, excluding the operations. */
   readonly bytesMax: number
-  /** For making the window of a violation small, milliseconds; the verdict stands already. */
+  /** Time limit for minimizing the window of a violation. It does not affect the verdict. */
   readonly windowMs: number
   /** Milliseconds since an arbitrary start. */
   readonly now: () => number
-  /** Called a few times a second while a search runs. */
+  /** Called a few times per second during a search. */
   readonly onProgress: (progress: Progress) => void
 }
 
 export interface Progress {
-  readonly phase: 'searching' | 'making the window small'
+  readonly phase: 'searching' | 'minimizing the window'
   readonly key: string
   readonly keysDone: number
   readonly keys: number
@@ -36,23 +36,23 @@ export interface Progress {
   readonly elapsedMs: number
 }
 
-export interface Figures {
+export interface CheckStats {
   readonly operations: number
-  /** Of these, how many have an unknown outcome. */
+  /** Number of operations whose outcome is unknown. */
   readonly unknown: number
   readonly keys: number
-  /** Stored by all searches together. */
+  /** Total number of configurations stored by all searches. */
   readonly configurations: number
   readonly elapsedMs: number
 }
 
 export type Verdict =
-  | { readonly kind: 'linearizable'; readonly figures: Figures }
-  | { readonly kind: 'not-linearizable'; readonly figures: Figures; readonly window: Window }
+  | { readonly kind: 'linearizable'; readonly figures: CheckStats }
+  | { readonly kind: 'not-linearizable'; readonly figures: CheckStats; readonly window: Window }
   | {
       readonly kind: 'unknown'
-      readonly figures: Figures
-      /** What ended first, and which keys have no verdict; the others are linearizable. */
+      readonly figures: CheckStats
+      /** The resource that ran out, and the keys without a verdict. All other keys are linearizable. */
       readonly why: 'time' | 'memory'
       readonly undecided: readonly string[]
     }
@@ -65,11 +65,11 @@ export const defaultLimits: Limits = {
   onProgress: () => {},
 }
 
-/** A first look at a key stores so many configurations at most: tens of milliseconds. */
-const firstLookConfigurationsMax = 50_000
+/** Limit on the configurations in the first pass over a key, which keeps it to tens of milliseconds. */
+const firstPassConfigurationsMax = 50_000
 const progressEveryMs = 250
 
-/** Throws on an operation that the model does not know. */
+/** Throws if an operation is not valid for the model. */
 export function check(
   operations: readonly Operation[],
   model: Model,
@@ -83,7 +83,7 @@ export function check(
   let configurations = 0
   let why: 'time' | 'memory' = 'time'
 
-  const figures = (): Figures => ({
+  const figures = (): CheckStats => ({
     operations: operations.length,
     unknown,
     keys: keys.length,
@@ -116,8 +116,8 @@ export function check(
       return nowMs >= untilMs
     },
   })
-  /** A verdict if the key settles the whole. */
-  const look = (
+  /** Searches one key. Returns a verdict only if it finds a violation. */
+  const searchKey = (
     key: string,
     its: readonly Operation[],
     untilMs: number,
@@ -133,8 +133,8 @@ export function check(
     const stands = figures()
     const windowUntilMs = limits.now() + limits.windowMs
     const budget = {
-      ...budgetOf(key, 'making the window small', windowUntilMs, Number.POSITIVE_INFINITY),
-      // The states of the search that found it are there already.
+      ...budgetOf(key, 'minimizing the window', windowUntilMs, Number.POSITIVE_INFINITY),
+      // The states from the search that found the violation are already allocated.
       bytesMax: limits.bytesMax + partition.bytes,
     }
     return {
@@ -147,26 +147,26 @@ export function check(
   const endMs = startMs + limits.timeoutMs
   for (const [key, its] of keys) {
     if (limits.now() >= endMs) break
-    const violation = look(key, its, endMs, firstLookConfigurationsMax)
+    const violation = searchKey(key, its, endMs, firstPassConfigurationsMax)
     if (violation !== null) return violation
   }
-  // What is left of the time is shared out evenly, again before each key.
+  // Before each key, divide the remaining time evenly among the remaining keys.
   let left = undecided.size
   for (const [key, its] of [...undecided]) {
     const nowMs = limits.now()
     if (nowMs >= endMs) break
-    const violation = look(key, its, nowMs + (endMs - nowMs) / left--, Number.POSITIVE_INFINITY)
+    const violation = searchKey(key, its, nowMs + (endMs - nowMs) / left--, Number.POSITIVE_INFINITY)
     if (violation !== null) return violation
   }
   if (undecided.size === 0) return { kind: 'linearizable', figures: figures() }
   return { kind: 'unknown', figures: figures(), why, undecided: [...undecided.keys()] }
 }
 
-/** Those with the fewest operations first. */
+/** Groups operations by key, smallest group first. */
 function byKey(operations: readonly Operation[], model: Model): [key: string, its: Operation[]][] {
   const found = new Map<string, Operation[]>()
   for (const each of operations) {
-    const mistake = mistakeOf(model, each.f, each.args, each.result)
+    const mistake = validationError(model, each.f, each.args, each.result)
     if (mistake !== null) throw new TypeError(mistake)
     const its = found.get(each.key)
     if (its === undefined) found.set(each.key, [each])

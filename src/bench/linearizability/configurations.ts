@@ -1,33 +1,34 @@
 /**
- * Where a search has been. A configuration is a row of words:
+ * The set of configurations that a search has visited. A configuration is a row of 32-bit words:
  *
- *   | event | state | linearised: a bit a slot, 32 a word … | used: a field an optional class … |
+ *   | event | state | linearized: one bit per slot … | used: one counter per optional class … |
  *
- * Two rows that differ in `used` alone are comparable: the one that has used fewer optional operations of every class can
- * do whatever the other can. So a row is new only if no earlier one with the same event, state and bits has used as few
- * or fewer of every class; without that, crashed operations double the search each.
+ * Rows that differ only in `used` are comparable: the row that has used no more optional operations in any class can do
+ * everything the other can. A row is therefore new only if no earlier row dominates it in this way. Without this rule,
+ * each crashed operation would double the search.
  *
- * A field has a guard bit on top that is always 0, and no field crosses a word: then all fields of a word compare at
- * once, `b ≤ a` in each exactly if ((a | guards) − b) keeps every guard.
+ * Each counter has a guard bit above it that is always 0, and no counter crosses a word boundary. All counters in a
+ * word can then be compared at once: `b ≤ a` holds for each if and only if ((a | guards) − b) preserves every guard
+ * bit.
  */
 
-/** Rows of a block together take about this many words. */
+/** Approximate size of a block of rows, in words. */
 const blockWords = 1 << 16
 
 export class Configurations {
-  /** Words of a row as given to `add`. */
+  /** Number of words in a row passed to `add`. */
   readonly width: number
   private readonly usedFrom: number
   private readonly guards: Int32Array
-  /** Rows, each preceded by the number of the next one in its bucket. */
+  /** The rows, each preceded by the index of the next row in its bucket. */
   private readonly blocks: Int32Array[] = []
   private readonly stride: number
   private readonly blockShift: number
-  /** By bucket: the number of its first row, or −1. */
+  /** The index of each bucket's first row, or −1. */
   private buckets = new Int32Array(1024).fill(-1)
   private count = 0
 
-  /** `guards` has a word for each word of used fields. */
+  /** `guards` holds the guard bits for each word of counters. */
   constructor(slotWords: number, guards: Int32Array) {
     this.usedFrom = 2 + slotWords
     this.guards = guards
@@ -44,7 +45,7 @@ export class Configurations {
     return 4 * (this.buckets.length + this.blocks.length * (this.stride << this.blockShift))
   }
 
-  /** The row's number, or −1 when an earlier row can do all that this one can. */
+  /** Adds a row and returns its index, or returns −1 if an earlier row dominates it. */
   add(row: Int32Array): number {
     const bucket = this.hash(row, 0) & (this.buckets.length - 1)
     for (let number = this.buckets[bucket]!; number !== -1; ) {
@@ -87,7 +88,7 @@ export class Configurations {
     return true
   }
 
-  /** Of event, state and bits: comparable rows share a bucket. */
+  /** Hashes only the event, state and slot bits, so that comparable rows share a bucket. */
   private hash(words: Int32Array, at: number): number {
     let hash = 0x9e3779b9 | 0
     for (let i = 0; i < this.usedFrom; i++) {

@@ -1,13 +1,13 @@
 /**
- * A history as it was written down: events, in the order in which one observer saw them. `HistoryBuilder` pairs each
- * completion with its process's call and hands out operations.
+ * A recorded history is a list of events in the order in which one observer saw them. `HistoryBuilder` pairs each
+ * completion with its process's open call to produce operations.
  */
-import { type Model, mistakeOf } from './model.ts'
+import { type Model, validationError } from './model.ts'
 import type { Operation, Value } from './operation.ts'
 
 /**
- * `ok`: answered. `fail`: certainly had no effect, so it drops out. `info`: nobody knows, now or ever. A call whose
- * completion is missing counts as `info`.
+ * `ok` means that the call succeeded. `fail` means that it definitely had no effect, so it is dropped. `info` means
+ * that its outcome is permanently unknown. A call without a completion counts as `info`.
  */
 export type HistoryEvent =
   | {
@@ -26,12 +26,12 @@ export type HistoryEvent =
     }
   | { readonly type: 'fail' | 'info'; readonly process: string; readonly timeMs: number | null }
 
-/** A history that can't be taken as one. */
+/** The history is invalid. */
 export class HistoryError extends Error {
   override readonly name = 'HistoryError'
 }
 
-/** A history of more is refused: operations take some 300 bytes each. */
+/** Longer histories are rejected, because each operation takes about 300 bytes. */
 export const operationsMax = 5_000_000
 
 interface Draft extends Operation {
@@ -43,9 +43,9 @@ interface Draft extends Operation {
 export class HistoryBuilder {
   private readonly model: Model
   private readonly drafts: (Draft | null)[] = []
-  /** By process: the place in `drafts` of its call under way. */
+  /** For each process, the index of its open call in `drafts`. */
   private readonly open = new Map<string, number>()
-  /** Names come again and again: one copy of each is kept. */
+  /** Interns the names of processes, functions and keys. */
   private readonly names = new Map<string, string>()
   private lastMs = Number.NEGATIVE_INFINITY
 
@@ -53,36 +53,36 @@ export class HistoryBuilder {
     this.model = model
   }
 
-  /** `at` rises from event to event, such as a line's number. Throws HistoryError. */
+  /** `at` must increase with each event, like a line number. Throws HistoryError. */
   add(event: HistoryEvent, at: number): void {
     if (event.timeMs !== null) {
       if (event.timeMs < this.lastMs) {
         throw new HistoryError(
-          `time goes back from ${this.lastMs} to ${event.timeMs}: events come in the order of time`,
+          `time decreases from ${this.lastMs} to ${event.timeMs}: events must be in chronological order`,
         )
       }
       this.lastMs = event.timeMs
     }
-    const place = this.open.get(event.process)
+    const index = this.open.get(event.process)
     if (event.type === 'invoke') {
-      if (place !== undefined) {
+      if (index !== undefined) {
         throw new HistoryError(
-          `process ${event.process} calls while its call of ${this.drafts[place]!.calledAt} is open: complete it with ok, fail or info first`,
+          `process ${event.process} starts a call while its call at ${this.drafts[index]!.calledAt} is open: complete it with ok, fail or info first`,
         )
       }
       this.call(event, at)
       return
     }
-    if (place === undefined) {
+    if (index === undefined) {
       throw new HistoryError(
-        `${event.type} of process ${event.process}, which has no open call: invoke comes first`,
+        `${event.type} for process ${event.process}, which has no open call: expected invoke first`,
       )
     }
     this.open.delete(event.process)
-    const draft = this.drafts[place]!
-    if (event.type === 'fail') this.drafts[place] = null
+    const draft = this.drafts[index]!
+    if (event.type === 'fail') this.drafts[index] = null
     if (event.type !== 'ok') return
-    const mistake = mistakeOf(this.model, draft.f, draft.args, event.value)
+    const mistake = validationError(this.model, draft.f, draft.args, event.value)
     if (mistake !== null) throw new HistoryError(mistake)
     draft.result = event.value
     draft.returnedAt = at
@@ -91,11 +91,11 @@ export class HistoryBuilder {
 
   /** The function and arguments of a process's open call. */
   openCall(process: string): Pick<Operation, 'f' | 'key' | 'args'> | undefined {
-    const place = this.open.get(process)
-    return place === undefined ? undefined : this.drafts[place]!
+    const index = this.open.get(process)
+    return index === undefined ? undefined : this.drafts[index]!
   }
 
-  /** What was called so far and did not fail, in the order of the calls. */
+  /** Returns the operations that have not failed, in call order. */
   operations(): Operation[] {
     return this.drafts.filter(each => each !== null)
   }
@@ -103,11 +103,11 @@ export class HistoryBuilder {
   private call(event: HistoryEvent & { type: 'invoke' }, at: number): void {
     if (this.drafts.length >= operationsMax) {
       throw new HistoryError(
-        `more than ${operationsMax} operations: check a part of the history, or key by key`,
+        `more than ${operationsMax} operations: check part of the history, or one key at a time`,
       )
     }
     const { f, key, process, args, timeMs } = event
-    const mistake = mistakeOf(this.model, f, args, undefined)
+    const mistake = validationError(this.model, f, args, undefined)
     if (mistake !== null) throw new HistoryError(mistake)
     this.open.set(process, this.drafts.length)
     this.drafts.push({

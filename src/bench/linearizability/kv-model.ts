@@ -1,7 +1,7 @@
 /**
- * One key of a key-value store: what GET, SET, APPEND, INCRBY, DEL and compare-and-set of Redis (and of Roundhouse) do to
- * it. `put` is another name of `set`. Integers are int64 as texts; a call that answered an error did nothing and belongs
- * into the history as failed.
+ * Models one key under GET, SET, APPEND, INCRBY, DEL and compare-and-set, as in Redis and Roundhouse. `put` is an alias
+ * of `set`. Integers are int64 values stored as text. A call that returned an error had no effect and must be recorded
+ * as failed.
  */
 import type { FunctionSpec, Model, State } from './model.ts'
 import type { Value } from './operation.ts'
@@ -10,7 +10,7 @@ import { compareAndSet, read, write } from './register-model.ts'
 const int64Min = -(2n ** 63n)
 const int64Max = 2n ** 63n - 1n
 
-/** Null unless `text` is an int64 as Redis writes them: no plus, no leading zeros. */
+/** Returns null unless `text` is an int64 in Redis's format, without a plus sign or leading zeros. */
 function int64Of(text: string): bigint | null {
   if (!/^(0|-?[1-9]\d{0,18})$/.test(text)) return null
   const value = BigInt(text)
@@ -24,21 +24,21 @@ function increment(absent: Value, sign: 1n | -1n, name: string): FunctionSpec {
     argsMax: 1,
     mistake(args, result) {
       if (args.length === 1 && (args[0] === null || int64Of(args[0]!) === null))
-        return `${name}'s BY is an integer`
+        return `${name}'s BY must be an integer`
       if (result !== undefined && (result === null || int64Of(result) === null))
-        return `${name} answers an integer`
+        return `${name} must return an integer`
       return null
     },
     step(state, args, result) {
       const old = state === absent ? 0n : int64Of(String(state))
       const next = old === null ? null : old + sign * BigInt(args[0] ?? '1')
-      // No integer, or one too many: an error, which leaves the value alone and is not what a number was answered for.
+      // A non-integer or an overflow is an error. It leaves the value unchanged and cannot explain a numeric result.
       if (next === null || next < int64Min || next > int64Max) return result === undefined ? state : undefined
       const text = next.toString()
       return result === undefined || result === text ? text : undefined
     },
     effect: () => 'changes',
-    // The one number that it makes this answer of.
+    // Only one previous value can produce this result.
     distinguishes(args, result) {
       if (result === undefined || result === null) return null
       const before = BigInt(result) - sign * BigInt(args[0] ?? '1')
@@ -48,14 +48,14 @@ function increment(absent: Value, sign: 1n | -1n, name: string): FunctionSpec {
   }
 }
 
-/** `absent` is what a read of a missing key answers: null, or `''` in stores that don't tell the two apart. */
+/** `absent` is the result of reading a missing key: null, or `''` for stores that treat missing and empty alike. */
 export function kvModel(absent: Value): Model {
   const isAbsent = (state: State) => state === absent
   const append: FunctionSpec = {
-    usage: 'append VALUE (→ LENGTH, not looked at)',
+    usage: 'append VALUE (→ LENGTH, ignored)',
     argsMin: 1,
     argsMax: 1,
-    mistake: args => (args[0] === null ? "append's VALUE is a text" : null),
+    mistake: args => (args[0] === null ? "append's VALUE must be a string" : null),
     step: (state, args) => (state ?? '') + args[0]!,
     effect: () => 'changes',
   }
@@ -64,7 +64,7 @@ export function kvModel(absent: Value): Model {
     argsMin: 0,
     argsMax: 0,
     mistake: (_args, result) =>
-      result === undefined || result === '0' || result === '1' ? null : 'del answers 0 or 1',
+      result === undefined || result === '0' || result === '1' ? null : 'del must return 0 or 1',
     step: (state, _args, result) =>
       result === undefined || (result === '0') === isAbsent(state) ? absent : undefined,
     effect: (_args, result) => (result === undefined ? 'overwrites' : result === '0' ? 'reads' : 'changes'),

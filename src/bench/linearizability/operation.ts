@@ -1,35 +1,41 @@
 /**
- * What a client asked and what it was answered. A history has nothing else, no server's clock and no log position, so the
- * verdict depends on the clients' observations alone.
+ * An operation is a client's request and its result. A history contains no server clocks or log positions, so the
+ * verdict depends only on what the clients observed.
  */
 
-/** Everything that goes in or out is text; null is a missing value. Numbers and truth values are their usual texts. */
+/** Arguments and results are text, including numbers and booleans. Null is a missing value. */
 export type Value = string | null
 
 export interface Operation {
   readonly process: string
   /** The function's name in the model: `read`, `set`, `cas` … */
   readonly f: string
-  /** Operations on different keys don't touch each other: each key is checked alone. */
+  /** Operations on different keys are independent, so each key is checked separately. */
   readonly key: string
   readonly args: readonly Value[]
-  /** What was answered; undefined where the answer says nothing (a write's "ok") or nobody knows it. */
+  /** Undefined if the result is unknown or carries no information, like the "ok" of a write. */
   readonly result: Value | undefined
-  /** Place of the call among all events: a line's number, or a time. At the same place calls come before returns. */
+  /**
+   * The position of the call among all events, such as a line number or a time. At equal positions, calls precede
+   * returns.
+   */
   readonly calledAt: number
-  /** Place of the return; Infinity where the outcome is unknown: it may take effect at any time after the call, or never. */
+  /**
+   * The position of the return. Infinity means an unknown outcome: the call may take effect at any later time, or
+   * never.
+   */
   readonly returnedAt: number
-  /** For people; null where the history has no times. */
+  /** For display only. Null if the history has no times. */
   readonly calledMs: number | null
   readonly returnedMs: number | null
 }
 
-/** `cas 3 4`, as a person reads it. */
+/** Formats a call for display, such as `cas 3 4`. */
 export function callText(operation: Operation): string {
   return [operation.f, ...operation.args.map(valueText)].join(' ')
 }
 
-/** Short texts in full, long ones by both ends: an append shows at the end. */
+/** Longer values are shortened in the middle, so that an appended suffix stays visible. */
 const valueCharactersMax = 44
 
 export function valueText(value: Value): string {

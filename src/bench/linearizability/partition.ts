@@ -1,10 +1,10 @@
 /**
- * One key's operations, prepared for being searched many times: their events in real-time order, their *shapes* and the
- * store's steps between states.
+ * One key's operations, prepared for repeated searches: their events in real-time order, their *shapes* and a cache of
+ * state transitions.
  *
- * A shape is what a model sees of an operation: function, arguments, answer. Operations of one shape are interchangeable
- * but for their time, and there are few (all crashed `incr`s are one shape), which is what makes crashed operations
- * affordable.
+ * A shape is the part of an operation that the model sees: function, arguments and result. Operations with the same
+ * shape differ only in timing. There are few shapes (all crashed `incr` calls share one), which keeps crashed
+ * operations cheap.
  */
 import type { Effect, FunctionSpec, Model, State } from './model.ts'
 import type { Operation, Value } from './operation.ts'
@@ -16,23 +16,23 @@ export interface Shape {
   readonly effect: Effect
 }
 
-/** The step of a shape from a state: the next state's number, or this. */
-export const refused = -1
+/** Returned by `step` instead of a state number if the shape is impossible in that state. */
+export const impossible = -1
 
-/** Steps remembered: a direct-mapped cache, so its size is all it ever takes. Powers of two. */
+/** Size range of the transition cache. It is direct-mapped, so it never grows. Both bounds are powers of two. */
 const cachedStepsMin = 1 << 8
 const cachedStepsMax = 1 << 15
-/** What a state costs beside its text: an entry in a Map, one in an array. */
+/** Memory per state in addition to its text: one Map entry and one array element. */
 const stateBytes = 96
 
 export class Partition {
   readonly key: string
-  /** In the order of their calls. */
+  /** In call order. */
   readonly operations: readonly Operation[]
-  /** Calls and returns in order, each `operation << 1 | isReturn`; at the same place calls stand before returns. */
+  /** Calls and returns in order, encoded as `operation << 1 | isReturn`. At equal positions, calls precede returns. */
   readonly events: Int32Array
   readonly shapes: Shape[] = []
-  /** By operation. */
+  /** The shape number of each operation. */
   readonly shapeOf: Int32Array
   readonly model: Model
   private readonly shapeNumbers = new Map<string, number>()
@@ -57,27 +57,27 @@ export class Partition {
     this.cachedNexts = new Int32Array(cachedSteps)
   }
 
-  /** The initial state is number 0. */
+  /** Returns the number of the next state. The initial state is number 0. */
   step(state: number, shape: number): number {
     const hash = Math.imul(state, 0x9e3779b1) ^ Math.imul(shape, 0x85ebca6b)
-    const place = (hash ^ (hash >>> 15)) & (this.cachedStates.length - 1)
-    if (this.cachedStates[place] === state && this.cachedShapes[place] === shape)
-      return this.cachedNexts[place]!
+    const index = (hash ^ (hash >>> 15)) & (this.cachedStates.length - 1)
+    if (this.cachedStates[index] === state && this.cachedShapes[index] === shape)
+      return this.cachedNexts[index]!
     const { spec, args, result } = this.shapes[shape]!
     const next = spec.step(this.seen[state]!, args, result)
-    const number = next === undefined ? refused : this.stateNumber(next)
-    this.cachedStates[place] = state
-    this.cachedShapes[place] = shape
-    this.cachedNexts[place] = number
+    const number = next === undefined ? impossible : this.stateNumber(next)
+    this.cachedStates[index] = state
+    this.cachedShapes[index] = shape
+    this.cachedNexts[index] = number
     return number
   }
 
-  /** Those seen so far; a state's place is its number. */
+  /** The states seen so far, indexed by state number. */
   get states(): readonly State[] {
     return this.seen
   }
 
-  /** An estimate of what the states seen so far take. */
+  /** Estimated memory use of the states seen so far. */
   get bytes(): number {
     return this.stateBytesTotal
   }

@@ -1,62 +1,64 @@
 /**
- * A question to the search: in a stretch of a partition's events, can the *required* operations be put in order when
- * each of the others may be put in or left out (*optional*)? An optional one, too, stands only between its call and its
- * return, and only where its answer fits; one of unknown outcome has no return and stands anywhere after its call.
+ * A problem is the input of a search: within a range of a partition's events, can the *required* operations be ordered
+ * if each *optional* operation may be included or omitted? An included optional operation must still take effect
+ * between its call and its return, in a state that matches its result. An operation with an unknown outcome has no
+ * return and may take effect at any time after its call.
  *
- * The whole question is: all events, all answered operations required. The smaller ones serve `window.ts`; making an
- * operation optional can only make more orders possible. What was called before the stretch and is open at its start is
- * optional: it may have been put in before.
+ * The full problem covers all events and requires all completed operations. `window.ts` uses smaller problems. Making
+ * an operation optional can only allow more orders. An operation that is already open at the start of the range is
+ * optional, because it may have taken effect earlier.
  *
- * What can't matter is left out: optional reads, what comes after the last required return, and optional writes that
- * nobody could see. Written values that nobody tells apart become one: that makes the writes interchangeable.
+ * Irrelevant operations are dropped: optional reads, everything after the last required return, and optional writes
+ * that no operation could observe. Written values that no operation distinguishes are merged, which makes those writes
+ * interchangeable.
  */
 import type { State } from './model.ts'
 import type { Partition } from './partition.ts'
 
 export interface Problem {
   readonly partition: Partition
-  /** By operation; writes that nobody tells apart have one. */
+  /** The shape of each operation. Indistinguishable writes share one shape. */
   readonly shapeOf: Int32Array
-  /** `operation << 1 | isReturn`, of all that matter. */
+  /** The relevant events, encoded as `operation << 1 | isReturn`. */
   readonly events: Int32Array
-  /** By operation: its number among those that are open at the same time, −1 where it never returns. */
+  /** The slot of each operation, unique among those open at the same time. −1 if the operation never returns. */
   readonly slotOf: Int32Array
   readonly slotCount: number
-  /** By operation: 1 for an optional one that has a slot. */
+  /** 1 for each optional operation. */
   readonly isOptional: Uint8Array
-  /** By operation: the class of one that never returns. Operations of a class are interchangeable. */
+  /** The class of each operation that never returns. Operations in a class are interchangeable. */
   readonly classOf: Int32Array
-  /** In the order of their first calls. */
+  /** Ordered by first call. */
   readonly classes: readonly OptionalClass[]
-  /** States that something tells from all others; null where that is not known. */
+  /** The states that some operation distinguishes from all others, or null if they are unknown. */
   readonly apart: ReadonlySet<State> | null
-  /** By state, of those that are needed; empty where that is not known, and where `apart` is null. */
+  /** The outlook of each state that a required operation needs. Empty if this is unknown or `apart` is null. */
   readonly outlooks: ReadonlyMap<number, Outlook>
 }
 
-/** What becomes of a state, in places of the problem's events. */
+/** When a state is needed and produced, as indexes into the problem's events. */
 export interface Outlook {
-  /** The last call of a required operation that is possible in this state alone. */
+  /** The last call of a required operation that is possible only in this state. */
   neededAt: number
-  /** The last call of an operation that may lead to it, −1 where there is none. */
+  /** The last call of an operation that can produce this state, or −1 if there is none. */
   producedAt: number
-  /** Shapes that may lead to it. */
+  /** The shapes that can produce this state. */
   readonly producers: Set<number>
 }
 
 export interface OptionalClass {
   readonly shape: number
-  /** Operations of it: at least 1. */
+  /** Number of operations in the class, at least 1. */
   total: number
 }
 
-/** Places in a partition's events, half-open. */
+/** A half-open range of indexes into a partition's events. */
 export interface Stretch {
   readonly from: number
   readonly to: number
 }
 
-/** `isRequired` is asked about answered operations that are called and return within the stretch. */
+/** `isRequired` is called for each operation whose call and return are both within the range. */
 export function problemOf(
   partition: Partition,
   stretch: Stretch,
@@ -78,7 +80,7 @@ export function problemOf(
     const operation = event >> 1
     const shape = shapeOf[operation]!
     if (required[operation] === 1) {
-      // A read that nobody knows the answer of is right anywhere.
+      // A read with an unknown result is valid in any state.
       if (shapes[shape]!.effect === 'reads' && shapes[shape]!.result === undefined) continue
     } else {
       if (shapes[shape]!.effect === 'reads' || shape === useless) continue
@@ -90,14 +92,14 @@ export function problemOf(
     } else if (operations[operation]!.returnedAt !== Number.POSITIVE_INFINITY) {
       slotOf[operation] = freeSlots.pop() ?? slotCount++
     } else {
-      let place = classOfShape.get(shape)
-      if (place === undefined) {
-        place = classes.length
+      let index = classOfShape.get(shape)
+      if (index === undefined) {
+        index = classes.length
         classes.push({ shape, total: 0 })
-        classOfShape.set(shape, place)
+        classOfShape.set(shape, index)
       }
-      classes[place]!.total++
-      classOf[operation] = place
+      classes[index]!.total++
+      classOf[operation] = index
     }
   }
   const kept = events.slice(0, count)
@@ -116,7 +118,7 @@ export function problemOf(
   }
 }
 
-/** Calls of what is open at the start, then all events up to the last required return. */
+/** Returns the calls that are open at the start of the range, then all events up to the last required return. */
 function eventsWithin(
   { events, operations }: Partition,
   { from, to }: Stretch,
@@ -142,7 +144,10 @@ function eventsWithin(
   return { events: within, required }
 }
 
-/** One shape for all writes of values that nobody tells apart; `useless` is that shape when nobody could see it. */
+/**
+ * Merges all writes of indistinguishable values into one shape. `useless` is that shape if no operation could observe
+ * it.
+ */
 function simplify(
   { shapes, shapeOf, model }: Partition,
   events: Int32Array,
@@ -193,28 +198,28 @@ function outlooksOf(
 ): Map<number, Outlook> {
   const { shapes, model } = partition
   const outlooks = new Map<number, Outlook>()
-  events.forEach((event, place) => {
+  events.forEach((event, index) => {
     if (event & 1 || required[event >> 1] === 0) return
     const { spec, args, result } = shapes[shapeOf[event >> 1]!]!
     const needed = spec.needs?.(args, result)
     if (needed === undefined) return
     const number = partition.stateNumber(needed)
     const outlook = outlooks.get(number)
-    if (outlook === undefined) outlooks.set(number, { neededAt: place, producedAt: -1, producers: new Set() })
-    else outlook.neededAt = place
+    if (outlook === undefined) outlooks.set(number, { neededAt: index, producedAt: -1, producers: new Set() })
+    else outlook.neededAt = index
   })
-  for (let place = 0; place < events.length; place++) {
-    const event = events[place]!
+  for (let index = 0; index < events.length; index++) {
+    const event = events[index]!
     const shape = shapeOf[event >> 1]!
     const { spec, args, result, effect } = shapes[shape]!
     if (event & 1 || effect === 'reads') continue
     const produced =
       effect === 'overwrites' ? spec.step(model.initial, args, result) : spec.leadsTo?.(args, result)
-    // It may lead anywhere: nothing is known.
+    // This operation could produce any state, so no outlook is known.
     if (produced === undefined) return new Map()
     const outlook = outlooks.get(partition.stateNumber(produced))
     if (outlook === undefined) continue
-    outlook.producedAt = place
+    outlook.producedAt = index
     outlook.producers.add(shape)
   }
   return outlooks

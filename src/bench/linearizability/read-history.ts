@@ -1,6 +1,6 @@
 /**
- * Reads operations line by line: memory grows with the operations, not with the file. The first line that is not
- * empty tells the format.
+ * Reads a history line by line, so memory grows with the number of operations and not with the file size. The first
+ * nonempty line determines the format.
  */
 
 import { HistoryBuilder, HistoryError, type HistoryEvent } from './event.ts'
@@ -10,41 +10,41 @@ import type { Model } from './model.ts'
 import type { Operation, Value } from './operation.ts'
 import { registerModel } from './register-model.ts'
 
-/** How other programs write histories, an event a line. */
+/** A history format of another program, with one event per line. */
 export interface LineFormat {
   readonly name: string
-  /** How its first line begins, and an example for people. */
+  /** A pattern that matches the format's first line, and an example for error messages. */
   readonly first: RegExp
   readonly example: string
-  /** What a key-value store answers for a key that is missing. */
+  /** The result of reading a missing key. */
   readonly absent: Value
-  /** null: the line is no part of the history. Throws HistoryError. */
+  /** Returns null if the line is not an event. Throws HistoryError. */
   readonly eventOf: (text: string, openCall: HistoryBuilder['openCall']) => HistoryEvent | null
 }
 
 export const models = ['register', 'kv'] as const
 export type ModelName = (typeof models)[number]
 
-/** A line of more characters is refused. */
+/** Longer lines are rejected. */
 export const lineCharactersMax = 16 * 2 ** 20
 
 export interface ReadOptions {
-  /** Null: told by the first line. */
+  /** Null detects the format from the first line. */
   readonly format: string | null
-  /** Beside our own, `json`. */
+  /** Formats supported in addition to our own `json`. */
   readonly others?: readonly LineFormat[]
-  /** Null: what the history says itself, in its header. */
+  /** Null uses the model named in the history's header. */
   readonly model: ModelName | null
 }
 
 export interface History {
   readonly format: string
   readonly model: Model
-  /** Those that failed are left out. */
+  /** Excludes failed operations. */
   readonly operations: Operation[]
 }
 
-/** A line that can't be taken; the message begins with its number. */
+/** An invalid line. The message starts with the line number. */
 export class LineError extends HistoryError {
   readonly line: number
 
@@ -54,7 +54,7 @@ export class LineError extends HistoryError {
   }
 }
 
-/** Throws LineError, or HistoryError for what is wrong with the whole. */
+/** Throws LineError, or HistoryError if the history as a whole is invalid. */
 export async function readHistory(
   chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
   options: ReadOptions,
@@ -74,7 +74,7 @@ export async function readHistory(
 
 class HistoryReader {
   private readonly options: ReadOptions
-  /** null: our own. */
+  /** Null for our own format. */
   private other: LineFormat | null = null
   private model: Model | null = null
   private builder: HistoryBuilder | null = null
@@ -98,12 +98,12 @@ class HistoryReader {
     if (other !== null) {
       const event = other.eventOf(text, process => builder.openCall(process))
       if (event !== null) builder.add(event, number)
-      // Cut off by a crash of the recorder: what it would have said is unknown, as what comes after it is.
+      // Ignore a line truncated by a recorder crash. Its event is unknown, like all later ones.
     } else if (!isCutOff || isJson(text)) builder.add(parseEvent(text), number)
   }
 
   end(): History {
-    if (this.builder === null) throw new HistoryError('the history is empty: at least one line is needed')
+    if (this.builder === null) throw new HistoryError('the history is empty: expected at least one line')
     const format = this.other?.name ?? 'json'
     return { format, model: this.model!, operations: this.builder.operations() }
   }
@@ -114,9 +114,7 @@ function otherFormat(text: string, { format, others = [] }: ReadOptions): LineFo
   if (found !== undefined) return found
   if (format !== null || /^\s*\{/.test(text)) return null
   const accepted = [...others.map(({ example }) => example), 'JSON ({"format":"roundhouse-history",…})']
-  throw new HistoryError(
-    `no known format: accepted are ${accepted.join(', ').replace(/, (?=JSON)/, ' and ')}`,
-  )
+  throw new HistoryError(`unknown format: expected ${accepted.join(', ').replace(/, (?=JSON)/, ' or ')}`)
 }
 
 function known(name: string | null): ModelName {
@@ -124,8 +122,8 @@ function known(name: string | null): ModelName {
   if (found !== undefined) return found
   throw new HistoryError(
     name === null
-      ? `the history names no model: say which it is, ${models.join(' or ')}`
-      : `model ${JSON.stringify(name)}: accepted are ${models.join(', ')}`,
+      ? `the history names no model: specify ${models.join(' or ')}`
+      : `model ${JSON.stringify(name)}: expected one of ${models.join(', ')}`,
   )
 }
 
@@ -140,13 +138,13 @@ function isJson(text: string): boolean {
 
 interface Line {
   readonly text: string
-  /** From 1. */
+  /** The line number, starting at 1. */
   readonly number: number
-  /** The last one, without a line break. */
+  /** True for a last line that has no line break. */
   readonly isCutOff: boolean
 }
 
-/** The lines that each chunk completes. */
+/** Yields the lines that each chunk completes. */
 async function* linesOf(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<Line[]> {
   const decoder = new TextDecoder()
   let rest = ''
@@ -162,7 +160,7 @@ async function* linesOf(chunks: AsyncIterable<Uint8Array> | Iterable<Uint8Array>
     if (rest.length > lineCharactersMax) {
       throw new LineError(
         number + 1,
-        `longer than ${lineCharactersMax} characters: accepted is one event a line`,
+        `longer than ${lineCharactersMax} characters: expected one event per line`,
       )
     }
   }

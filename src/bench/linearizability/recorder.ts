@@ -1,10 +1,10 @@
 /**
- * Records what clients see, as it happens. Each call is written before it is sent, so a recorder that is killed loses no
- * call that had an effect.
+ * Records client operations as they happen. Each call is written before it is sent, so killing the recorder never loses
+ * a call that had an effect.
  *
  *   const recorder = new Recorder({ model: 'kv', about: 'seed 7', now: () => clock.now(), write: line => file.write(line) })
  *   const call = recorder.invoke('c3', 'set', 'k1', ['v'])
- *   … call.ok() or call.fail('NOT_LEADER') or call.unknown('no answer')
+ *   … call.ok() or call.fail('NOT_LEADER') or call.unknown('no response')
  */
 import type { HistoryEvent } from './event.ts'
 import { eventLine, headerLine } from './json-lines.ts'
@@ -14,19 +14,19 @@ export interface RecorderOptions {
   /** The model that the functions and values belong to. */
   readonly model: string | null
   readonly about: string | null
-  /** Milliseconds since an arbitrary start, never going back. */
+  /** Monotonic milliseconds since an arbitrary start. */
   readonly now: () => number
-  /** Gets whole lines with their line breaks, in order. */
+  /** Receives complete lines in order, including their line breaks. */
   readonly write: (line: string) => void
 }
 
-/** One call; exactly one of these ends it. */
+/** An open call. Exactly one of these methods must be called to complete it. */
 export interface RecordedCall {
-  /** `value` undefined: the answer says no more than that it was done. */
+  /** The call succeeded. Omit `value` if the result carries no other information. */
   ok(value?: Value): void
-  /** It certainly had no effect. */
+  /** The call definitely had no effect. */
   fail(error: string): void
-  /** It may have taken effect, or do so later. */
+  /** The call may have taken effect, or may do so later. */
   unknown(error: string): void
 }
 
@@ -38,7 +38,7 @@ export class Recorder {
     options.write(headerLine(options))
   }
 
-  /** A process has one call at a time; it may call again when that has ended, however it did. */
+  /** A process has one open call at a time. It may call again after any kind of completion. */
   invoke(process: string, f: string, key: string, args: readonly Value[] = []): RecordedCall {
     const { now, write } = this.options
     const put = (event: HistoryEvent, error?: string) => write(eventLine(event, error))

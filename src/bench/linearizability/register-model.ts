@@ -1,4 +1,4 @@
-/** One value that is read, written, and compared-and-set: the model of Jepsen's etcd and Consul tests. */
+/** A register with read, write and compare-and-set, as in Jepsen's etcd and Consul tests. */
 import type { FunctionSpec, Model } from './model.ts'
 import type { Value } from './operation.ts'
 
@@ -21,13 +21,13 @@ export const write = (usage: string): FunctionSpec => ({
   distinguishes: () => [],
 })
 
-/** Answers whether it found EXPECTED. An answered "false" is an observation: the value was another one. */
+/** Returns whether the value was EXPECTED. A result of "false" is also an observation: the value was different. */
 export const compareAndSet: FunctionSpec = {
   usage: 'cas EXPECTED NEW → true | false',
   argsMin: 2,
   argsMax: 2,
   mistake: (_args, result) =>
-    result === undefined || result === 'true' || result === 'false' ? null : 'cas answers true or false',
+    result === undefined || result === 'true' || result === 'false' ? null : 'cas must return true or false',
   step(state, args, result) {
     const isEqual = state === args[0]
     if (result !== undefined && (result === 'true') !== isEqual) return undefined

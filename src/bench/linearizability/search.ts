@@ -1,62 +1,64 @@
 /**
- * Is there an order of a problem's operations that keeps real time and that the model can answer as the clients saw it?
+ * Searches for an order of a problem's operations that respects real time and in which the model produces the results
+ * that the clients saw.
  *
- * Wing and Gong's search (1993) with Lowe's memory of configurations (*Testing for linearizability*, 2017) in its
- * just-in-time form: the events are walked in real time and an operation is put in order only when it must be, at a
- * return that finds its operation not yet ordered. There, every open operation is tried as the next one, until the
- * returning one is in (or, if it is optional, left out). A configuration is (event, state, which open operations are in, how many optional ones were
- * used); one that an earlier one covers is not tried again.
+ * This is Wing and Gong's search (1993) with Lowe's configuration cache, in its just-in-time form (*Testing for
+ * linearizability*, 2017). The search walks the events in real-time order and linearizes an operation only when it
+ * reaches a return whose operation is not yet linearized. It then tries each open operation as the next one, until the
+ * returning operation is linearized or, if it is optional, omitted. A configuration consists of the event, the state,
+ * the open operations that are linearized and the number of optional operations used. A configuration that an earlier
+ * one dominates is skipped.
  *
- * Six rules cut the tree and lose no order; each leaves a configuration out only where another one that is tried can
- * do whatever it could, or where it leads nowhere:
- * 1. An open operation that only reads is put in as soon as the state fits its answer: it changes nothing for others.
- * 2. Of open operations of one shape the one that returns first goes first (required ones among themselves, optional
- *    ones among themselves), those that never return last.
- * 3. An optional operation that leaves the state as it is is not used.
- * 4. An optional operation is used only for something: what comes next must not lead from the state before it to the
- *    same state as from the state after it.
- * 5. A configuration that used more optional operations of each class than an earlier configuration, and differs in nothing else, is
- *    covered by it (`configurations.ts`).
- * 6. A state that a required operation still to be called can't do without is not left when nothing leads back to it.
+ * Six pruning rules preserve completeness. Each skips a configuration only if it is a dead end or another explored
+ * configuration can do everything it could:
+ * 1. An open read is linearized as soon as the state matches its result, because it does not affect other operations.
+ * 2. Among open operations of the same shape, the one that returns first goes first. Required and optional operations are
+ *    ranked separately, and operations that never return go last.
+ * 3. An optional operation that leaves the state unchanged is not used.
+ * 4. An optional operation is used only if it matters: the next operation must lead to a different state with it than
+ *    without it.
+ * 5. A configuration is dominated by an earlier one that differs only in having used no more optional operations in any
+ *    class (`configurations.ts`).
+ * 6. The search does not leave a state that a future required operation needs, unless some operation can restore it.
  *
- * Deterministic, without recursion, bounded by `Budget`.
+ * The search is deterministic, iterative and bounded by `Budget`.
  */
 import { Configurations } from './configurations.ts'
-import { refused } from './partition.ts'
+import { impossible } from './partition.ts'
 import type { Problem } from './problem.ts'
 
 export interface Budget {
-  /** Configurations that may be stored. */
+  /** Limit on stored configurations. */
   readonly configurationsMax: number
-  /** Bytes that configurations and states may take, by estimate. */
+  /** Limit on the estimated memory of configurations and states. */
   readonly bytesMax: number
-  /** Asked every few thousand steps; true ends the search. */
+  /** Called every few thousand steps. Returning true aborts the search. */
   isOver(configurations: number, bytes: number): boolean
 }
 
 export type SearchOutcome =
   | { readonly kind: 'ordered'; readonly configurations: number }
   /**
-   * `suspects`: the latest operation at whose return the search tried to go on, and those for whose sake it could not
-   * (rule 6). The fault is likely around one of them.
+   * `suspects` holds the operation of the furthest return that the search reached, and the operations that blocked it
+   * there under rule 6. The violation is probably near one of them.
    */
   | { readonly kind: 'impossible'; readonly configurations: number; readonly suspects: readonly number[] }
   | { readonly kind: 'gave-up'; readonly configurations: number; readonly why: 'time' | 'memory' | 'steps' }
 
-const stepsBetweenLooks = 4096
+const stepsBetweenChecks = 4096
 const waitingMax = 16
-/** What a configuration on the path takes beside its row. */
+/** Memory per configuration on the path, in addition to its row. */
 const pathBytes = 24
 const none = -1
-/** The candidate before all others where the operation that returns is optional. */
+/** The first candidate if the returning operation is optional: omit that operation. */
 const leaveOut = -1
 
-/** From each of the states `starts`; 0 is the initial one. */
+/** Searches from each state in `starts`. State 0 is the initial state. */
 export function search(problem: Problem, budget: Budget, starts: readonly number[] = [0]): SearchOutcome {
   const search = new Search(problem, budget)
   let outcome: SearchOutcome = { kind: 'impossible', configurations: 0, suspects: [] }
   for (const start of starts) {
-    // Many short searches must see the end of the time as well.
+    // Check here as well, because a series of short searches would never reach the periodic check.
     if (budget.isOver(0, 0)) return { kind: 'gave-up', configurations: 0, why: 'time' }
     outcome = search.run(start)
     if (outcome.kind !== 'impossible') break
@@ -69,33 +71,33 @@ class Search {
   private readonly budget: Budget
   private readonly seen: Configurations
   private readonly slotWords: number
-  /** Classes in the order in which they are tried: those that overwrite come last, from `overwritingFrom` on. */
+  /** The classes in the order in which they are tried. Overwriting classes come last, starting at `overwritingFrom`. */
   private readonly order: Int32Array
   private readonly overwritingFrom: number
-  /** By class: word, position and mask of its field in a row. */
+  /** For each class, the word, shift and mask of its counter in a row. */
   private readonly fieldWord: Int32Array
   private readonly fieldShift: Int32Array
   private readonly fieldMask: Int32Array
 
-  /** The configuration the search stands at; row[0] is the event, row[1] the state. */
+  /** The current configuration. row[0] is the event and row[1] is the state. */
   private readonly row: Int32Array
-  /** What follows from row[0]: the open operation in each slot or none, and calls so far in each class. */
+  /** Derived from row[0]: the open operation in each slot (or `none`), and the number of calls so far in each class. */
   private event = 0
   private readonly owner: Int32Array
   private readonly called: Int32Array
 
-  /** The path from the start: configuration, next candidate, and the state before if an optional step led there. */
+  /** The search stack: each configuration, its next candidate, and the previous state if an optional step led to it. */
   private readonly path: number[] = []
   private readonly cursors: number[] = []
   private readonly befores: number[] = []
 
-  /** The latest required return that was not in when it was reached. */
+  /** The furthest required return whose operation was not yet linearized when the search reached it. */
   private deepest = -1
-  /** Calls for whose sake a state was not left there (rule 6). */
+  /** The calls that prevented a state change at `deepest` under rule 6. */
   private readonly waiting = new Set<number>()
-  /** Candidates tried and events walked. */
+  /** Number of candidates tried and events walked. */
   private steps = 0
-  private nextLook = stepsBetweenLooks
+  private nextCheck = stepsBetweenChecks
 
   constructor(problem: Problem, budget: Budget) {
     this.problem = problem
@@ -137,7 +139,7 @@ class Search {
     const { outlooks, events } = this.problem
     for (const [state, { neededAt, producers }] of outlooks) {
       if (state === start || producers.size > 0) continue
-      // An answer from nowhere.
+      // A required operation needs a state that no operation produces.
       return { kind: 'impossible', configurations: this.seen.size, suspects: [events[neededAt]! >> 1] }
     }
     if (this.walk()) return { kind: 'ordered', configurations: this.seen.size }
@@ -152,7 +154,7 @@ class Search {
     return { kind: 'impossible', configurations: this.seen.size, suspects }
   }
 
-  /** Tries the next candidate of the configuration at the end of the path, or leaves it. */
+  /** Tries the next candidate of the configuration on top of the stack, or backtracks. */
   private advance(): 'ordered' | 'on' | 'time' | 'memory' | 'steps' {
     const top = this.path.length - 1
     this.seen.load(this.path[top]!, this.row)
@@ -160,7 +162,7 @@ class Search {
     const before = this.befores[top]!
     const state = this.row[1]!
     const { slotCount } = this.problem
-    // Rule 4 would refuse every overwriting class after an optional step.
+    // Rule 4 would reject every overwriting class after an optional step.
     const end = slotCount + 1 + (before === none ? this.order.length : this.overwritingFrom)
     let cursor = this.cursors[top]!
     if (cursor === leaveOut) {
@@ -168,8 +170,8 @@ class Search {
       return this.leave() ? 'ordered' : 'on'
     }
     for (; cursor < end; cursor++) {
-      if (++this.steps >= this.nextLook) {
-        this.nextLook = this.steps + stepsBetweenLooks
+      if (++this.steps >= this.nextCheck) {
+        this.nextCheck = this.steps + stepsBetweenChecks
         const bytes = this.seen.bytes + this.problem.partition.bytes + pathBytes * this.path.length
         if (bytes > this.budget.bytesMax) return 'memory'
         if (this.seen.size > this.budget.configurationsMax) return 'steps'
@@ -182,7 +184,7 @@ class Search {
       if (candidate === none) continue
       const isOptional = isUnending || this.problem.isOptional[this.owner[this.slotAt(cursor)]!] === 1
       const next = this.problem.partition.step(state, candidate)
-      if (next === refused) continue
+      if (next === impossible) continue
       if (isOptional && next === state) continue
       if (next !== state && this.isNeeded(state, cursor)) continue
       if (before !== none && this.problem.partition.step(before, candidate) === next) continue
@@ -195,20 +197,20 @@ class Search {
     return 'on'
   }
 
-  /** Puts a candidate in and walks on; true when the end is reached. */
+  /** Linearizes a candidate and continues. Returns true at the end of the events. */
   private take(cursor: number, next: number, isOptional: boolean): boolean {
     const { slotCount } = this.problem
     const state = this.row[1]!
     this.row[1] = next
     if (cursor > slotCount) {
-      const place = this.order[cursor - slotCount - 1]!
-      this.row[this.fieldWord[place]!]! += 1 << this.fieldShift[place]!
+      const index = this.order[cursor - slotCount - 1]!
+      this.row[this.fieldWord[index]!]! += 1 << this.fieldShift[index]!
     } else {
       this.setBit(this.slotAt(cursor))
     }
     const isAnySatisfied = this.satisfyReads()
     if (isOptional && !isAnySatisfied && cursor !== 0) {
-      // The event stands: its operation was not put in.
+      // The returning operation is still not linearized, so stay at this event.
       if (this.leadsSomewhere(state, next)) this.enter(state)
       return false
     }
@@ -217,7 +219,7 @@ class Search {
     return false
   }
 
-  /** Goes on without the optional operation that returns; true when the end is reached. */
+  /** Omits the returning optional operation and continues. Returns true at the end of the events. */
   private leave(): boolean {
     this.owner[this.slotAt(0)] = none
     this.event++
@@ -226,26 +228,26 @@ class Search {
     return false
   }
 
-  /** Remembers where the search stands and goes on from there, unless that is covered. */
+  /** Records the current configuration and pushes it on the stack, unless it is dominated. */
   private enter(before: number): void {
     this.row[0] = this.event
     const number = this.seen.add(this.row)
     if (number === -1) return
     this.path.push(number)
     const isReturnOptional = this.problem.isOptional[this.problem.events[this.event]! >> 1] === 1
-    // After an optional step here: leaving out first and taking that step later comes to the same.
+    // After an optional step, omitting is redundant: omitting first and taking that step later is equivalent.
     this.cursors.push(isReturnOptional && before === none ? leaveOut : 0)
     this.befores.push(before)
   }
 
   // --- Candidates -----------------------------------------------------------------------------------------------------
 
-  /** Candidate 0 is the operation that returns, then come the slots in turn. */
+  /** Candidate 0 is the returning operation, followed by the slots in order. */
   private slotAt(cursor: number): number {
     return cursor === 0 ? this.problem.slotOf[this.problem.events[this.event]! >> 1]! : cursor - 1
   }
 
-  /** The shape to try, or none. */
+  /** Returns the shape to try, or `none`. */
   private openCandidate(cursor: number): number {
     const { partition, slotCount, isOptional } = this.problem
     const slot = this.slotAt(cursor)
@@ -253,7 +255,7 @@ class Search {
     const operation = this.owner[slot]!
     if (operation === none || this.hasBit(slot)) return none
     const shape = this.problem.shapeOf[operation]!
-    // Those that fit are in already (rule 1).
+    // Reads that match the state are already linearized (rule 1).
     if (partition.shapes[shape]!.effect === 'reads') return none
     const { returnedAt } = partition.operations[operation]!
     for (let other = 0; other < slotCount; other++) {
@@ -267,10 +269,10 @@ class Search {
     return shape
   }
 
-  private unendingCandidate(place: number): number {
+  private unendingCandidate(index: number): number {
     const { slotCount, classes } = this.problem
-    if (this.used(place) >= this.called[place]!) return none
-    const { shape } = classes[place]!
+    if (this.used(index) >= this.called[index]!) return none
+    const { shape } = classes[index]!
     for (let slot = 0; slot < slotCount; slot++) {
       const operation = this.owner[slot]!
       if (operation !== none && this.problem.shapeOf[operation] === shape && !this.hasBit(slot)) return none
@@ -278,7 +280,10 @@ class Search {
     return shape
   }
 
-  /** Rule 6: must the search stay in `state` when what is left to do leads to it no more? `cursor` is what comes next. */
+  /**
+   * Rule 6: returns true if `state` is still needed and no remaining operation could restore it after candidate
+   * `cursor`.
+   */
   private isNeeded(state: number, cursor: number): boolean {
     const { outlooks, slotCount, shapeOf, classes } = this.problem
     const outlook = outlooks.get(state)
@@ -290,23 +295,25 @@ class Search {
       if (operation === none || slot === taken || this.hasBit(slot)) continue
       if (outlook.producers.has(shapeOf[operation]!)) return false
     }
-    for (let place = 0; place < classes.length; place++) {
-      if (outlook.producers.has(classes[place]!.shape) && this.used(place) < this.called[place]!) return false
+    for (let index = 0; index < classes.length; index++) {
+      if (outlook.producers.has(classes[index]!.shape) && this.used(index) < this.called[index]!) return false
     }
     if (this.event === this.deepest && this.waiting.size < waitingMax) this.waiting.add(outlook.neededAt)
     return true
   }
 
-  private used(place: number): number {
-    return (this.row[this.fieldWord[place]!]! >>> this.fieldShift[place]!) & this.fieldMask[place]!
+  private used(index: number): number {
+    return (this.row[this.fieldWord[index]!]! >>> this.fieldShift[index]!) & this.fieldMask[index]!
   }
 
-  /** Rule 4, looked at before a configuration is stored: does anything become possible, or become something else? */
+  /**
+   * Applies rule 4 before a configuration is stored: does the step enable an operation or change the state it leads to?
+   */
   private leadsSomewhere(before: number, state: number): boolean {
     const { partition, slotCount, classes } = this.problem
     const isChanged = (shape: number) => {
       const next = partition.step(state, shape)
-      return next !== refused && next !== partition.step(before, shape)
+      return next !== impossible && next !== partition.step(before, shape)
     }
     for (let slot = 0; slot < slotCount; slot++) {
       const operation = this.owner[slot]!
@@ -315,15 +322,15 @@ class Search {
       if (partition.shapes[shape]!.effect === 'changes' && isChanged(shape)) return true
     }
     for (let i = 0; i < this.overwritingFrom; i++) {
-      const place = this.order[i]!
-      if (this.used(place) < this.called[place]! && isChanged(classes[place]!.shape)) return true
+      const index = this.order[i]!
+      if (this.used(index) < this.called[index]! && isChanged(classes[index]!.shape)) return true
     }
     return false
   }
 
   // --- Events ---------------------------------------------------------------------------------------------------------
 
-  /** Goes on to the next return whose operation is not in yet; true when there is none. */
+  /** Advances to the next return whose operation is not yet linearized. Returns true if there is none. */
   private walk(): boolean {
     const { events, slotOf, classOf, isOptional, shapeOf, partition } = this.problem
     const { shapes } = partition
@@ -346,14 +353,14 @@ class Search {
       } else {
         this.owner[slot] = operation
         const shape = shapeOf[operation]!
-        if (shapes[shape]!.effect === 'reads' && partition.step(this.row[1]!, shape) !== refused)
+        if (shapes[shape]!.effect === 'reads' && partition.step(this.row[1]!, shape) !== impossible)
           this.setBit(slot)
       }
     }
     return true
   }
 
-  /** Undoes what `walk` did to owners and calls, back to `event`. */
+  /** Undoes the changes that `walk` made to `owner` and `called`, back to `event`. */
   private rewind(event: number): void {
     const { events, slotOf, classOf } = this.problem
     while (this.event > event) {
@@ -366,7 +373,7 @@ class Search {
     }
   }
 
-  /** Rule 1 after a change of state; true when a read was put in. */
+  /** Applies rule 1 after a state change. Returns true if a read was linearized. */
   private satisfyReads(): boolean {
     const { partition, slotCount } = this.problem
     let isAny = false
@@ -374,7 +381,7 @@ class Search {
       const operation = this.owner[slot]!
       if (operation === none || this.hasBit(slot)) continue
       const shape = this.problem.shapeOf[operation]!
-      if (partition.shapes[shape]!.effect !== 'reads' || partition.step(this.row[1]!, shape) === refused)
+      if (partition.shapes[shape]!.effect !== 'reads' || partition.step(this.row[1]!, shape) === impossible)
         continue
       this.setBit(slot)
       isAny = true

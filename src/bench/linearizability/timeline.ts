@@ -1,33 +1,33 @@
 /**
- * A window for a person: a row an operation in the order of the calls, with a bar from call to return. Time runs by
- * events, not by the clock: what overlaps is what matters.
+ * Renders a window as text, with one row per operation in call order and a bar from call to return. The axis counts
+ * events instead of time, because only overlap matters.
  *
- *   line   process  operation  answer
+ *   line   process  operation  result
  *    4–5   1        write 1    ok      ├──┤
  *    6–7   2        write 2    ok            ├──┤
  *    8–9   1        read       1                   ├──┤
  */
 import { callText, type Operation, valueText } from './operation.ts'
 
-/** Of more operations the last ones are shown, the others counted: the end is where no order was left. */
+/** Only this many operations are shown. They are the last ones, because the ordering fails at the end. */
 export const rowsMax = 60
 const barColumnsMin = 24
-/** Columns between two events, at most. */
+/** Maximum number of columns between two events. */
 const gapMax = 4
 
-/** Lines without line breaks. `columns` is how wide they may be, where the bars can be made to fit. */
+/** Returns lines without line breaks. The bars are scaled to fit within `columns` if possible. */
 export function timeline(operations: readonly Operation[], columns: number): string[] {
   const shown = operations.slice(-rowsMax)
   const hasTimes = shown.some(each => each.calledMs !== null)
   const texts = [
-    ['line', 'process', 'operation', 'answer', ...(hasTimes ? ['ms'] : [])],
+    ['line', 'process', 'operation', 'result', ...(hasTimes ? ['ms'] : [])],
     ...shown.map(each => [
       each.returnedAt === Number.POSITIVE_INFINITY
         ? `${each.calledAt}–`
         : `${each.calledAt}–${each.returnedAt}`,
       each.process,
       callText(each),
-      answerText(each),
+      resultText(each),
       ...(hasTimes ? [timesText(each)] : []),
     ]),
   ]
@@ -36,11 +36,12 @@ export function timeline(operations: readonly Operation[], columns: number): str
   const lines = texts.map((row, index) =>
     `  ${row.map((text, column) => text.padEnd(widths[column]!)).join('  ')}  ${bars[index - 1] ?? ''}`.trimEnd(),
   )
-  if (operations.length > shown.length) lines.unshift(`  … ${operations.length - shown.length} before these`)
+  if (operations.length > shown.length)
+    lines.unshift(`  … ${operations.length - shown.length} earlier operations`)
   return lines
 }
 
-function answerText({ result, returnedAt }: Operation): string {
+function resultText({ result, returnedAt }: Operation): string {
   if (returnedAt === Number.POSITIVE_INFINITY) return 'unknown'
   return result === undefined ? 'ok' : valueText(result)
 }

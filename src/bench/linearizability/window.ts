@@ -1,17 +1,16 @@
 /**
- * The smallest window that can't be ordered: out of a history that is not linearizable, a few operations that already
- * show it, for a person to look at.
+ * Reduces a non-linearizable history to a minimal window: a few operations that demonstrate the violation.
  *
- * A window is a stretch of time whose operations can't be put in order *whatever the value was before*. What is open at
- * its start may have taken effect before it or not; the value is any that was ever written. That is what makes it a
- * proof: leaving operations away alone proves nothing, a read of 3 without the write of 3 is no fault of the store.
- * The stretch is looked for around the places where the search got stuck, growing to both sides until it is enough; then
- * its end and its start are brought together as far as can be.
+ * A window is a time range whose operations cannot be ordered *regardless of the earlier value*. Operations that are
+ * open at its start may or may not have taken effect, and the starting value may be any value ever written. This makes
+ * the window a proof. Simply dropping operations proves nothing, because a read of 3 without the write of 3 is not the
+ * store's fault. The range starts around the points where the search got stuck and grows in both directions until it
+ * shows the violation. Both ends are then tightened as far as possible.
  *
- * Within the stretch, operations are then made optional (`problem.ts`): they may have happened, within their time and as
- * they were answered, or not. What can't be ordered with some operations required can't be ordered with more of them;
- * so the ones that are needed are found one by one, by doubling and halving, looking back from the end. None of the
- * result can be left out: "smallest" is meant in the sense of inclusion.
+ * Next, operations within the range are made optional (`problem.ts`): each may or may not have happened, within its own
+ * interval and with its own result. Requiring more operations never makes an impossible problem possible, so
+ * exponential and binary search from the end can find the necessary operations one at a time. The result is minimal by
+ * inclusion: no operation can be removed from it.
  */
 import type { State } from './model.ts'
 import type { Operation } from './operation.ts'
@@ -21,25 +20,28 @@ import { type Budget, search } from './search.ts'
 
 export interface Window {
   readonly key: string
-  /** Where the stretch begins, a place as in the operations; null for the beginning of the history. */
+  /** The start of the range, in the same units as `calledAt`. Null means the start of the history. */
   readonly startsAt: number | null
   /**
-   * In the order of their calls. Whatever the value was before the start, and whichever other operations took effect,
-   * they can't be put in order.
+   * In call order. They cannot be ordered, regardless of the value before the start and of which other operations took
+   * effect.
    */
   readonly operations: readonly Operation[]
-  /** Operations of the key that are not shown. */
+  /** Number of the key's operations that are not shown. */
   readonly others: number
-  /** Without any one of them the rest can be ordered. False where time or memory ended before that was known. */
+  /**
+   * True if removing any one operation makes the rest orderable. False if time or memory ran out before that was
+   * proven.
+   */
   readonly isSmallest: boolean
 }
 
-/** Around the first try. */
+/** Number of events on each side of a suspect in the first attempt. */
 const eventsAroundMin = 4
 
 /**
- * `suspects`: operations around which the fault is likely to be; the first is where the search got stuck. `isExhaustive`:
- * it left no state out on the way there.
+ * `suspects` are the operations near which the violation probably lies; the first is where the search got stuck.
+ * `isExhaustive` means that the search skipped no state on its way there.
  */
 export function smallestWindow(
   partition: Partition,
@@ -52,14 +54,14 @@ export function smallestWindow(
   const middles = suspects.map(each => events.indexOf((each << 1) | 1) + 1)
   const latest = middles[0]!
   const possible = possibleStates(partition)
-  /** Every state that the stretch may begin with; null where that is not known. */
+  /** Returns every state in which the range can start, or null if they are unknown. */
   const startsOf = (problem: Problem, from: number): number[] | null => {
     const { apart } = problem
     if (apart === null || possible === null) {
-      // Up to where it got stuck an exhaustive search has met all that there can be.
+      // An exhaustive search has seen every state that is reachable before the point where it got stuck.
       return isExhaustive && from <= latest ? [...met.keys()] : null
     }
-    // Of those that nobody tells apart one is enough.
+    // One representative of the indistinguishable states is enough.
     const others = [...possible].filter(each => !apart.has(each)).slice(0, 1)
     const states = [...possible].filter(each => apart.has(each))
     return [...states, ...others].map(each => partition.stateNumber(each))
@@ -73,7 +75,7 @@ export function smallestWindow(
     return outcome.kind === 'impossible'
   }
   const all = () => true
-  // Known not to be orderable.
+  // Invariant: the operations in [from, to) cannot be ordered.
   let from = 0
   let to = events.length
   let needed = requiredIn(partition, { from, to })
@@ -92,7 +94,7 @@ export function smallestWindow(
       if (isEnough) needed = [...some]
       return isEnough
     })
-    // What is needed may begin later than the stretch: then the stretch may, too.
+    // If the necessary operations start later than the range, try to move its start up to them.
     const first = events.indexOf(Math.min(...needed) << 1)
     const some = new Set(needed)
     if (first > from && isImpossible(first, to, each => some.has(each))) from = first
@@ -114,7 +116,7 @@ export function smallestWindow(
 
 class SearchEnded extends Error {}
 
-/** The first stretch that is enough, of those around the middles that grow to both sides; the whole is known to be. */
+/** Grows ranges around `middles` and returns the first that shows the violation. The full range is known to show it. */
 function around(
   end: number,
   middles: readonly number[],
@@ -130,7 +132,7 @@ function around(
   return [0, end]
 }
 
-/** What the key can ever hold: at first, or by a write; null where that is not known. */
+/** Returns every value that the key can hold, initially or after a write, or null if they are unknown. */
 function possibleStates({ model, shapes }: Partition): ReadonlySet<State> | null {
   const states = new Set([model.initial])
   for (const { effect, spec, args, result } of shapes) {
@@ -143,7 +145,7 @@ function possibleStates({ model, shapes }: Partition): ReadonlySet<State> | null
   return states
 }
 
-/** Operations that are called and return within the stretch, the latest return first. */
+/** Returns the operations whose call and return are both within the range, latest return first. */
 function requiredIn({ events, operations }: Partition, { from, to }: Stretch): number[] {
   const isCalled = new Uint8Array(operations.length)
   const found: number[] = []
@@ -155,7 +157,7 @@ function requiredIn({ events, operations }: Partition, { from, to }: Stretch): n
   return found.reverse()
 }
 
-/** A set none of which can be left out, given that all of `candidates` are enough. */
+/** Returns a minimal sufficient subset of `candidates`, which must be sufficient as a whole. */
 function fewestRequired(
   candidates: readonly number[],
   isEnough: (some: ReadonlySet<number>) => boolean,
@@ -170,13 +172,13 @@ function fewestRequired(
   return needed
 }
 
-/** The least count from 1 to `max` that suffices, by doubling and halving; `max` is known to suffice. */
+/** Finds the smallest sufficient count from 1 to `max` by exponential and binary search. `max` must be sufficient. */
 function fewest(max: number, suffices: (count: number) => boolean): number {
   let high = 1
   while (high < max && !suffices(high)) high *= 2
   let low = Math.floor(high / 2)
   high = Math.min(high, max)
-  // `low` does not suffice (0 never does), `high` does.
+  // Invariant: `high` is sufficient and `low` is not (0 never is).
   while (high - low > 1) {
     const middle = (low + high) >> 1
     if (suffices(middle)) high = middle

@@ -1,14 +1,14 @@
-/** What nodes answer, as the history and the ledger keep it. */
+/** Converts responses to the form that the history and the ledger store. */
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import type { Value } from '../linearizability/operation.ts'
 import type { RecordedCall, Recorder } from '../linearizability/recorder.ts'
 import type { Answer, Caller, Deadline } from './calls.ts'
 import type { Outcome, SeriesKind } from './ledger.ts'
 
-/** Of the values that are worth a snapshot. */
+/** Size of the large values, which are meant to trigger snapshots. */
 export const largeBytes = 24 * 1024
 
-/** Reads a key of a kind into the history. `value` undefined: there is no answer. */
+/** Reads a key and records the read in the history. `value` is undefined if the read failed. */
 export async function recordedRead(
   recorder: Recorder,
   process: string,
@@ -32,7 +32,7 @@ export async function recordedRead(
   return { answer, value }
 }
 
-/** Of a long value, history and ledger keep the beginning, and whether the rest is as it was written. */
+/** Shortens a padded value to its prefix and a marker that shows whether the padding is intact. */
 export function digestOf(value: string): string {
   if (!value.includes('.'.repeat(8))) return value
   const name = value.replace(/\.+$/, '')
@@ -40,16 +40,16 @@ export function digestOf(value: string): string {
   return `${name}${rest}`
 }
 
-/** What is found, in short. */
+/** Like `digestOf`, but passes null through. */
 export const shortOf = (text: string | null): string | null => (text === null ? null : digestOf(text))
 
-/** null: there is no such key. */
+/** Returns null if the key does not exist. */
 export function textOf({ response }: CommandResponse): string | null {
   if (response === undefined) return null
   return response.$case === 'value' ? response.value.toString() : `a ${response.$case}`
 }
 
-/** The elements with a comma behind each; null: there is no such list. */
+/** Returns the elements, each followed by a comma, or null if the list does not exist. */
 export function listTextOf({ response }: CommandResponse): string | null {
   if (response?.$case !== 'list') return response === undefined ? null : `a ${response.$case}`
   const elements = response.value.list.map(({ value }) => `${(value ?? Buffer.alloc(0)).toString()},`)
@@ -60,7 +60,7 @@ export function outcomeOf(answer: Answer): Outcome {
   return answer.kind === 'reply' ? 'ok' : answer.kind
 }
 
-/** Of a write: into the history. null: it is not in there. */
+/** Records a failed or unknown write. `call` is null for a write that is not part of the history. */
 export function noteFailure(
   call: RecordedCall | null,
   { kind, code }: Exclude<Answer, { kind: 'reply' }>,

@@ -1,10 +1,10 @@
 /**
- * One client's calls: each is sent, to any node that answers, until there is a reply or the time is up. A write carries a
- * session and a sequence, so that it is applied once however often it is sent. The outcomes:
+ * Makes one client's calls. Each call is retried on any node until it gets a reply or times out. A write carries a
+ * session and a sequence number, so it is applied only once however often it is sent. The outcomes are:
  *
- *   reply     the answer; of a write, whichever try brought it
- *   refused   certainly nothing was done: no try did more than be refused
- *   unknown   a try of a write was not answered: it may take effect, now or later
+ *   reply     an attempt succeeded
+ *   refused   every attempt was rejected, so the call had no effect
+ *   unknown   an attempt of a write got no response, so the write may take effect now or later
  */
 
 import { sessionId } from '../../api/sessions.ts'
@@ -13,15 +13,15 @@ import { CommandRequest, type CommandResponse } from '../../gen/clusterpb/cluste
 import type { Random } from '../../lib/prng.ts'
 
 export interface Store {
-  /** Where a try may go. */
+  /** Picks the address for an attempt. */
   pick(): string
-  /** All there are. */
+  /** Returns the addresses of all nodes. */
   addresses(): readonly string[]
-  /** One try; rejects with a CallError. */
+  /** Makes one attempt. Rejects with a CallError. */
   run(address: string, request: CommandRequest, timeoutMs: number): Promise<CommandResponse>
 }
 
-/** What `run` rejects with; anything else is a fault of the workload's own. */
+/** The error with which `run` rejects. Any other error is a bug in the workload. */
 export interface CallError extends Error {
   readonly code: string
   readonly kind: ErrorKind
@@ -34,23 +34,23 @@ export type Answer =
 export interface CallerOptions {
   readonly store: Store
   readonly random: Random
-  /** Milliseconds since an arbitrary start, and since 1970. */
+  /** Monotonic time and wall-clock time, in ms. */
   readonly now: () => number
   readonly wall: () => number
   readonly after: (ms: number) => Promise<void>
-  /** A try that brought no reply. */
+  /** Called for each failed attempt. */
   readonly onFailure: (code: string) => void
 }
 
 const attemptMs = 2_000
-/** Of the calls, before how many a client changes to another node. */
+/** The fraction of calls before which a client picks a new node. */
 const movesShare = 0.05
 const pauseMs = { min: 10, max: 150 } as const
 
 export interface Deadline {
   readonly totalMs: number
   readonly attemptMs?: number
-  /** The first try goes to two nodes at once. */
+  /** Sends the first attempt to two nodes at once. */
   readonly isDoubled?: boolean
 }
 
@@ -58,9 +58,12 @@ export class Caller {
   private readonly options: CallerOptions
   private session: Uint8Array
   private sequence = 0
-  /** A client stays with one node until that fails: so some clients keep asking a leader that is cut off from the others. */
+  /**
+   * A client sticks to one node until it fails, so some clients keep calling a leader that is partitioned from the
+   * rest.
+   */
   private home: string
-  /** Calls that were sent more than once. */
+  /** Number of calls that were sent more than once. */
   retried = 0
 
   constructor(options: CallerOptions) {
@@ -82,7 +85,8 @@ export class Caller {
       ackedBelow: BigInt(this.sequence),
     })
     const answer = await this.call(request, true, deadline)
-    // Half of the clients go on in the session of a write that they gave up: its mark passes it, and it must not be applied later.
+    // Half the time, keep the session of an abandoned write. `ackedBelow` then passes that write, which must not be
+    // applied afterward.
     if (answer.kind === 'unknown' && this.options.random.next() < 0.5) {
       this.session = this.newSession()
       this.sequence = 0

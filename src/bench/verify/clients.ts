@@ -1,4 +1,4 @@
-/** Those that make the calls of a recorded workload. */
+/** The clients of a recorded workload. */
 import { digestOf, largeBytes, noteFailure, outcomeOf, recordedRead, shortOf, textOf } from './answers.ts'
 import type { Answer, Caller, Deadline } from './calls.ts'
 import type { Kind, Once, Series, SeriesKind } from './ledger.ts'
@@ -10,24 +10,27 @@ const weights: Readonly<Record<Kind, number>> = {
 const deck = (Object.keys(weights) as Kind[]).flatMap(kind =>
   Array.from({ length: weights[kind] }, () => kind),
 )
-/** Keys written once: all are read again at the end, through every node. Then others are written instead. */
+/**
+ * Limit on write-once keys, because all are read back through every node at the end. Past it, clients write registers
+ * instead.
+ */
 const onceMax = 10_000
-/** So many of the watchers write; the others wait so long for a read. */
+/** Number of watchers that write. The others read, with a timeout of `watchMs`. */
 const writersAtOnce = 3
 const watchMs = 6_000
-/** Of the calls: those that are sent to two nodes at once, and those that are given up early, after so long. */
+/** The fractions of calls that are sent to two nodes at once, and that are abandoned after `hurriedMs`. */
 const doubledShare = 0.03
 const hurriedShare = 0.03
 const hurriedMs = 300
-/** Values written once are small, or worth a snapshot. */
+/** The fraction of write-once values that are large. */
 const largeShare = 0.05
 const expiryMs = { min: 3_000, max: 8_000 } as const
-/** By so much a clock of the log may be ahead, or an expired key be late, ms. */
+/** Tolerance for a log clock that runs ahead or a key that expires late. */
 const expiryMarginMs = 2_000
 
 /**
- * Reads hot registers through one node and writes them through any, by turns of two clients: a leader that was cut off or
- * frozen and does not know it yet is asked for what others have just changed.
+ * Either writes hot registers through any node or reads them through one fixed node. A leader that was partitioned or
+ * frozen without noticing is thus queried for values that other clients have just changed.
  */
 export class Watcher {
   private readonly workload: Workload
@@ -72,13 +75,13 @@ export class Watcher {
   }
 }
 
-/** One client: a call at a time. */
+/** A client that makes one call at a time. */
 export class WorkloadClient {
   private readonly workload: Workload
   private readonly name: string
   private readonly caller: Caller
   private made = 0
-  /** Its own, of those written once: to be read again, deleted, or found expired. */
+  /** This client's write-once keys, which it later reads, deletes or finds expired. */
   private readonly own: Once[] = []
 
   constructor(workload: Workload, number: number) {
@@ -97,15 +100,15 @@ export class WorkloadClient {
     const { ledger } = this.workload
     ledger.count(kind, outcomeOf(answer))
     ledger.retried += this.caller.retried - retriedBefore
-    if (answer.kind === 'refused' && !isExpectedRefusal(answer.code))
-      ledger.fault(`${kind} by ${this.name} was refused: ${answer.text}`)
+    if (answer.kind === 'refused' && !isExpectedRejection(answer.code))
+      ledger.fault(`${kind} by ${this.name} was rejected: ${answer.text}`)
     return answer
   }
 
   private run(kind: Kind): Promise<Answer> {
     switch (kind) {
       case 'get':
-        return this.look()
+        return this.read()
       case 'set':
         return this.change('register', 'set', series => ['SET', [this.newValue()], series])
       case 'cas':
@@ -130,7 +133,7 @@ export class WorkloadClient {
     }
   }
 
-  /** A write to one of the series. */
+  /** Writes to one of the series. */
   private async change(
     kind: SeriesKind,
     f: 'set' | 'cas' | 'del' | 'incr' | 'append',
@@ -159,19 +162,19 @@ export class WorkloadClient {
     if (f === 'append') series.elements.add(args[0]!)
     if (f === 'incr' && amount !== null) {
       if (series.elements.has(amount))
-        this.workload.ledger.mistake(`two increments of ${key} were answered ${amount}`, 'lost')
+        this.workload.ledger.mistake(`two increments of ${key} both returned ${amount}`, 'lost')
       series.elements.add(amount)
     }
     if (f === 'set' || f === 'cas') this.workload.seen(key, args[0])
     return answer
   }
 
-  /** A read of something: a series, or a key of this client's own. */
-  private async look(): Promise<Answer> {
+  /** Reads a series or one of this client's write-once keys. */
+  private async read(): Promise<Answer> {
     const { random } = this.workload.settings
     const draw = random.next()
     if (draw < 0.3 && this.own.length > 0)
-      return await this.lookAtOnce(this.own[random.below(this.own.length)]!)
+      return await this.readOnce(this.own[random.below(this.own.length)]!)
     const kind = draw < 0.75 ? 'register' : draw < 0.88 ? 'counter' : 'list'
     const { key } = this.workload.series(kind)
     const { recorder } = this.workload.settings
@@ -180,9 +183,9 @@ export class WorkloadClient {
     return answer
   }
 
-  private async lookAtOnce(once: Once): Promise<Answer> {
+  private async readOnce(once: Once): Promise<Answer> {
     const { recorder, now } = this.workload.settings
-    const begunMs = now()
+    const startedMs = now()
     const answer =
       once.expiry === null
         ? (await recordedRead(recorder, this.name, once.key, 'register', this.caller, this.deadline())).answer
@@ -190,13 +193,13 @@ export class WorkloadClient {
     if (answer.kind !== 'reply') return answer
     const isThere = answer.response.response !== undefined
     const text = shortOf(textOf(answer.response))
-    this.workload.ledger.judgeOnce(once, text, begunMs, now(), expiryMarginMs, this.name)
-    // Of those that are gone some stay to be looked at: they must not come back.
+    this.workload.ledger.checkOnce(once, text, startedMs, now(), expiryMarginMs, this.name)
+    // Keep reading some of the absent keys, to check that they do not come back.
     if (!isThere && this.own.length > 40) this.own.splice(this.own.indexOf(once), 1)
     return answer
   }
 
-  /** A key that is written once. `lifeMs` null: it stays. */
+  /** Writes a write-once key. It never expires if `lifeMs` is null. */
   private async put(lifeMs: number | null): Promise<Answer> {
     const { recorder, random, now } = this.workload.settings
     const { ledger } = this.workload
@@ -206,7 +209,7 @@ export class WorkloadClient {
     const sentMs = now()
     const once: Once = { key, value: digestOf(value), written: 'unknown', removed: null, expiry: null }
     ledger.once.push(once)
-    // The checker's model knows no time.
+    // The checker's model has no notion of time, so expiring keys stay out of the history.
     const call = lifeMs === null ? recorder.invoke(this.name, 'set', key, [digestOf(value)]) : null
     const expiry = lifeMs === null ? [] : ['PX', String(lifeMs)]
     if (lifeMs !== null) once.expiry = { earliestMs: sentMs + lifeMs, latestMs: Number.POSITIVE_INFINITY }
@@ -221,12 +224,12 @@ export class WorkloadClient {
     return answer
   }
 
-  /** Deletes a key of its own, for good. */
+  /** Permanently deletes one of this client's write-once keys. */
   private async remove(): Promise<Answer> {
     const { recorder, random } = this.workload.settings
     const candidates = this.own.filter(each => each.removed === null && each.expiry === null)
     const once = candidates[random.below(Math.max(1, candidates.length))]
-    if (once === undefined) return await this.look()
+    if (once === undefined) return await this.read()
     const call = recorder.invoke(this.name, 'del', once.key)
     once.removed = 'unknown'
     const answer = await this.caller.write('DEL', once.key, [], this.deadline())
@@ -251,8 +254,8 @@ export class WorkloadClient {
   }
 }
 
-/** A refusal that faults may cause. The others mean that a valid request was treated as invalid. */
-function isExpectedRefusal(code: string): boolean {
+/** Whether a fault can cause this error. The listed codes mean that a valid request was treated as invalid. */
+function isExpectedRejection(code: string): boolean {
   return ![
     'SESSION_STALE',
     'WRONG_TYPE',

@@ -1,19 +1,22 @@
-/** After the load: reads every key that was ever written through every node, for the history and against the ledger. */
+/**
+ * After the load, reads every written key through every node. The reads go into the history and are checked against the
+ * ledger.
+ */
 import { recordedRead, shortOf, textOf } from './answers.ts'
 import type { Workload } from './workload.ts'
 
-/** At the same time. */
+/** Number of concurrent reads. */
 const lanesMax = 32
 const attemptMs = 6_000
-/** A node that has answered nothing for so long is left. */
+/** A node that has not responded for this long is skipped. */
 const silenceMsMax = 60_000
-/** Of clocks, ms; nothing may have come back beyond it. */
+/** Tolerance for clock differences. An expired key must be gone after this margin. */
 const marginMs = 2_000
 
 export interface FinalReads {
-  /** Each through every node, unless it stands among the unreadable. */
+  /** Number of keys. Each was read through every node, except as noted in `unreadable`. */
   readonly keys: number
-  /** What could not be read, and why: without it there is no verdict. */
+  /** Describes the failed reads. Any entry prevents a `linearizable` verdict. */
   readonly unreadable: readonly string[]
 }
 
@@ -24,7 +27,7 @@ export async function readEverything(
 ): Promise<FinalReads> {
   const { ledger, settings } = workload
   const { recorder, now, after } = settings
-  // A key may have been left to expire just now.
+  // Wait until all keys with an expiry have expired.
   const ends = ledger.once.map(({ expiry }) => expiry?.latestMs ?? 0).filter(Number.isFinite)
   const lastMs = ends.reduce((latest, each) => Math.max(latest, each), 0)
   await after(Math.max(0, lastMs + marginMs - now() + 1))
@@ -32,16 +35,16 @@ export async function readEverything(
   const work: ((lane: number) => Promise<void>)[] = []
   for (const { id, address } of nodes) {
     const caller = () => workload.caller(() => address)
-    /** null: nothing was asked yet. */
-    let heardMs: number | null = null
+    /** The time of the node's last response, or null before the first read. */
+    let respondedMs: number | null = null
     let isLeft = false
-    /** Ends with the node's silence, so that one that is gone takes that long and no more. */
+    /** The deadline counts from the node's last response, so a dead node costs only one timeout in total. */
     const deadline = () => {
-      heardMs ??= now()
-      return { totalMs: Math.max(0, heardMs + silenceMsMax - now()), attemptMs }
+      respondedMs ??= now()
+      return { totalMs: Math.max(0, respondedMs + silenceMsMax - now()), attemptMs }
     }
     const failed = (key: string, text: string) => {
-      if (!isLeft) unreadable.push(`${key} can't be read through ${id}: ${text}`)
+      if (!isLeft) unreadable.push(`${key} cannot be read through ${id}: ${text}`)
       isLeft = true
     }
     for (const series of ledger.series)
@@ -54,14 +57,14 @@ export async function readEverything(
           failed(key, answer.text)
           return
         }
-        heardMs = now()
-        ledger.judgeEnd(series, value ?? null, id)
+        respondedMs = now()
+        ledger.checkFinal(series, value ?? null, id)
       })
     for (const once of ledger.once)
       work.push(async lane => {
         if (isLeft) return
         const name = `final.${id}.${lane}`
-        const begunMs = now()
+        const startedMs = now()
         const answer =
           once.expiry === null
             ? (await recordedRead(recorder, name, once.key, 'register', caller(), deadline())).answer
@@ -70,8 +73,8 @@ export async function readEverything(
           failed(once.key, answer.text)
           return
         }
-        heardMs = now()
-        ledger.judgeOnce(once, shortOf(textOf(answer.response)), begunMs, now(), marginMs, id)
+        respondedMs = now()
+        ledger.checkOnce(once, shortOf(textOf(answer.response)), startedMs, now(), marginMs, id)
       })
   }
   let next = 0

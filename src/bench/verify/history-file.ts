@@ -1,6 +1,6 @@
 /**
- * Where calls are written down. A line is with the system before the call that it tells of is sent: a client that is
- * killed leaves a history that is true up to there.
+ * The file that stores a history. Each line reaches the OS before its call is sent, so a killed client leaves a history
+ * that is valid up to that point.
  */
 import { closeSync, openSync, writeSync } from 'node:fs'
 
@@ -9,7 +9,7 @@ export class HistoryFile {
   private readonly file: number
   private isClosed = false
 
-  /** Throws where there can't be such a file; what it held is lost. */
+  /** Creates or truncates the file. Throws if it cannot be opened. */
   constructor(path: string) {
     this.path = path
     this.file = openSync(path, 'w')

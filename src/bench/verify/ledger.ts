@@ -1,6 +1,6 @@
 /**
- * What the clients did, kept so that it can be judged without a search: each key that was written once (and perhaps
- * deleted, or left to expire), each series' acknowledged and unknown changes, how calls ended.
+ * Tracks the facts that can be checked without a search: each write-once key (possibly deleted or expiring), the
+ * acknowledged and unknown writes to each series, and the outcomes of calls.
  */
 
 export const kinds = ['get', 'set', 'cas', 'del', 'incr', 'append', 'put', 'remove', 'expire'] as const
@@ -8,40 +8,40 @@ export type Kind = (typeof kinds)[number]
 export type Outcome = 'ok' | 'refused' | 'unknown'
 export type SeriesKind = 'register' | 'counter' | 'list'
 
-/** A key that one client wrote, once. */
+/** A key that one client writes exactly once. */
 export interface Once {
   readonly key: string
-  /** In short, as `digestOf` has it. */
+  /** The value, shortened by `digestOf`. */
   readonly value: string
   written: Outcome
-  /** What became of its DEL; null: nobody deleted it. */
+  /** The outcome of its DEL, or null if it was not deleted. */
   removed: Outcome | null
-  /** By the run's clock: not gone before, gone after. null: it stays. */
+  /** The range in which the key must expire, by the run's clock. Null if it never expires. */
   expiry: { readonly earliestMs: number; readonly latestMs: number } | null
 }
 
-/** A key that many change, until another one takes its place. */
+/** A key that many clients modify until a new key replaces it. */
 export interface Series {
   readonly kind: SeriesKind
   readonly key: string
   calls: number
-  /** Changes. */
+  /** Numbers of acknowledged writes and of writes with an unknown outcome. */
   acknowledged: number
   unknown: number
-  /** Lists: acknowledged elements. Counters: numbers that were answered. */
+  /** The acknowledged elements of a list, or the values returned by a counter's increments. */
   readonly elements: Set<string>
-  /** Lists: all elements that were sent. */
+  /** All elements that were sent to a list. */
   readonly sent: Set<string>
 }
 
 export interface Verdicts {
-  /** Acknowledged changes that are not there. */
+  /** Acknowledged writes that are missing. */
   lost: number
-  /** Changes that are there twice, or that nobody sent. */
+  /** Writes that were applied more often than they were sent. */
   doubled: number
-  /** Deleted or expired, and there again. */
+  /** Deleted or expired keys that reappeared. */
   resurrected: number
-  /** Values that nobody wrote. */
+  /** Values that no client wrote. */
   strange: number
 }
 
@@ -53,12 +53,12 @@ export class Ledger {
   readonly counts = new Map<Kind, Record<Outcome, number>>(
     kinds.map(kind => [kind, { ok: 0, refused: 0, unknown: 0 }]),
   )
-  /** Tries that brought no reply, by the error's code. */
+  /** Failed attempts, by error code. */
   readonly troubles = new Map<string, number>()
   readonly verdicts: Verdicts = { lost: 0, doubled: 0, resurrected: 0, strange: 0 }
-  /** The first of them, in words. */
+  /** Descriptions of the first violations. */
   readonly mistakes: string[] = []
-  /** The first answers that no client should meet: refusals of what was sound, in words. */
+  /** Descriptions of the first valid requests that were rejected as invalid. */
   readonly faults: string[] = []
   retried = 0
   private readonly prefix: string
@@ -105,47 +105,54 @@ export class Ledger {
     if (this.faults.length < mistakesMax) this.faults.push(what)
   }
 
-  /** Every key that may have been written. */
+  /** Yields every key that may have been written. */
   *keys(): Generator<string> {
     for (const { key } of this.series) yield key
     for (const { key } of this.once) yield key
   }
 
-  /** `text` (in short) was read between the two times; null: nothing was found. `by`: through whom. */
-  judgeOnce(
+  /**
+   * Checks a read of a write-once key that ran between the two times. `text` is the shortened value, or null if the key
+   * was absent. `by` names the client or node for messages.
+   */
+  checkOnce(
     once: Once,
     text: string | null,
-    begunMs: number,
+    startedMs: number,
     endedMs: number,
     marginMs: number,
     by: string,
   ): void {
     const { key, value, written, removed, expiry } = once
     if (text !== null && text !== value) {
-      this.mistake(`${key} is ${shorten(text)} (${by}): nobody wrote that, but ${shorten(value)}`, 'strange')
+      this.mistake(
+        `${key} is ${shorten(text)} (${by}): the only value written was ${shorten(value)}`,
+        'strange',
+      )
       return
     }
     if (text === null) {
       if (written !== 'ok' || removed !== null) return
-      if (expiry === null) this.mistake(`${key} was acknowledged and is not found (${by})`, 'lost')
+      if (expiry === null) this.mistake(`${key} was acknowledged but is missing (${by})`, 'lost')
       else if (endedMs < expiry.earliestMs - marginMs)
         this.mistake(
-          `${key} is gone ${Math.round(expiry.earliestMs - endedMs)} ms before its time (${by})`,
+          `${key} disappeared ${Math.round(expiry.earliestMs - endedMs)} ms before its expiry (${by})`,
           'lost',
         )
       return
     }
-    if (written === 'refused') this.mistake(`${key} is there though its write was refused (${by})`, 'strange')
-    else if (removed === 'ok') this.mistake(`${key} was deleted and is there again (${by})`, 'resurrected')
-    else if (expiry !== null && begunMs > expiry.latestMs + marginMs)
+    if (written === 'refused')
+      this.mistake(`${key} exists although its write was rejected (${by})`, 'strange')
+    else if (removed === 'ok') this.mistake(`${key} was deleted but exists again (${by})`, 'resurrected')
+    else if (expiry !== null && startedMs > expiry.latestMs + marginMs)
       this.mistake(
-        `${key} is there ${Math.round(begunMs - expiry.latestMs)} ms after its time (${by})`,
+        `${key} still exists ${Math.round(startedMs - expiry.latestMs)} ms after its expiry (${by})`,
         'resurrected',
       )
   }
 
-  /** The final value of a counter or list, read after the load. */
-  judgeEnd(series: Series, text: string | null, by: string): void {
+  /** Checks the final value of a counter or list, read after the load. */
+  checkFinal(series: Series, text: string | null, by: string): void {
     const { kind, key, acknowledged, unknown, elements, sent } = series
     if (kind === 'counter') {
       const value = Number(text ?? 0)
@@ -159,15 +166,15 @@ export class Ledger {
     }
     if (kind !== 'list') return
     const found = text === null ? [] : text.split(',').slice(0, -1)
-    const places = new Map<string, number>()
-    for (const each of found) places.set(each, (places.get(each) ?? 0) + 1)
-    for (const [each, count] of places) {
+    const occurrences = new Map<string, number>()
+    for (const each of found) occurrences.set(each, (occurrences.get(each) ?? 0) + 1)
+    for (const [each, count] of occurrences) {
       if (!sent.has(each))
-        this.mistake(`${key} holds ${shorten(each)}, which nobody appended (${by})`, 'strange')
+        this.mistake(`${key} holds ${shorten(each)}, which no client appended (${by})`, 'strange')
       else if (count > 1) this.mistake(`${key} holds ${each} ${count} times (${by})`, 'doubled')
     }
     for (const each of elements)
-      if (!places.has(each)) this.mistake(`${key} lacks ${each}, which was acknowledged (${by})`, 'lost')
+      if (!occurrences.has(each)) this.mistake(`${key} lacks ${each}, which was acknowledged (${by})`, 'lost')
   }
 }
 

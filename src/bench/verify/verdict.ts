@@ -1,7 +1,7 @@
 /**
- * The verdict on a recorded workload: the checker judges the history, the ledger what was acknowledged. It is NOT when either
- * has a proof, linearizable when the checker has one for every key and everything written could be read again, and
- * otherwise unknown.
+ * Decides the verdict on a recorded workload. The checker verifies the history, and the ledger verifies acknowledged
+ * writes. The verdict is `not-linearizable` if either proves a violation, `linearizable` if the checker proves every
+ * key and all data could be read back, and otherwise `unknown`.
  */
 import { createReadStream } from 'node:fs'
 import { check, type Verdict } from '../linearizability/check.ts'
@@ -16,27 +16,27 @@ export interface Judgement {
   readonly verdict: 'linearizable' | 'not-linearizable' | 'unknown'
   readonly operations: number
   readonly keys: number
-  /** The smallest part of the history that can't be put in order; null where the checker found none. */
+  /** A minimal set of operations that cannot be ordered, or null if the checker found none. */
   readonly window: Window | null
-  /** Proof against the store, in words: what the ledger and the checker found. */
+  /** Descriptions of the violations that the ledger and the checker found. */
   readonly mistakes: readonly string[]
-  /** Why nothing is proven either way: what was not read, not checked, or answered as no client should be. */
+  /** Reasons why the result is inconclusive: failed reads, unchecked keys or unexpected errors. */
   readonly doubts: readonly string[]
 }
 
 export interface JudgeOptions {
-  /** For the checker, ms. */
+  /** Time limit for the checker. */
   readonly timeoutMs: number
-  /** Keys whose order is known, of all. */
+  /** Receives the fraction of keys that have been verified. */
   readonly onProgress: (done: number) => void
 }
 
-/** Operations that are searched without giving way to other work; and how long a key may take in the first round, ms. */
+/** Number of operations checked before yielding to the event loop, and the time limit per batch in the first round. */
 const batchOperations = 10_000
 const firstRoundMs = 1_000
 const undecidedShownMax = 5
 
-/** `path`: the history, whole. */
+/** `path` is the complete history file. */
 export async function judge(
   path: string,
   ledger: Ledger,
@@ -50,17 +50,17 @@ export async function judge(
   const window = found.kind === 'not-linearizable' ? found.window : null
   const mistakes = [
     ...ledger.mistakes,
-    ...(window === null ? [] : [`the answers for ${JSON.stringify(window.key)} can't be put in order`]),
+    ...(window === null ? [] : [`the operations on ${JSON.stringify(window.key)} cannot be ordered`]),
   ]
   const doubts = [...finalReads.unreadable, ...ledger.faults]
   if (found.kind === 'unknown') {
-    const told = found.undecided.slice(0, undecidedShownMax).join(' ')
+    const listed = found.undecided.slice(0, undecidedShownMax).join(' ')
     const more = found.undecided.length > undecidedShownMax ? ' …' : ''
     const ended = found.why === 'time' ? 'time' : 'memory'
-    doubts.push(`the checker gave up for want of ${ended}; without a verdict: ${told}${more}`)
+    doubts.push(`the checker ran out of ${ended}; keys without a verdict: ${listed}${more}`)
   }
   if (!operations.some(each => each.returnedAt !== Number.POSITIVE_INFINITY))
-    doubts.push('nothing was answered')
+    doubts.push('no operation completed')
   const verdict = mistakes.length > 0 ? 'not-linearizable' : doubts.length > 0 ? 'unknown' : 'linearizable'
   return { verdict, operations: operations.length, keys: byKey.size, window, mistakes, doubts }
 }
@@ -70,7 +70,10 @@ type Searched =
   | { readonly kind: 'not-linearizable'; readonly window: Window }
   | { readonly kind: 'unknown'; readonly why: 'time' | 'memory'; readonly undecided: readonly string[] }
 
-/** In two rounds, so that the process stays responsive: batches of keys with a little time each, then what is left. */
+/**
+ * Checks in two rounds to keep the process responsive: batches of keys with a short time limit, then the undecided
+ * keys.
+ */
 async function searched(
   parts: readonly (readonly Operation[])[],
   model: Model,
@@ -79,17 +82,17 @@ async function searched(
   const untilMs = performance.now() + timeoutMs
   const hard = new Set<string>()
   let done = 0
-  for (let place = 0; place < parts.length; ) {
+  for (let index = 0; index < parts.length; ) {
     const batch: Operation[] = []
-    const from = place
-    while (place < parts.length && (place === from || batch.length + parts[place]!.length <= batchOperations))
-      for (const each of parts[place++]!) batch.push(each)
+    const from = index
+    while (index < parts.length && (index === from || batch.length + parts[index]!.length <= batchOperations))
+      for (const each of parts[index++]!) batch.push(each)
     const verdict = check(batch, model, {
       timeoutMs: Math.min(firstRoundMs, Math.max(1, untilMs - performance.now())),
     })
     if (verdict.kind === 'not-linearizable') return verdict
     if (verdict.kind === 'unknown') for (const key of verdict.undecided) hard.add(key)
-    done += place - from
+    done += index - from
     onProgress((done - hard.size) / parts.length)
     await new Promise(resolve => setImmediate(resolve))
   }

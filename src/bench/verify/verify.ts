@@ -1,8 +1,8 @@
 /**
- * `bench --verify`: a recorded workload against any cluster, and the verdict. It causes no faults itself: a kill -9
- * or a pulled cable can be tested by doing that meanwhile. Its keys have a prefix of their own and are deleted at the end.
+ * `bench --verify` runs a recorded workload against any cluster and checks it. It injects no faults: to test a kill -9
+ * or a network partition, cause one during the run. Its keys have a unique prefix and are deleted at the end.
  *
- *   load → everything read again through every node → keys deleted → history searched → verdict
+ *   load → read back through every node → delete the keys → check the history → verdict
  */
 import { randomBytes } from 'node:crypto'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -21,28 +21,28 @@ import type { Kind, Outcome } from './ledger.ts'
 import { type Judgement, judge } from './verdict.ts'
 import { Workload } from './workload.ts'
 
-/** A history of so many calls takes 300 MiB to search; the ledger comes on top. */
+/** Checking a history of this many calls takes 300 MiB, in addition to the ledger. */
 const callsMax = 500_000
 const tryMsMax = 15_000
 const firstCallMs = 7_000
 const checkMsMax = 120_000
-/** Nodes come and go. */
+/** Interval between membership refreshes. */
 const mapEveryMs = 1_000
 const tickMs = 200
-/** Keys a DEL, and DELs at a time. */
+/** Keys per DEL, and number of concurrent DELs. */
 const clearKeys = 100
 const clearLanes = 16
 
 export const runVerify: RunVerify = async (plan, cluster, onProgress, signal) => {
-  const places = new Places(cluster, await cluster.map())
+  const liveNodes = new LiveNodes(cluster, await cluster.map())
   const prefix = `verify:${randomBytes(4).toString('hex')}:`
-  await tryFirst(cluster, places, prefix)
+  await tryFirst(cluster, liveNodes, prefix)
   const path = plan.historyPath ?? join(mkdtempSync(join(tmpdir(), 'roundhouse-verify-')), 'history.jsonl')
   const isOurs = plan.historyPath === null
   const history = new HistoryFile(path)
   let isWanted = !isOurs
   try {
-    const loaded = await load(plan, cluster, places, prefix, history, onProgress, signal)
+    const loaded = await load(plan, cluster, liveNodes, prefix, history, onProgress, signal)
     history.close()
     const judgement = await judge(path, loaded.workload.ledger, loaded.finalReads, {
       timeoutMs: checkMsMax,
@@ -73,7 +73,7 @@ interface Loaded {
 async function load(
   plan: VerifyPlan,
   cluster: VerifyCluster,
-  places: Places,
+  liveNodes: LiveNodes,
   prefix: string,
   history: HistoryFile,
   onProgress: (progress: BenchProgress) => void,
@@ -82,10 +82,10 @@ async function load(
   const startMs = performance.now()
   const now = () => performance.now() - startMs
   const random = new Prng(randomBytes(4).readUInt32LE())
-  const { shardCount } = places.map
+  const { shardCount } = liveNodes.map
   const store = {
-    pick: () => places.pick(random.next()),
-    addresses: () => places.addresses(),
+    pick: () => liveNodes.pick(random.next()),
+    addresses: () => liveNodes.addresses(),
     run: cluster.run.bind(cluster),
   }
   const recorder = new Recorder({
@@ -113,8 +113,8 @@ async function load(
     const endedBy = workload.isFull ? 'the number of calls' : signal.aborted ? 'signal' : 'time'
     const durationS = now() / 1_000
     await workload.stop()
-    await places.refresh()
-    const nodes = places.nodes()
+    await liveNodes.refresh()
+    const nodes = liveNodes.nodes()
     const finalReads = await readEverything(workload, nodes, (done, count) =>
       meter.tick('read again', done, count),
     )
@@ -124,15 +124,18 @@ async function load(
     if (isCleaning) await clear(workload, meter)
     throw error
   } finally {
-    places.close()
+    liveNodes.close()
   }
 }
 
-/** A write through any node, so that missing rights or nodes show before the load. Rejects with the last node's error. */
-async function tryFirst({ run }: VerifyCluster, places: Places, prefix: string): Promise<void> {
+/**
+ * Tries one write on any node, to detect missing permissions or nodes before the load. Rejects with the last node's
+ * error.
+ */
+async function tryFirst({ run }: VerifyCluster, liveNodes: LiveNodes, prefix: string): Promise<void> {
   const request = CommandRequest.fromPartial({ command: 'DEL', key: `${prefix}first` })
-  let last: unknown = new Error('the cluster has no node that is alive')
-  for (const address of places.addresses()) {
+  let last: unknown = new Error('the cluster has no live nodes')
+  for (const address of liveNodes.addresses()) {
     try {
       await run(address, request, firstCallMs)
       return
@@ -143,7 +146,7 @@ async function tryFirst({ run }: VerifyCluster, places: Places, prefix: string):
   throw last
 }
 
-/** Deletes all keys; the answer is how many may be left. */
+/** Deletes all keys and returns the number that may remain. */
 async function clear(workload: Workload, meter: Meter): Promise<number> {
   const keys = [...workload.keys()]
   let next = 0
@@ -165,18 +168,18 @@ async function clear(workload: Workload, meter: Meter): Promise<number> {
 
 // --- Nodes ----------------------------------------------------------------------------------------------------------
 
-/** The nodes that can be asked, as the cluster says; looked up again and again, for they come and go. */
-class Places {
+/** The cluster's live nodes, refreshed periodically because membership can change. */
+class LiveNodes {
   map: MapResponse
   private readonly cluster: VerifyCluster
   private readonly timer: NodeJS.Timeout
-  private isAsking = false
+  private isRefreshing = false
 
   constructor(cluster: VerifyCluster, map: MapResponse) {
     this.cluster = cluster
     this.map = map
     this.timer = setInterval(() => {
-      if (!this.isAsking) void this.refresh()
+      if (!this.isRefreshing) void this.refresh()
     }, mapEveryMs)
     this.timer.unref()
   }
@@ -191,21 +194,21 @@ class Places {
     return this.nodes().map(each => each.address)
   }
 
-  /** `draw`: 0 … 1. */
+  /** `draw` is a random number in [0, 1). */
   pick(draw: number): string {
     const all = this.addresses()
     const among = all.length > 0 ? all : this.map.nodes.map(node => node.clientAddress)
     return among[Math.floor(draw * among.length)]!
   }
 
-  /** What is known stays where nobody answers. */
+  /** Keeps the previous map if no node responds. */
   async refresh(): Promise<void> {
-    this.isAsking = true
+    this.isRefreshing = true
     try {
       this.map = await this.cluster.map()
     } catch {
     } finally {
-      this.isAsking = false
+      this.isRefreshing = false
     }
   }
 
@@ -214,7 +217,7 @@ class Places {
   }
 }
 
-/** From counts to rates. */
+/** Converts running counts to rates for progress reports. */
 class Meter {
   private readonly onProgress: (progress: BenchProgress) => void
   private phase: BenchProgress['phase'] = 'load'

@@ -1,10 +1,11 @@
 /**
- * A recorded workload: clients that read, write, compare and set, count, append, delete and let expire. Every call is
- * written down before it is sent and its answer after it came, so that a checker can judge the whole; `Ledger` keep what can
- * be told without one. Some calls are given up early, some writes sent to two nodes at once.
+ * A recorded workload, whose clients read, write, compare-and-set, increment, append, delete and expire keys. Every
+ * call is recorded before it is sent and every result after it arrives, so that a checker can verify the history.
+ * `Ledger` tracks what can be verified without one. Some calls are abandoned early, and some writes are sent to two
+ * nodes at once.
  *
- * Registers, counters and lists are left and begun anew after some use: what is unknown about them would pile up, and
- * the checker's work with it. Memory grows with the calls and is bounded by their number (`callsMax`, `onceMax`).
+ * Registers, counters and lists are replaced with new keys after some use. Otherwise, unknown outcomes would accumulate
+ * and slow down the checker. Memory grows with the number of calls, which `callsMax` and `onceMax` bound.
  */
 
 import { shardOfSlot, slotOf } from '../../api/slot.ts'
@@ -19,46 +20,51 @@ export interface WorkloadOptions {
   readonly store: Store
   readonly recorder: Recorder
   readonly random: Random
-  /** Milliseconds since an arbitrary start, and since 1970. */
+  /** Monotonic time and wall-clock time, in ms. */
   readonly now: () => number
   readonly wall: () => number
   readonly after: (ms: number) => Promise<void>
   readonly shardCount: number
   readonly clients: number
-  /** Registers, counters and lists in use at a time, from 4. */
+  /** Number of registers, counters and lists in use at a time. It must be at least 4. */
   readonly keys: number
-  /** Operations that begin in a second, of all clients together, as long as answers come; null: the next when one has ended. */
+  /** Target operations per second across all clients, as long as responses keep up. Null runs a closed loop. */
   readonly rate: number | null
-  /** After so many calls no more begin. */
+  /** The workload stops after this many calls. */
   readonly callsMax: number
-  /** A call is tried for so long, ms. */
+  /** Time limit for retrying a call. */
   readonly tryMsMax: number
-  /** Keys begin with it. */
+  /** The prefix of all keys. */
   readonly prefix: string
 }
 
-/** Of the keys in use at a time. */
+/** The fraction of active keys of each kind. */
 const shares: Readonly<Record<SeriesKind, number>> = { register: 0.5, counter: 0.25, list: 0.25 }
 const seriesCallsMax = 150
-/** Registers that the watchers use, where there are so many; watchers, no more than clients; their steps in a second. */
+/**
+ * Limits on the hot registers and the watchers (who never outnumber the clients), and each watcher's steps per second.
+ */
 const hotRegistersMax = 3
 const watchersMax = 9
 const watcherRate = 15
-/** After a call that brought nothing, of clients without a rate. */
+/** Pause after a failed call in a closed loop. */
 const restMs = 20
 
 export class Workload {
   readonly ledger: Ledger
-  /** Longest time without an acknowledged write, ms: anywhere, and in the worst shard, if each is written to. */
+  /**
+   * The longest time without an acknowledged write, overall and in the worst shard. The latter assumes writes to every
+   * shard.
+   */
   readonly gaps = { anywhereMs: 0, shardMs: 0, shard: 0 }
   private readonly options: WorkloadOptions
   private readonly ackMs: Float64Array
   private anywhereAckMs: number
   private readonly lastSeen = new Map<string, Value>()
   private readonly current: Record<SeriesKind, Series[]>
-  /** Keys of `probe`. */
+  /** The keys that `probe` has written. */
   private readonly probed = new Set<string>()
-  /** How long the longest call took until its reply, ms. */
+  /** The latency of the slowest successful call. */
   longestCallMs = 0
   private calls = 0
   private isStopping = false
@@ -90,14 +96,14 @@ export class Workload {
     ])
   }
 
-  /** No more calls begin; those under way are settled. Rejects with what no client should meet. */
+  /** Stops starting calls and waits for those in flight. Rejects if a client hit an unexpected error. */
   async stop(): Promise<void> {
     this.isStopping = true
     await this.running
     for (let shard = 0; shard < this.ackMs.length; shard++) this.noteGap(shard, this.options.now())
   }
 
-  /** Settles when it has ended: by `stop`, by `callsMax`, or with what `stop` rejects with. */
+  /** Resolves when the workload ends through `stop` or `callsMax`. Rejects with the same error as `stop`. */
   get ended(): Promise<unknown> {
     return this.running
   }
@@ -110,13 +116,13 @@ export class Workload {
     return this.calls >= this.options.callsMax
   }
 
-  /** Every key that may be there. */
+  /** Yields every key that may exist. */
   *keys(): Generator<string> {
     yield* this.ledger.keys()
     yield* this.probed
   }
 
-  /** When each shard last acknowledged a write, by `now`. */
+  /** The time of each shard's last acknowledged write, on the `now` clock. */
   get acknowledgedMs(): Readonly<Float64Array> {
     return this.ackMs
   }
@@ -124,15 +130,15 @@ export class Workload {
   series(kind: SeriesKind): Series {
     const { random } = this.options
     const its = this.current[kind]
-    // Some are hot: a stale read can only be seen of what has just been changed.
-    const place = Math.floor(its.length * random.next() ** 2)
-    const series = its[place]!
+    // Skew the choice to make some keys hot, because a stale read is detectable only on a recently changed key.
+    const index = Math.floor(its.length * random.next() ** 2)
+    const series = its[index]!
     series.calls += 1
-    if (series.calls >= seriesCallsMax) its[place] = this.ledger.newSeries(kind)
+    if (series.calls >= seriesCallsMax) its[index] = this.ledger.newSeries(kind)
     return series
   }
 
-  /** One of those that change most. */
+  /** Returns one of the most frequently written registers. */
   hot(): Series {
     const { register } = this.current
     const series = register[this.options.random.below(Math.min(hotRegistersMax, register.length))]!
@@ -153,7 +159,7 @@ export class Workload {
     this.anywhereAckMs = nowMs
   }
 
-  /** One write to a key of a shard, beside the history. */
+  /** Writes one key in the given shard, without recording it in the history. */
   async probe(shard: number): Promise<void> {
     const { shardCount, prefix } = this.options
     for (let number = 0; ; number++) {
@@ -166,7 +172,7 @@ export class Workload {
     }
   }
 
-  /** `pick`: where its calls go, when not to any node. */
+  /** `pick` selects the node for each call. The default is a random node. */
   caller(pick: () => string = () => this.options.store.pick()): Caller {
     const { store } = this.options
     const run: Store['run'] = (address, request, timeoutMs) => store.run(address, request, timeoutMs)
@@ -190,20 +196,20 @@ export class Workload {
     gaps.shard = shard
   }
 
-  /** `rate`: steps that begin in a second. */
+  /** `rate` is the number of steps started per second. */
   private async drive(client: { step(): Promise<Answer> }, rate: number | null): Promise<void> {
     const { random, after, now } = this.options
     while (!this.isStopping && !this.isFull) {
       this.calls += 1
-      const begunMs = now()
+      const startedMs = now()
       const answer = await client.step()
-      if (answer.kind === 'reply') this.longestCallMs = Math.max(this.longestCallMs, now() - begunMs)
+      if (answer.kind === 'reply') this.longestCallMs = Math.max(this.longestCallMs, now() - startedMs)
       if (rate === null) {
         if (answer.kind !== 'reply') await after(restMs)
         continue
       }
-      // Poisson arrivals, less what the call took.
-      const leftMs = (-Math.log(1 - random.next()) * 1000) / rate - (now() - begunMs)
+      // Poisson arrivals, minus the duration of the call.
+      const leftMs = (-Math.log(1 - random.next()) * 1000) / rate - (now() - startedMs)
       if (leftMs > 0) await after(leftMs)
     }
   }

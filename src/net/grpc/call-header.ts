@@ -1,4 +1,4 @@
-/** A header that each call of a client of gRPC says. */
+/** An interceptor that adds a header to every call of a gRPC client. */
 import { InterceptingCall, type Interceptor } from '@grpc/grpc-js'
 
 export function headerInterceptor(name: string, value: string): Interceptor {

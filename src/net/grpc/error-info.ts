@@ -9,13 +9,13 @@ export const localizedMessageUrl = 'type.googleapis.com/google.rpc.LocalizedMess
 export const errorDomain = 'roundhouse'
 
 export interface ErrorInfo {
-  /** An error code of `errors.ts`, of this version or another one. */
+  /** An error code from `errors.ts`, possibly of a different release. */
   readonly reason: string
-  /** host:port of the leader; empty: not named. */
+  /** The leader's host:port, or empty if the error names no leader. */
   readonly leader: string
 }
 
-/** The first ErrorInfo of ours; null where there is none: then the status was not made by a node of Roundhouse. */
+/** Returns the first ErrorInfo in our domain, or null if the status did not come from a Roundhouse node. */
 export function errorInfoOf(metadata: Metadata | undefined): ErrorInfo | null {
   const [raw] = metadata?.get(statusDetailsKey) ?? []
   if (!(raw instanceof Uint8Array)) return null

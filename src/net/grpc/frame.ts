@@ -1,9 +1,9 @@
 import type { Bytes } from '../../lib/bytes.ts'
 
-/** Of a gRPC message over HTTP/2: not compressed (0), the length in 4 bytes, big-endian. */
+/** Size of the prefix of a gRPC message: a compression flag (0) and a 4-byte big-endian length. */
 export const framePrefixBytes = 5
 
-/** A message with its prefix. */
+/** Copies a message into a new buffer, after its prefix. */
 export function grpcFrame(message: Bytes): Buffer {
   const { length } = message
   const frame = Buffer.allocUnsafe(framePrefixBytes + length)
@@ -13,7 +13,7 @@ export function grpcFrame(message: Bytes): Buffer {
   return frame
 }
 
-/** From here on a message is not copied for its prefix's sake. */
+/** A message of at least this size is written separately from its prefix to avoid a copy. */
 const apartBytes = 16 * 1024
 
 /** Writes a message with its prefix. */
@@ -22,7 +22,7 @@ export function writeMessage(stream: Writable, message: Bytes, onTaken?: () => v
   else writeParts(stream, [message], onTaken)
 }
 
-/** The same, of a message that lies in pieces: none of them is copied. */
+/** Writes a message that is split into parts, without copying them. */
 export function writeParts(stream: Writable, parts: readonly Bytes[], onTaken?: () => void): void {
   const prefix = Buffer.alloc(framePrefixBytes)
   prefix.writeUInt32BE(

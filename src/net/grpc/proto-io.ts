@@ -1,7 +1,7 @@
 /**
- * How protobuf messages become bytes and back on this node's gRPC paths. A writer is kept between messages (a fresh one
- * costs more than a small message), and text must be UTF-8: the default decoder would turn two different broken keys
- * into the same replacement characters.
+ * Protobuf encoding and decoding for gRPC. One writer is reused because allocating a writer costs more than encoding a
+ * small message. Text must be valid UTF-8: the default decoder would map two different invalid keys to the same
+ * replacement characters.
  */
 import { BinaryReader, BinaryWriter } from '@bufbuild/protobuf/wire'
 import { RoundhouseError } from '../../errors.ts'
@@ -15,12 +15,12 @@ export interface Decoder<T> {
   decode(input: BinaryReader | Uint8Array, length?: number): T
 }
 
-/** A writer that grew beyond this for one large message is not kept. */
+/** A writer that grows past this size for one large message is not reused. */
 const keptWriterBytesMax = 1024 * 1024
 
 let shared = new BinaryWriter()
 
-/** The bytes that `write` writes, in a buffer of their own. `write` may not call `encodeWith` itself. */
+/** Returns the output of `write` in a new buffer. Not reentrant: `write` must not call `encodeWith`. */
 export function encodeWith(write: (writer: BinaryWriter) => void): Buffer {
   const writer = shared
   let bytes: Uint8Array
@@ -28,7 +28,7 @@ export function encodeWith(write: (writer: BinaryWriter) => void): Buffer {
     write(writer)
     bytes = writer.finish()
   } catch (error) {
-    // What was half written must not become the start of the next message.
+    // A partly written message must not become the start of the next one.
     shared = new BinaryWriter()
     throw error
   }
@@ -41,7 +41,7 @@ export function encodeMessage<T>(type: Encoder<T>, message: T): Buffer {
 }
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
-/** Up to here, to look at each byte costs less than a call of the decoder. */
+/** Up to this length, checking each byte for ASCII is cheaper than calling the decoder. */
 const shortTextBytesMax = 64
 
 function decodeStrictly(bytes: Uint8Array): string {
@@ -50,28 +50,28 @@ function decodeStrictly(bytes: Uint8Array): string {
   return toLatin1(bytes)
 }
 
-/** Text that is not UTF-8 throws. */
+/** A reader that throws on invalid UTF-8. */
 export function strictReader(bytes: Bytes): BinaryReader {
   return new BinaryReader(bytes, decodeStrictly)
 }
 
-/** Throws what protobuf throws where `bytes` is no such message or its text is not UTF-8. */
+/** Throws the protobuf library's error if `bytes` is malformed or contains invalid UTF-8. */
 export function decodeMessage<T>(type: Decoder<T>, bytes: Bytes): T {
   const reader = strictReader(bytes)
   const message = type.decode(reader)
-  // The generated code takes a zero tag for the end, wherever it stands.
+  // The generated code treats a zero tag as the end of the message, wherever it occurs.
   if (reader.pos !== reader.len) throw new RangeError(`${reader.len - reader.pos} bytes after the message`)
   return message
 }
 
 /**
- * Whether there are more than `max` fields at the top of a message; asked before it is decoded. Two bytes can make an
- * element of a repeated field, and a hundred bytes of memory: 16 MiB of them took 9 s and 1.8 GB. The walk allocates
- * nothing. Where the bytes are no message it says what it saw until there, and decoding says the rest.
+ * Checks whether a message has more than `max` top-level fields, without allocating. Call it before decoding: an
+ * element of a repeated field can take two bytes encoded and a hundred decoded, and 16 MiB of such elements took 9 s
+ * and 1.8 GB. For malformed input, the result covers the fields scanned and the decoder reports the error.
  */
 export function hasMoreFields(bytes: Bytes, max: number): boolean {
   const { length } = bytes
-  // No message so short has that many.
+  // Every field takes at least two bytes.
   if (length <= 2 * max) return false
   let at = 0
   let fields = 0
@@ -88,7 +88,7 @@ export function hasMoreFields(bytes: Bytes, max: number): boolean {
       for (let i = lengthEnd - 1; i >= at; i--) value = value * 0x80 + (bytes[i]! & 0x7f)
       at = lengthEnd + value
     }
-    // A group's fields are counted like those around it.
+    // The fields of a protobuf group count as top-level fields.
   }
   return false
 }
@@ -99,7 +99,7 @@ function afterVarint(bytes: Bytes, from: number): number {
   return at + 1
 }
 
-/** A protobuf uint64 as the safe integer that everything inside uses. Throws INVALID_ARGUMENT beyond 2^53 - 1. */
+/** Converts a protobuf uint64 to the safe integer used internally. Throws INVALID_ARGUMENT above 2^53 - 1. */
 export function toSafeInteger(value: bigint, what: string): number {
   if (value < 0n || value > 9007199254740991n) {
     throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted: 'an integer from 0 to 2^53 - 1' })

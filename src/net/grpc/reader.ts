@@ -1,8 +1,8 @@
 /**
- * gRPC messages out of the bytes of a call, in whatever pieces they come:
+ * Reassembles gRPC messages from the chunks of a call's byte stream:
  *
  * ```
- *  0, or 1 where it is compressed · length (4 bytes, big-endian) · message
+ *  compressed flag (0 or 1) · length (4 bytes, big-endian) · message
  * ```
  * (https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md)
  */
@@ -12,29 +12,29 @@ const smallBytes = 512
 const blockBytes = 4096
 const noBytes = Buffer.alloc(0)
 
-/** Why bytes are no message: they are compressed and should not be, or it is longer than it may be. */
+/** Why a message is rejected: it is compressed although compression is not allowed, or it exceeds the size limit. */
 export type Unreadable = 'compressed' | { readonly bytes: number; readonly max: number }
 
 export class GrpcReader {
-  /** The last message that was taken is compressed. */
+  /** Whether the message last returned by `next` is compressed. */
   isCompressed = false
   private readonly bytesMax: number
   private readonly mayCompress: boolean
-  private readonly refuse: (why: Unreadable) => Error
+  private readonly errorFor: (why: Unreadable) => Error
   private parts: Buffer[] = []
   private bytes = 0
-  /** Small pieces, copied side by side; the last part is a view of it unless `blockBytes` says that it is full. */
+  /** Buffer that coalesces small chunks. The last part is a view of it, unless `blockBytes` marks it as full. */
   private block = noBytes
   private blockBytes = blockBytes
 
-  /** `bytesMax`: of one message; `refuse`: the error that is thrown where there is none. */
-  constructor(bytesMax: number, refuse: (why: Unreadable) => Error, mayCompress = false) {
+  /** `bytesMax` limits the size of one message. `errorFor` creates the error to throw for a rejected message. */
+  constructor(bytesMax: number, errorFor: (why: Unreadable) => Error, mayCompress = false) {
     this.bytesMax = bytesMax
     this.mayCompress = mayCompress
-    this.refuse = refuse
+    this.errorFor = errorFor
   }
 
-  /** Nothing is left: what came were whole messages. */
+  /** True if no bytes are buffered, so the input so far ended at a message boundary. */
   get isEmpty(): boolean {
     return this.bytes === 0
   }
@@ -42,11 +42,11 @@ export class GrpcReader {
   push(chunk: Buffer): void {
     this.bytes += chunk.length
     if (chunk.length >= smallBytes || this.parts.length === 0) {
-      this.parts.push(this.parts.length === 0 ? chunk : ownOf(chunk))
+      this.parts.push(this.parts.length === 0 ? chunk : detached(chunk))
       this.blockBytes = blockBytes
       return
     }
-    // Each view takes more than a few bytes do: who sends them one by one shall not make us hold that.
+    // A view takes far more memory than a tiny chunk, so coalesce the chunks of a sender that sends byte by byte.
     const isFull = this.blockBytes + chunk.length > blockBytes
     if (isFull) {
       this.block = Buffer.allocUnsafeSlow(blockBytes)
@@ -59,15 +59,18 @@ export class GrpcReader {
     else this.parts[this.parts.length - 1] = part
   }
 
-  /** The next message, a view of what came; null: it is not whole yet. Throws as soon as its first bytes say that it is none. */
+  /**
+   * Returns the next message as a view of the input, or null if it is incomplete. Throws as soon as the prefix is
+   * invalid.
+   */
   next(): Buffer | null {
     if (this.bytes < framePrefixBytes) return this.keep()
     let first = this.parts[0]!
     if (first.length < framePrefixBytes) first = this.joined()
     this.isCompressed = first[0] === 1
-    if (first[0] !== 0 && !(this.isCompressed && this.mayCompress)) throw this.refuse('compressed')
+    if (first[0] !== 0 && !(this.isCompressed && this.mayCompress)) throw this.errorFor('compressed')
     const bytes = first.readUInt32BE(1)
-    if (bytes > this.bytesMax) throw this.refuse({ bytes, max: this.bytesMax })
+    if (bytes > this.bytesMax) throw this.errorFor({ bytes, max: this.bytesMax })
     const end = framePrefixBytes + bytes
     if (this.bytes < end) return this.keep()
     this.blockBytes = blockBytes
@@ -78,9 +81,9 @@ export class GrpcReader {
     return first.subarray(framePrefixBytes, end)
   }
 
-  /** What is left waits for the rest. */
+  /** Retains an incomplete message until the rest arrives. */
   private keep(): null {
-    if (this.parts.length === 1) this.parts[0] = ownOf(this.parts[0]!)
+    if (this.parts.length === 1) this.parts[0] = detached(this.parts[0]!)
     return null
   }
 
@@ -92,8 +95,8 @@ export class GrpcReader {
   }
 }
 
-/** A view keeps all that it is cut from, such as a read of 64 KiB from a socket: a copy where it is a small part of that. */
-function ownOf(bytes: Buffer): Buffer {
+/** Copies a view that is a small part of its buffer, so that it does not retain a whole 64 KiB socket read. */
+function detached(bytes: Buffer): Buffer {
   if (4 * bytes.length >= bytes.buffer.byteLength) return bytes
   const copy = Buffer.allocUnsafeSlow(bytes.length)
   bytes.copy(copy)

@@ -10,7 +10,7 @@ export interface ServerCall<Request> {
   readonly isCancelled: boolean
   /** Sends the response headers ahead of the first message. */
   sendHeaders(): void
-  /** Never blocks. `onSent` runs when the operating system has the message: a writer limits its memory by that. */
+  /** Never blocks. `onSent` runs when the OS has accepted the message, which lets a writer bound its memory. */
   write(message: Buffer, onSent?: () => void): void
   end(): void
   /** Ends the call with an error status, after the messages that were already written. */

@@ -1,6 +1,7 @@
 /**
- * An error as a gRPC status and back: the code by the error's *kind*, the text as it is, and google.rpc.ErrorInfo (reason
- * = the error's code, metadata leader = where to go) in the details, so that nobody has to match on text.
+ * Converts errors to and from gRPC statuses. The error's kind selects the status code, and its text is passed through.
+ * A google.rpc.ErrorInfo carries the error code (`reason`) and the leader's address (`metadata.leader`), so clients
+ * never have to match on text.
  */
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import {
@@ -26,20 +27,20 @@ export const codeOfKind = {
   data_loss: status.DATA_LOSS,
 } as const satisfies Record<ErrorKind, status>
 
-/** Trailers have a size limit in most clients (8 KiB upwards), and a text may quote what a client sent. */
+/** Most clients limit the size of trailers (to 8 KiB or more), and an error text may quote client input. */
 const textCharsMax = 1024
 const cursorCharsMax = 2048
 
 export interface ErrorFacts {
-  /** Empty: unexpected, a bug. */
+  /** Empty for an unexpected error, which indicates a bug. */
   readonly code: string
   readonly text: string
-  /** host:port of the leader; empty when unknown or no matter. */
+  /** The leader's host:port, or empty if it is unknown or irrelevant. */
   readonly leader: string
   readonly status: status
 }
 
-/** What every wire form of an error is made from. The text of an unexpected one stays inside. */
+/** Extracts the fields from which every protocol builds its error. The text of an unexpected error is not exposed. */
 export function factsOf(error: unknown): ErrorFacts {
   if (!hasCode(error)) {
     return {
@@ -85,14 +86,14 @@ export function statusOf(error: unknown): GrpcStatus {
   return { code: facts.status, details: facts.text, metadata }
 }
 
-/** Which offsets there are, for who asked for another. */
+/** The requested offset and the available range, for an OFFSET_OUT_OF_RANGE error. */
 function rangeOf(error: unknown): Readonly<Record<string, string>> {
   if (!isError(error, 'OFFSET_OUT_OF_RANGE')) return {}
   const { offset, start, end } = error.facts
   return { offset: String(offset), start: String(start), end: String(end) }
 }
 
-/** Where a watch may go on; a long one is in the last message of the call alone. */
+/** The cursor at which a watch can resume. A cursor too long for a trailer is sent only in the call's last message. */
 function cursorOf(error: unknown): Readonly<Record<string, string>> {
   if (!isError(error, 'COMPACTED') || error.facts.cursor.length > cursorCharsMax) return {}
   return { cursor: error.facts.cursor }
@@ -103,13 +104,16 @@ function leaderOf(error: RoundhouseError | RemoteError): string {
   return isError(error, 'NOT_LEADER') ? (error.facts.address ?? '') : ''
 }
 
-/** Short, and without lone surrogates: grpc-js percent-encodes the text and would throw on one. */
+/** Truncates the text and replaces lone surrogates, on which the percent-encoding in grpc-js would throw. */
 function wellFormed(text: string): string {
   const short = text.length > textCharsMax ? `${text.slice(0, textCharsMax)}…` : text
   return Buffer.from(short, 'utf8').toString('utf8')
 }
 
-/** The status of the callee itself; null where the status was made on the way or comes from a version that knows more codes. */
+/**
+ * Returns the error that the remote node reported, or null if the status came from the transport or has a code that
+ * this release does not know.
+ */
 export function remoteErrorOf(error: ServiceError): RemoteError | null {
   const info = errorInfoOf(error.metadata)
   if (info === null || !isErrorCode(info.reason)) return null

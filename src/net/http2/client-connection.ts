@@ -1,4 +1,4 @@
-/** The client's side of a connection. */
+/** The client side of an HTTP/2 connection. */
 import type { Duplex } from 'node:stream'
 import { Connection, type ConnectionOptions, headerListBytesMax, protocol } from './connection.ts'
 import { encodeSettings, errorCodes, preface, settings } from './frame.ts'
@@ -18,17 +18,17 @@ export class ClientConnection extends Connection {
         [settings.headerListSizeMax, headerListBytesMax],
       ]),
     )
-    this.widen()
+    this.announceWindow()
   }
 
-  /** Calls that may be begun now: the server says how many it takes at a time. 0 at the connection's end. */
-  get room(): number {
+  /** Number of streams that can be opened now under the server's concurrency limit. 0 if draining or closed. */
+  get availableStreams(): number {
     return this.isClosed || this.isDraining ? 0 : this.remoteStreamsMax - this.streams.size
   }
 
-  /** Begins a call with the headers of `block`. Null: there is no room. */
+  /** Opens a stream with the given header block. Returns null if no more streams can be opened. */
   request(block: Uint8Array, receiver: StreamReceiver): Stream | null {
-    if (this.room <= 0) return null
+    if (this.availableStreams <= 0) return null
     this.lastStream += this.lastStream === 0 ? 1 : 2
     const stream = new Stream(this, this.lastStream, this.streamWindow, this.receiveWindowBytes, false)
     this.streams.set(stream.id, stream)
@@ -38,8 +38,8 @@ export class ClientConnection extends Connection {
   }
 
   protected override takeNew(id: number, _headers: HeaderList, _isLast: boolean): void {
-    // Of a call that is over here, which the server may not know yet.
-    if (id > this.lastStream) throw protocol('an answer to no call')
+    // A lower ID belongs to a stream that is already closed here, which the server may not know yet.
+    if (id > this.lastStream) throw protocol('a response on a stream that was never opened')
   }
 
   protected override takeTooLong(id: number): void {
@@ -51,11 +51,11 @@ export class ClientConnection extends Connection {
     if (isLast) stream.remoteOver()
   }
 
-  /** Calls after the last one were not looked at; the others go on. */
+  /** The server did not process the streams after `lastStream`. The others continue. */
   protected override takeGoAway(lastStream: number, code: number): void {
     this.isDraining = true
     if (code !== errorCodes.none) {
-      this.socket.destroy(new Error(`the other side ended the connection with HTTP/2's error ${code}`))
+      this.socket.destroy(new Error(`the peer closed the connection with HTTP/2 error code ${code}`))
       return
     }
     for (const stream of this.streams.values()) if (stream.id > lastStream) stream.close(true)

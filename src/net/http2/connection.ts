@@ -1,13 +1,14 @@
 /**
- * One HTTP/2 connection (RFC 9113), by hand because of what node:http2 costs a call: a dozen objects, listeners and native
- * calls, which was half of what a write cost its leader. Here a call is an object, and all that a turn of the event loop
- * has to say is one write.
+ * One HTTP/2 connection (RFC 9113). It replaces node:http2, which needs a dozen objects, listeners and native calls per
+ * stream; that was half of the leader's cost of a write. Here a stream is one object, and all output of one event loop
+ * turn is one socket write.
  *
- * What both sides share: frames, settings, pings, windows, the table of headers, resets. Who begins calls is the difference:
- * server-connection.ts, client-connection.ts.
+ * This class handles what both sides share: frames, settings, pings, flow control, the header table and resets.
+ * server-connection.ts and client-connection.ts differ in which side opens streams.
  *
- * Memory: what comes is bounded by our windows, and counted by who serves; what goes by who serves. What the other side makes
- * us say besides is bounded by `echoesMax`: beyond that nothing more is read until it has read those.
+ * Memory: our flow-control windows bound incoming data, and stream handlers account for the data they receive and send.
+ * `echoesMax` bounds the control frames that the peer makes us send: at that limit, reading pauses until they are
+ * written.
  */
 import type { Duplex } from 'node:stream'
 import { BusyMap } from '../../lib/busy-map.ts'
@@ -30,36 +31,39 @@ import { largeBytes, Output } from './output.ts'
 import type { Stream } from './stream.ts'
 
 export interface ConnectionOptions {
-  /** What the other side may send before it is read: on the connection, and on each call. Bytes. */
+  /** The receive window of the connection and of each stream. */
   readonly receiveWindowBytes: number
-  /** The other side has shown that it speaks HTTP/2. */
+  /** Called on the peer's first SETTINGS frame, which shows that it speaks HTTP/2. */
   readonly onSettings: () => void
-  /** So many bytes more are held of headers that are not whole; fewer, where it is negative. */
+  /** Reports a change in the bytes buffered for an incomplete header block. A negative value releases bytes. */
   readonly onHeld?: (bytes: number) => void
   /**
-   * Called once, when the connection can't send any more; `why` is set if the other side broke the protocol or the socket
+   * Called once, when the connection can no longer send. `why` is set if the peer violated the protocol or the socket
    * failed.
    */
   readonly onClosed: (why: string | null) => void
 }
 
-/** Names, values and 32 bytes a field: as node:http2 has it. */
+/** Counts names, values and 32 bytes per field. The limit is the same as in node:http2. */
 export const headerListBytesMax = 65_535
 /**
- * A block of headers as it comes, and its frames. One that is longer than the list may be is read all the same, for the
- * table's sake, so that only its call ends; without a limit CONTINUATION would go on for ever.
+ * Limits on an encoded header block and its number of frames. A block over `headerListBytesMax` is still decoded, to
+ * keep the HPACK table in sync so that only its stream fails. These limits stop an endless run of CONTINUATION frames.
  */
 const headerBlockBytesMax = 1024 * 1024
 const continuationsMax = 256
-/** Answers to pings and settings, and refusals, that the system has not taken. */
+/** Limit on ping acks, settings acks and stream resets that the OS has not yet accepted. */
 const echoesMax = 10_000
-/** Said and not yet taken by the system: beyond it data waits, whatever the windows say. */
+/** Limit on output that the OS has not yet accepted. Past it, data waits even if the windows are open. */
 const untakenBytesMax = 1024 * 1024
-/** Of what is cut from something longer: a frame of what a consumer is sent at a time is not copied. */
-const keptTimesMax = 40
-/** What may pass until a farewell is with the caller. */
+/**
+ * A payload is copied if its buffer is more than this many times larger. The factor is high enough that the frames of
+ * one batch for a consumer are not copied.
+ */
+const retainedRatioMax = 40
+/** Time allowed for a final GOAWAY to reach the peer. */
 const closingMsMax = 500
-/** Changes of settings: as many at once, and as many a second after that; as nghttp2 has it. */
+/** Rate limit for SETTINGS frames (burst and refill per second), as in nghttp2. */
 const changesBurst = 1000
 const changesPerSecond = 33
 
@@ -75,13 +79,13 @@ export abstract class Connection {
   readonly socket: Duplex
   protected readonly output: Output
   protected readonly streams = new BusyMap<number, Stream>()
-  /** The last call that was begun. */
+  /** ID of the last stream that was opened. */
   protected lastStream = 0
-  /** The last one that was not refused because the connection is at its end. */
+  /** ID of the last stream that was opened before draining started. */
   protected lastServed = 0
-  /** What a call may send before the other side has read it. */
+  /** Initial send window of a stream. */
   protected streamWindow = initialWindowBytes
-  /** Calls that the other side takes at a time. */
+  /** The peer's limit on concurrent streams. */
   protected remoteStreamsMax = Number.POSITIVE_INFINITY
   protected isDraining = false
   protected isClosed = false
@@ -89,22 +93,22 @@ export abstract class Connection {
   private readonly reader = new FrameReader()
   private readonly decoder = new HeaderDecoder({ listBytesMax: headerListBytesMax })
   private hasSettings = false
-  /** Their last words are on their way. */
+  /** Streams whose final frame is queued but not yet written. */
   private readonly ending = new BusyMap<number, Stream>()
   private readonly blocked = new Set<Stream>()
   private continued: Continued | null = null
-  /** What we may still send, and the other side. */
+  /** The connection's send window and receive window. */
   private window = initialWindowBytes
   private receiveWindow: number
   private credit = 0
-  /** What the other side asked for last as the window of a call. */
-  private askedWindow = initialWindowBytes
-  /** It announced how large a table we may use: the next headers announce that we use none. */
+  /** The peer's latest SETTINGS_INITIAL_WINDOW_SIZE. */
+  private requestedWindow = initialWindowBytes
+  /** Set when the peer announces a header table size. Our next header block must then set the table size to 0. */
   private mustAnnounceNoTable = false
   private echoes = 0
   private changesLeft = changesBurst
   private changedAtMs = performance.now()
-  private hasHeard = true
+  private hasReceived = true
   private silentTicks = 0
 
   constructor(socket: Duplex, options: ConnectionOptions) {
@@ -125,30 +129,29 @@ export abstract class Connection {
     return this.options.receiveWindowBytes
   }
 
-  /** Calls that are open. */
   get openStreams(): number {
     return this.streams.size
   }
 
-  /** Calls of which the answer is not whole: what a server still has to say, and a client to hear. */
-  protected get unanswered(): number {
+  /** Number of streams whose response is incomplete: not fully sent by a server, or not fully received by a client. */
+  protected get pendingResponses(): number {
     if (!this.isServer) return this.streams.size
     let count = 0
     for (const stream of this.streams.values()) if (!stream.isOver) count++
     return count
   }
 
-  /** What is read and not told to the other side is told from here on. */
+  /** Consumed bytes are returned to the peer in a WINDOW_UPDATE once they reach this threshold. */
   get creditBytesMin(): number {
     return this.options.receiveWindowBytes / 2
   }
 
-  /** What may be sent now. */
+  /** Number of bytes that may be sent now. */
   get sendWindow(): number {
     return Math.min(this.window, untakenBytesMax - this.output.untakenBytes)
   }
 
-  /** Cuts it. */
+  /** Sends GOAWAY and closes the connection immediately. */
   destroy(code: number): void {
     if (this.isClosed) return
     this.goAway(code)
@@ -158,12 +161,12 @@ export abstract class Connection {
   }
 
   /**
-   * To be called in even steps: a connection that was silent for a whole one is asked whether it is there, and cut after the
-   * next one.
+   * Keepalive check, to be called at a fixed interval. Pings the peer after one silent interval and closes the
+   * connection after a second one.
    */
   tick(): void {
-    if (this.hasHeard) {
-      this.hasHeard = false
+    if (this.hasReceived) {
+      this.hasReceived = false
       this.silentTicks = 0
       return
     }
@@ -173,7 +176,7 @@ export abstract class Connection {
     else if (this.silentTicks === 2) this.socket.destroy()
   }
 
-  // For streams.
+  // Methods called by streams.
 
   headers(stream: number, block: Uint8Array, isLast: boolean): void {
     let whole = block
@@ -187,13 +190,13 @@ export abstract class Connection {
     } else this.output.frames(encodeHeaderFrames(stream, whole, isLast))
   }
 
-  /** At most a frame, and within the window. */
+  /** `bytes` must fit in one frame and in the send window. */
   data(stream: number, bytes: Uint8Array, isLast: boolean): void {
     this.window -= bytes.length
-    // A view keeps all that it is cut from, which may be a long answer of a call that its caller took back and does not read.
-    // Only a server is at a stranger's mercy so: entries for other nodes leave without a copy.
+    // A view retains its whole buffer, which may be a large response to a client that canceled the call and stopped
+    // reading. Only a server faces untrusted clients, so entries for other nodes are sent without a copy.
     const isShare =
-      this.isServer && bytes.length >= largeBytes && keptTimesMax * bytes.length < bytes.buffer.byteLength
+      this.isServer && bytes.length >= largeBytes && retainedRatioMax * bytes.length < bytes.buffer.byteLength
     this.output.frame(
       frameTypes.data,
       isLast ? flags.endStream : 0,
@@ -210,7 +213,10 @@ export abstract class Connection {
     this.output.frame(frameTypes.reset, 0, stream, encodeUint32(code))
   }
 
-  /** `run` when the system has the last that the stream has to say; else the stream is closed with the connection. */
+  /**
+   * Calls `run` when the OS has accepted the stream's final frame. If that never happens, the stream closes with the
+   * connection.
+   */
   whenTaken(stream: Stream, run: () => void): void {
     this.ending.set(stream.id, stream)
     this.output.whenTaken(() => {
@@ -223,13 +229,13 @@ export abstract class Connection {
     this.output.whenTaken(run)
   }
 
-  /** The other side broke the rules in one call: that one ends (section 5.4.2). */
-  breakOff(stream: Stream, code: number): void {
+  /** Resets one stream on which the peer violated the protocol (section 5.4.2). */
+  failStream(stream: Stream, code: number): void {
     stream.reset(code)
     this.echoed()
   }
 
-  /** It has more to send than its window allows. */
+  /** Registers a stream that has more data than flow control allows it to send. */
   block(stream: Stream): void {
     this.blocked.add(stream)
   }
@@ -240,7 +246,7 @@ export abstract class Connection {
     this.endIfDrained()
   }
 
-  /** So much of what the connection received is read. */
+  /** Returns `bytes` to the connection's receive window. */
   consumed(bytes: number): void {
     this.credit += bytes
     if (this.credit < this.creditBytesMin || this.isClosed) return
@@ -249,34 +255,34 @@ export abstract class Connection {
     this.credit = 0
   }
 
-  // What is different on both sides.
+  // Methods that differ between client and server.
 
-  /** What comes before the first frame; what is left of the chunk. */
+  /** Consumes the connection preface and returns the rest of the chunk. */
   protected takePreface(chunk: Buffer): Buffer {
     return chunk
   }
 
-  /** Headers of a call that is not open here. */
+  /** Handles headers for a stream that is not open. */
   protected abstract takeNew(stream: number, headers: HeaderList, isLast: boolean): void
 
-  /** Headers of one that is. */
+  /** Handles headers for an open stream. */
   protected abstract takeKnown(stream: Stream, headers: HeaderList, isLast: boolean): void
 
-  /** Headers that are longer than our announced limit. */
+  /** Handles headers that exceed our announced limit. */
   protected abstract takeTooLong(stream: number): void
 
-  /** Data of a call that is over. */
+  /** Handles data for a closed stream. */
   protected takeStray(_stream: number): void {}
 
   protected takePong(_payload: Buffer): void {}
 
   protected takeGoAway(_lastStream: number, _code: number): void {}
 
-  // What comes.
+  // Incoming frames.
 
   private take(chunk: Buffer): void {
     if (this.isClosed) return
-    this.hasHeard = true
+    this.hasReceived = true
     try {
       const bytes = this.takePreface(chunk)
       if (bytes.length > 0) this.reader.read(bytes, this.takeFrame)
@@ -293,10 +299,9 @@ export abstract class Connection {
     const flag = frame[4]!
     const stream = frame.readUInt32BE(5) & 0x7fffffff
     const length = frame.length - frameHeaderBytes
-    if (!this.hasSettings && type !== frameTypes.settings)
-      throw protocol('a connection that begins without settings')
+    if (!this.hasSettings && type !== frameTypes.settings) throw protocol('the first frame is not SETTINGS')
     if (this.continued !== null && type !== frameTypes.continuation)
-      throw protocol('headers that were broken off')
+      throw protocol('a header block was interrupted by another frame')
     switch (type) {
       case frameTypes.data:
         this.takeData(stream, flag, frame)
@@ -305,53 +310,54 @@ export abstract class Connection {
         this.takeHeaders(stream, flag, frame)
         return
       case frameTypes.priority:
-        expect(stream !== 0, 'a priority of no call')
-        expectLength(length === 5, 'a priority')
+        expect(stream !== 0, 'PRIORITY on stream 0')
+        expectLength(length === 5, 'PRIORITY')
         return
       case frameTypes.reset:
-        expectLength(length === 4, 'a reset')
+        expectLength(length === 4, 'RST_STREAM')
         this.takeReset(stream)
         return
       case frameTypes.settings:
-        expect(stream === 0, 'settings of one call')
+        expect(stream === 0, 'SETTINGS on a nonzero stream')
         this.takeSettings(flag, frame)
         return
       case frameTypes.pushPromise:
-        throw protocol('a promise')
+        throw protocol('unexpected PUSH_PROMISE')
       case frameTypes.ping:
-        expect(stream === 0, 'a ping of one call')
-        expectLength(length === 8, 'a ping')
+        expect(stream === 0, 'PING on a nonzero stream')
+        expectLength(length === 8, 'PING')
         this.takePing(flag, frame.subarray(frameHeaderBytes))
         return
       case frameTypes.goAway:
-        expect(stream === 0, 'a farewell of one call')
-        expectLength(length >= 8, 'a farewell')
+        expect(stream === 0, 'GOAWAY on a nonzero stream')
+        expectLength(length >= 8, 'GOAWAY')
         this.takeGoAway(
           frame.readUInt32BE(frameHeaderBytes) & 0x7fffffff,
           frame.readUInt32BE(frameHeaderBytes + 4),
         )
         return
       case frameTypes.windowUpdate:
-        expectLength(length === 4, 'a window')
+        expectLength(length === 4, 'WINDOW_UPDATE')
         this.takeWindowUpdate(stream, frame)
         return
       case frameTypes.continuation:
         this.takeContinuation(stream, flag, frame)
         return
       default:
-      // Section 4.1: what is not known is ignored.
+      // Unknown frame types are ignored (section 4.1).
     }
   }
 
   private takeData(id: number, flag: number, frame: Buffer): void {
-    expect(id !== 0, 'data of no call')
+    expect(id !== 0, 'DATA on stream 0')
     const length = frame.length - frameHeaderBytes
     this.receiveWindow -= length
     if (this.receiveWindow < 0)
-      throw new ConnectionError(errorCodes.flowControl, 'more than the connection’s window')
+      throw new ConnectionError(errorCodes.flowControl, 'DATA exceeds the connection window')
     const isLast = (flag & flags.endStream) !== 0
-    expect(id <= this.lastStream, 'data of a call that was not begun')
-    // At once: a call that is not read must not block the others. What it holds, its own window bounds.
+    expect(id <= this.lastStream, 'DATA on a stream that was never opened')
+    // Credit the connection immediately, so a stream that is not being read cannot block the others. The stream's own
+    // window bounds what it buffers.
     this.consumed(length)
     const bytes = unpadded(frame, flag)
     const stream = this.streams.get(id)
@@ -369,10 +375,10 @@ export abstract class Connection {
   }
 
   private takeHeaders(id: number, flag: number, frame: Buffer): void {
-    expect(id % 2 === 1, `headers of call ${id}`)
+    expect(id % 2 === 1, `HEADERS on even-numbered stream ${id}`)
     let block = unpadded(frame, flag)
     if ((flag & flags.priority) !== 0) {
-      expectLength(block.length >= 5, 'headers with a priority')
+      expectLength(block.length >= 5, 'HEADERS with a priority')
       block = block.subarray(5)
     }
     if ((flag & flags.endHeaders) !== 0) this.takeBlock(id, flag, block)
@@ -384,13 +390,17 @@ export abstract class Connection {
 
   private takeContinuation(id: number, flag: number, frame: Buffer): void {
     const { continued } = this
-    if (continued === null || continued.stream !== id) throw protocol('headers that go on and were not begun')
+    if (continued === null || continued.stream !== id)
+      throw protocol('CONTINUATION without a preceding HEADERS')
     const part = frame.subarray(frameHeaderBytes)
     continued.parts.push(part)
     continued.bytes += part.length
     this.options.onHeld?.(part.length)
     if (continued.bytes > headerBlockBytesMax || continued.parts.length > continuationsMax)
-      throw new ConnectionError(errorCodes.enhanceYourCalm, `headers of over ${headerBlockBytesMax} bytes`)
+      throw new ConnectionError(
+        errorCodes.enhanceYourCalm,
+        `header block exceeds ${headerBlockBytesMax} bytes or ${continuationsMax} frames`,
+      )
     if ((flag & flags.endHeaders) === 0) return
     this.endContinued()
     this.takeBlock(id, continued.flag, Buffer.concat(continued.parts, continued.bytes))
@@ -402,7 +412,7 @@ export abstract class Connection {
   }
 
   private takeBlock(id: number, flag: number, block: Buffer): void {
-    // Whatever becomes of the call: the table is of the connection.
+    // Decode even if the stream will be rejected, because the HPACK table belongs to the connection.
     const headers = this.decoder.decode(block)
     if (headers === null) {
       this.takeTooLong(id)
@@ -411,26 +421,26 @@ export abstract class Connection {
     const isLast = (flag & flags.endStream) !== 0
     const known = this.streams.get(id)
     if (known === undefined) this.takeNew(id, headers, isLast)
-    else if (known.isRemoteOver) this.breakOff(known, errorCodes.streamClosed)
+    else if (known.isRemoteOver) this.failStream(known, errorCodes.streamClosed)
     else this.takeKnown(known, headers, isLast)
   }
 
   private takeReset(id: number): void {
-    expect(id !== 0 && id <= this.lastStream, 'a reset of a call that was not begun')
+    expect(id !== 0 && id <= this.lastStream, 'RST_STREAM on a stream that was never opened')
     this.streams.get(id)?.close(true)
   }
 
   private takeSettings(flag: number, frame: Buffer): void {
     const length = frame.length - frameHeaderBytes
     if ((flag & flags.ack) !== 0) {
-      expectLength(length === 0, 'settings that are acknowledged')
+      expectLength(length === 0, 'SETTINGS ack')
       return
     }
-    expectLength(length % 6 === 0, 'settings')
+    expectLength(length % 6 === 0, 'SETTINGS')
     this.changed()
     for (let at = frameHeaderBytes; at < frame.length; at += 6)
       this.takeSetting(frame.readUInt16BE(at), frame.readUInt32BE(at + 2))
-    this.settle(this.askedWindow)
+    this.settle(this.requestedWindow)
     this.echoed()
     if (this.hasSettings) return
     this.hasSettings = true
@@ -443,24 +453,27 @@ export abstract class Connection {
         this.mustAnnounceNoTable = true
         return
       case settings.enablePush:
-        expect(value <= 1, `a setting for pushes of ${value}`)
+        expect(value <= 1, `invalid SETTINGS_ENABLE_PUSH: ${value}`)
         return
       case settings.initialWindowSize:
         if (value > windowBytesMax)
-          throw new ConnectionError(errorCodes.flowControl, `a window of ${value} bytes`)
-        this.askedWindow = value
+          throw new ConnectionError(errorCodes.flowControl, `invalid SETTINGS_INITIAL_WINDOW_SIZE: ${value}`)
+        this.requestedWindow = value
         return
       case settings.concurrentStreamsMax:
         this.remoteStreamsMax = value
         return
       case settings.frameSizeMax:
-        expect(value >= framePayloadMax && value < 2 ** 24, `frames of ${value} bytes`)
+        expect(value >= framePayloadMax && value < 2 ** 24, `invalid SETTINGS_MAX_FRAME_SIZE: ${value}`)
         return
       default:
     }
   }
 
-  /** Calls have this window, and the other side knows it before they use it: it counts by it from then on only. */
+  /**
+   * Acknowledges SETTINGS and applies the new stream window. The ack is sent before any data that uses the window,
+   * because the peer applies the window only from the ack on.
+   */
   private settle(window: number): void {
     const more = window - this.streamWindow
     this.streamWindow = window
@@ -468,61 +481,61 @@ export abstract class Connection {
     if (more === 0) return
     for (const stream of this.streams.values()) {
       if (!stream.grow(more))
-        throw new ConnectionError(errorCodes.flowControl, 'settings that make a window too large')
+        throw new ConnectionError(errorCodes.flowControl, 'SETTINGS overflows a stream window')
       this.blocked.add(stream)
     }
     if (more > 0) this.pump()
   }
 
-  /** Throws where the other side changes its mind too often. */
+  /** Throws if the peer sends SETTINGS too often. */
   private changed(): void {
     const now = performance.now()
     const regained = ((now - this.changedAtMs) / 1000) * changesPerSecond
     this.changesLeft = Math.min(changesBurst, this.changesLeft + regained)
     this.changedAtMs = now
     if (this.changesLeft < 1)
-      throw new ConnectionError(errorCodes.enhanceYourCalm, 'too many changes of settings')
+      throw new ConnectionError(errorCodes.enhanceYourCalm, 'too many SETTINGS frames')
     this.changesLeft--
   }
 
   private takeWindowUpdate(id: number, frame: Buffer): void {
     const bytes = frame.readUInt32BE(frameHeaderBytes) & 0x7fffffff
     if (id === 0) {
-      expect(bytes > 0, 'a window that grows by nothing')
+      expect(bytes > 0, 'WINDOW_UPDATE with an increment of 0')
       this.window += bytes
       if (this.window > windowBytesMax)
-        throw new ConnectionError(errorCodes.flowControl, 'a window that is too large')
+        throw new ConnectionError(errorCodes.flowControl, 'WINDOW_UPDATE overflows the connection window')
       this.pump()
       return
     }
-    expect(id <= this.lastStream, 'a window of a call that was not begun')
+    expect(id <= this.lastStream, 'WINDOW_UPDATE on a stream that was never opened')
     const stream = this.streams.get(id)
     if (stream === undefined) return
-    if (bytes === 0) this.breakOff(stream, errorCodes.protocol)
-    else if (!stream.grow(bytes)) this.breakOff(stream, errorCodes.flowControl)
+    if (bytes === 0) this.failStream(stream, errorCodes.protocol)
+    else if (!stream.grow(bytes)) this.failStream(stream, errorCodes.flowControl)
     else {
       this.blocked.add(stream)
       this.pump()
     }
   }
 
-  /** A frame each, in turn, for as long as may be. */
+  /** Sends one frame per blocked stream, round-robin, while the connection's window allows. */
   private pump(): void {
     for (const stream of this.blocked) {
       if (this.sendWindow <= 0) break
-      // Those at the end of their own window come again when it grows.
+      // A stream that has exhausted its own window is added again when that window grows.
       this.blocked.delete(stream)
       if (stream.pump()) this.blocked.add(stream)
     }
   }
 
-  /** Tells the other side of our window of the connection: that of calls is a setting. */
-  protected widen(): void {
+  /** Announces the connection's receive window. SETTINGS covers only the window of streams. */
+  protected announceWindow(): void {
     const more = this.receiveWindowBytes - initialWindowBytes
     if (more > 0) this.windowUpdate(0, more)
   }
 
-  /** One more frame that the other side made us say. */
+  /** Counts a control frame that the peer made us send, and pauses reading at the limit. */
   protected echoed(): void {
     this.echoes++
     if (this.echoes === 1)
@@ -533,13 +546,13 @@ export abstract class Connection {
     else if (this.echoes === echoesMax) this.socket.pause()
   }
 
-  /** Calls after `lastStream` are not looked at. */
+  /** Tells the peer that streams after `lastStream` will not be processed. */
   protected goAway(code: number, lastStream = this.lastServed): void {
     const payload = Buffer.concat([encodeUint32(lastStream), encodeUint32(code)])
     this.output.frame(frameTypes.goAway, 0, 0, payload)
   }
 
-  /** Ends it for what the other side did. */
+  /** Closes the connection because the peer violated the protocol. */
   fail(error: ConnectionError): void {
     if (this.isClosed) return
     this.goAway(error.code)
@@ -550,7 +563,7 @@ export abstract class Connection {
   }
 
   endIfDrained(): void {
-    if (!this.isDraining || this.isClosed || this.unanswered > 0) return
+    if (!this.isDraining || this.isClosed || this.pendingResponses > 0) return
     this.output.end()
   }
 
@@ -558,7 +571,7 @@ export abstract class Connection {
     if (this.isClosed) return
     this.isClosed = true
     this.endContinued()
-    // First, so that calls that end by it know why.
+    // Report the reason first, so that it is known when the streams close.
     this.options.onClosed(why)
     for (const stream of [...this.streams.values(), ...this.ending.values()]) stream.close(true)
   }
@@ -573,16 +586,16 @@ function expect(holds: boolean, what: string): void {
 }
 
 function expectLength(holds: boolean, what: string): void {
-  if (!holds) throw new ConnectionError(errorCodes.frameSize, `${what} of a wrong length`)
+  if (!holds) throw new ConnectionError(errorCodes.frameSize, `${what} has an invalid length`)
 }
 
-/** The payload without its padding (section 6.1). */
+/** Returns the payload without its padding (section 6.1). */
 function unpadded(frame: Buffer, flag: number): Buffer {
   if ((flag & flags.padded) === 0) return frame.subarray(frameHeaderBytes)
   const padding = frame[frameHeaderBytes]
-  if (padding === undefined) throw new ConnectionError(errorCodes.frameSize, 'padding without its length')
+  if (padding === undefined) throw new ConnectionError(errorCodes.frameSize, 'padded frame has no pad length')
   const from = frameHeaderBytes + 1
   const to = frame.length - padding
-  expect(to >= from, 'more padding than there is')
+  expect(to >= from, 'padding is longer than the frame')
   return frame.subarray(from, to)
 }

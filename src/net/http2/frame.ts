@@ -1,13 +1,13 @@
 /**
- * Frames of HTTP/2 (RFC 9113, sections 4 and 6).
+ * HTTP/2 frames (RFC 9113, sections 4 and 6).
  *
  * ```
- *  length (3 bytes) · type (1) · flags (1) · stream (4, its first bit is none) · payload
+ *  length (3 bytes) · type (1) · flags (1) · stream (4, the first bit is reserved) · payload
  * ```
  */
 
 export const frameHeaderBytes = 9
-/** SETTINGS_MAX_FRAME_SIZE that everybody takes; we ask for no more and send no more. */
+/** The default SETTINGS_MAX_FRAME_SIZE, which every peer accepts. We never send or accept larger frames. */
 export const framePayloadMax = 16_384
 export const initialWindowBytes = 65_535
 export const windowBytesMax = 2 ** 31 - 1
@@ -50,7 +50,7 @@ export const errorCodes = {
   enhanceYourCalm: 11,
 } as const
 
-/** What the other side did that ends the whole connection (section 5.4.1). */
+/** A protocol violation by the peer that closes the whole connection (section 5.4.1). */
 export class ConnectionError extends Error {
   readonly code: number
 
@@ -79,7 +79,6 @@ export function writeFrameHeader(
   into[at + 8] = stream
 }
 
-/** A whole frame. */
 export function encodeFrame(type: number, flag: number, stream: number, payload: Uint8Array): Buffer {
   const frame = Buffer.allocUnsafe(frameHeaderBytes + payload.length)
   writeFrameHeader(frame, 0, payload.length, type, flag, stream)
@@ -102,7 +101,7 @@ export function encodeUint32(value: number): Buffer {
   return bytes
 }
 
-/** Frames of a header block: HEADERS, and CONTINUATION for what does not fit. */
+/** Encodes a header block as a HEADERS frame, followed by CONTINUATION frames if it does not fit. */
 export function encodeHeaderFrames(stream: number, block: Uint8Array, isLast: boolean): Buffer {
   const frames: Buffer[] = []
   for (let from = 0; from === 0 || from < block.length; from += framePayloadMax) {
@@ -115,16 +114,13 @@ export function encodeHeaderFrames(stream: number, block: Uint8Array, isLast: bo
   return frames.length === 1 ? frames[0]! : Buffer.concat(frames)
 }
 
-/**
- * Splits what comes into frames, whatever pieces it comes in. Nothing is copied but a frame that came in several, and no
- * more than one frame is kept.
- */
+/** Splits incoming chunks into frames. Only a frame that spans chunks is copied, and at most one frame is buffered. */
 export class FrameReader {
-  /** A frame that is not whole: its first `filled` bytes; as long as it will be, once that is known. */
+  /** An incomplete frame, of which `filled` bytes have arrived. It grows to the full size once the header is known. */
   private partial = Buffer.alloc(frameHeaderBytes)
   private filled = 0
 
-  /** Calls `take` for each frame that is whole; its bytes are good for as long as they are held. Throws ConnectionError. */
+  /** Calls `take` for each complete frame. The frame's bytes are never overwritten. Throws ConnectionError. */
   read(chunk: Buffer, take: (frame: Buffer) => void): void {
     let at = this.filled === 0 ? 0 : this.complete(chunk, take)
     while (chunk.length - at >= frameHeaderBytes) {
@@ -139,7 +135,7 @@ export class FrameReader {
     this.fill(chunk, at)
   }
 
-  /** Where in the chunk the frame that was begun is at its end. */
+  /** Continues the incomplete frame and returns the number of bytes consumed from the chunk. */
   private complete(chunk: Buffer, take: (frame: Buffer) => void): number {
     const at = this.fill(chunk, 0)
     if (this.filled < this.partial.length || this.filled < frameBytes(this.partial, 0)) return at
@@ -167,13 +163,13 @@ export class FrameReader {
   }
 }
 
-/** Of the frame that begins there, with its header. */
+/** Returns the size of the frame that starts at `at`, including its header. */
 function frameBytes(bytes: Buffer, at: number): number {
   const length = bytes.readUIntBE(at, 3)
   if (length > framePayloadMax)
     throw new ConnectionError(
       errorCodes.frameSize,
-      `a frame of ${length} bytes; ${framePayloadMax} are the most`,
+      `frame of ${length} bytes exceeds the limit of ${framePayloadMax}`,
     )
   return frameHeaderBytes + length
 }

@@ -1,8 +1,8 @@
-/** What a client says and hears of a call of gRPC, in headers. */
+/** The request headers and status trailers of a gRPC call, on the client side. */
 import { status } from '@grpc/grpc-js'
 import { encodeHeaders, type HeaderList, headerOf } from './hpack.ts'
 
-/** The headers of a request to `path` at `address`, and `more`: names and values in turn. */
+/** Encodes the headers of a request to `path` at `address`. `more` holds extra names and values, alternating. */
 export function requestBlock(
   path: string,
   address: string,
@@ -20,7 +20,7 @@ export function requestBlock(
   return encodeHeaders([...fields.flat(), ...more])
 }
 
-/** How the call ended: the status' name, and its text. null: these headers do not end it. */
+/** Returns the name and text of the call's final status, or null if these headers carry no status. */
 export function statusIn(list: HeaderList): { readonly name: string; readonly text: string } | null {
   const code = headerOf(list, 'grpc-status')
   if (code === undefined) return null

@@ -1,14 +1,14 @@
 /**
- * Headers (RFC 7541). Reading keeps the table that the other side fills; writing keeps none: fields go as they are, with no
- * state to lose, and the blocks that are sent most are made once.
+ * HPACK header compression (RFC 7541). The decoder maintains the peer's dynamic table. The encoder is stateless and
+ * writes literals, so the most common blocks are encoded only once.
  *
- * A block that changes nothing in the table means the same each time until one does. Callers repeat themselves, so what a
- * short block meant is remembered: most of them are read by one look.
+ * A block that does not modify the table decodes to the same headers until the table changes. Clients repeat their
+ * headers, so the decoder caches short blocks and decodes most of them with one lookup.
  */
 import { ConnectionError, errorCodes } from './frame.ts'
 import { decodeHuffman } from './huffman.ts'
 
-/** Names and values in turn. Names as they came: HTTP/2 has them in lower case. */
+/** Alternating names and values. Names are not normalized, because HTTP/2 requires lowercase. */
 export type HeaderList = readonly string[]
 
 export function headerOf(list: HeaderList, name: string): string | undefined {
@@ -16,7 +16,7 @@ export function headerOf(list: HeaderList, name: string): string | undefined {
   return undefined
 }
 
-/** Appendix A; the first has the index 1. */
+/** The static table of appendix A. Indexes start at 1. */
 const staticTable: readonly (readonly [name: string, value: string])[] = [
   [':authority', ''],
   [':method', 'GET'],
@@ -81,29 +81,29 @@ const staticTable: readonly (readonly [name: string, value: string])[] = [
   ['www-authenticate', ''],
 ]
 
-/** SETTINGS_HEADER_TABLE_SIZE: the default, which we leave as it is. */
+/** The default SETTINGS_HEADER_TABLE_SIZE, which we do not change. */
 const tableBytesMax = 4096
-/** Of each entry, beside its name and value (section 4.1). */
+/** Added to the size of each entry's name and value (section 4.1). */
 const entryOverheadBytes = 32
-/** Clients that use no table repeat the same long block, with a password in it perhaps. */
-const rememberedBlockBytesMax = 512
-/** Of all remembered blocks, each counted with 128 bytes at least. */
-const rememberedBytesMax = 8 * 1024
+/** Size limit of a cached block. Clients without a dynamic table repeat one long block, which may hold a password. */
+const cachedBlockBytesMax = 512
+/** Size limit of the cache. Each block counts as at least 128 bytes. */
+const cachedBytesMax = 8 * 1024
 
 export interface HeaderLimits {
-  /** Names, values and 32 bytes a field; SETTINGS_MAX_HEADER_LIST_SIZE. */
+  /** SETTINGS_MAX_HEADER_LIST_SIZE, which counts names, values and 32 bytes per field. */
   readonly listBytesMax: number
 }
 
 export class HeaderDecoder {
   private readonly limits: HeaderLimits
-  /** The newest last: index 62 is the last one. */
+  /** The dynamic table, oldest entry first. Index 62 is the last element. */
   private readonly table: (readonly [name: string, value: string])[] = []
   private tableBytes = 0
   private capacity = tableBytesMax
-  /** Of the table as it is now. */
-  private readonly remembered = new Map<string, HeaderList>()
-  private rememberedBytes = 0
+  /** Cache of decoded blocks, valid for the current contents of the table. */
+  private readonly cache = new Map<string, HeaderList>()
+  private cachedBytes = 0
   private bytes!: Buffer
   private at = 0
 
@@ -112,13 +112,13 @@ export class HeaderDecoder {
   }
 
   /**
-   * A block, whole; null: it is longer than the limit, and read all the same, for the table's sake. Throws ConnectionError
-   * where it is none: the tables of both sides then differ for good.
+   * Decodes a complete block. Returns null if it exceeds the limit, but still applies it to the table. Throws
+   * ConnectionError if it is malformed, because the two sides' tables are then permanently out of sync.
    */
   decode(block: Buffer): HeaderList | null {
-    const isShort = block.length <= rememberedBlockBytesMax
+    const isShort = block.length <= cachedBlockBytesMax
     const key = isShort ? block.toString('latin1') : ''
-    const known = isShort ? this.remembered.get(key) : undefined
+    const known = isShort ? this.cache.get(key) : undefined
     if (known !== undefined) return known
     this.bytes = block
     this.at = 0
@@ -128,7 +128,7 @@ export class HeaderDecoder {
     while (this.at < block.length) {
       const first = block[this.at]!
       if ((first & 0xe0) === 0x20) {
-        if (listBytes > 0) throw broken('a change of the table’s size among fields')
+        if (listBytes > 0) throw broken('table size update after a field')
         this.resize(this.integer(5))
         isTableChanged = true
         continue
@@ -153,13 +153,13 @@ export class HeaderDecoder {
       if (listBytes <= this.limits.listBytesMax) list.push(name, value)
     }
     if (isTableChanged) {
-      this.remembered.clear()
-      this.rememberedBytes = 0
+      this.cache.clear()
+      this.cachedBytes = 0
     }
     if (listBytes > this.limits.listBytesMax) return null
-    if (!isTableChanged && isShort && this.rememberedBytes < rememberedBytesMax) {
-      this.remembered.set(key, list)
-      this.rememberedBytes += Math.max(128, key.length)
+    if (!isTableChanged && isShort && this.cachedBytes < cachedBytesMax) {
+      this.cache.set(key, list)
+      this.cachedBytes += Math.max(128, key.length)
     }
     return list
   }
@@ -169,11 +169,11 @@ export class HeaderDecoder {
       index <= staticTable.length
         ? staticTable[index - 1]
         : this.table[this.table.length - (index - staticTable.length)]
-    if (found === undefined) throw broken(`the index ${index}`)
+    if (found === undefined) throw broken(`unknown index ${index}`)
     return found
   }
 
-  /** Section 5.1; `bits` of the first byte are the number's. */
+  /** Reads an integer with a prefix of `bits` bits (section 5.1). */
   private integer(bits: number): number {
     const most = 2 ** bits - 1
     let value = this.bytes[this.at++]! & most
@@ -184,20 +184,20 @@ export class HeaderDecoder {
       value += (byte & 0x7f) << shift
       if (byte < 0x80) return value
     }
-    throw broken('a number that does not end or is too large')
+    throw broken('truncated or oversized integer')
   }
 
   private text(): string {
     const first = this.bytes[this.at]
-    if (first === undefined) throw broken('the end in the middle of a field')
+    if (first === undefined) throw broken('truncated field')
     const length = this.integer(7)
     const from = this.at
     const to = from + length
-    if (to > this.bytes.length) throw broken('the end in the middle of a field')
+    if (to > this.bytes.length) throw broken('truncated field')
     this.at = to
     if (first < 0x80) return this.bytes.toString('latin1', from, to)
     const decoded = decodeHuffman(this.bytes, from, to)
-    if (decoded === null) throw broken('bytes that are not of the Huffman code')
+    if (decoded === null) throw broken('invalid Huffman code')
     return decoded.toString('latin1')
   }
 
@@ -209,12 +209,12 @@ export class HeaderDecoder {
   }
 
   private resize(capacity: number): void {
-    if (capacity > tableBytesMax) throw broken(`a table of ${capacity} bytes; ${tableBytesMax} are the most`)
+    if (capacity > tableBytesMax) throw broken(`table size ${capacity} exceeds the limit of ${tableBytesMax}`)
     this.capacity = capacity
     this.evict()
   }
 
-  /** From the oldest on. An entry larger than the table empties it (section 4.4). */
+  /** Evicts the oldest entries. An entry larger than the table empties it (section 4.4). */
   private evict(): void {
     let from = 0
     while (this.tableBytes > this.capacity) {
@@ -226,13 +226,13 @@ export class HeaderDecoder {
 }
 
 function broken(what: string): ConnectionError {
-  return new ConnectionError(errorCodes.compression, `a header block with ${what}`)
+  return new ConnectionError(errorCodes.compression, `invalid header block: ${what}`)
 }
 
-/** A first byte of a block: from here on no table is used, so that its size does not matter (section 4.2). */
+/** A table size update to 0 for the start of a block. It makes the peer's size limit irrelevant (section 4.2). */
 export const noTable = Buffer.from([0x20])
 
-/** A block that reads the same whatever came before it: literals without indexing, not in Huffman's code. */
+/** Encodes a block that is independent of earlier ones: literals without indexing or Huffman coding. */
 export function encodeHeaders(list: HeaderList): Buffer {
   const parts: Buffer[] = []
   for (let i = 0; i < list.length; i += 2) {
@@ -243,7 +243,7 @@ export function encodeHeaders(list: HeaderList): Buffer {
   return Buffer.concat(parts)
 }
 
-/** With a prefix of seven bits. */
+/** Encodes an integer with a 7-bit prefix. */
 function integer(value: number): Buffer {
   if (value < 0x7f) return Buffer.from([value])
   const bytes = [0x7f]

@@ -1,10 +1,10 @@
 /**
- * HPACK's Huffman code (RFC 7541, appendix B), reading only: what we send is short and goes as it is. The code is canonical:
- * of equal lengths, codes grow with their symbols, and each length goes on where the shorter one ended. So the lengths say
- * it all.
+ * Decoder for HPACK's Huffman code (RFC 7541, appendix B). Our own headers are short, so there is no encoder. The code
+ * is canonical: codes of equal length are ordered by symbol, and each length continues where the previous one ended.
+ * The code lengths therefore define the whole code.
  */
 
-/** Bits of the code of each byte; the last is the end of a string, which must not stand in one. */
+/** Code length in bits for each byte value. The last entry is the EOS symbol, which must not occur in a string. */
 const lengths = [
   13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28,
   28, 28, 28, 28, 28, 6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7,
@@ -19,7 +19,10 @@ const lengths = [
 const endOfString = 256
 const longest = 30
 
-/** Symbols by length, then by value; `starts[n]` is where those of n bits begin, `firstCodes[n]` the code of the first. */
+/**
+ * Symbols sorted by code length, then by value. `starts[n]` is the index of the first symbol with an n-bit code, and
+ * `firstCodes[n]` is its code.
+ */
 const symbols = lengths.map((_, symbol) => symbol).sort((a, b) => lengths[a]! - lengths[b]! || a - b)
 const starts = new Uint16Array(longest + 2)
 const firstCodes = new Uint32Array(longest + 2)
@@ -34,12 +37,12 @@ for (let bits = 1, code = 0, at = 0; bits <= longest; bits++) {
   starts[bits + 1] = at
 }
 
-/** A byte takes five bits at least. */
+/** The shortest code has five bits. */
 function decodedBytesMax(bytes: number): number {
   return Math.ceil((bytes * 8) / 5)
 }
 
-/** What `bytes` from `from` to `to` stand for; null where they are not of the code. */
+/** Decodes the bytes in [from, to). Returns null if they are not valid Huffman code. */
 export function decodeHuffman(bytes: Uint8Array, from: number, to: number): Buffer | null {
   const decoded = Buffer.allocUnsafe(decodedBytesMax(to - from))
   let length = 0
@@ -61,7 +64,7 @@ export function decodeHuffman(bytes: Uint8Array, from: number, to: number): Buff
       bits = 0
     }
   }
-  // The last byte is filled with ones, of which no more than seven (section 5.2).
+  // The last byte is padded with at most seven 1 bits (section 5.2).
   const isPadding = bits < 8 && code === 2 ** bits - 1
   return isPadding ? decoded.subarray(0, length) : null
 }

@@ -1,14 +1,14 @@
 /**
- * What a connection has to say: everything of one turn of the event loop leaves in one write. Small pieces are copied side
- * by side, large ones are handed on as they are.
+ * The output buffer of a connection. All output of one event loop turn is sent in one write. Small payloads are copied
+ * into a shared block; large ones are passed to the socket without a copy.
  */
 import type { Duplex } from 'node:stream'
 import { frameHeaderBytes, writeFrameHeader } from './frame.ts'
 
-/** Of the memory that small pieces are copied to: as much as a connection has been saying, from a few answers to many. */
+/** Size range of the block for small payloads. The size adapts to the connection's recent output. */
 const blockBytesMin = 1024
 const blockBytesMax = 64 * 1024
-/** From here on copying costs more than a piece of its own. */
+/** From this size on, copying a payload costs more than writing it as a separate buffer. */
 export const largeBytes = 8 * 1024
 
 const noBytes = Buffer.alloc(0)
@@ -17,27 +17,27 @@ export class Output {
   private readonly socket: Duplex
   private readonly onTaken: () => void
   private block = noBytes
-  /** Of the block: written and not yet sent, from `from` to `at`. */
+  /** The range [from, at) of the block is filled but not yet queued in `parts`. */
   private from = 0
   private at = 0
   private parts: Buffer[] = []
-  /** Copied in this turn, and in the last one that had anything to say. */
+  /** Bytes copied in this turn, and in the last turn that had output. */
   private copied = 0
   private copiedBefore = 0
   private isScheduled = false
   private isEnded = false
   private waiting: (() => void)[] = []
   private untaken = 0
-  /** Of this turn. */
-  private said = 0
+  /** Bytes of output in this turn. */
+  private turnBytes = 0
 
-  /** `onTaken` is run whenever the system has taken the output of a turn. */
+  /** `onTaken` runs each time the OS has accepted the output of a turn. */
   constructor(socket: Duplex, onTaken: () => void) {
     this.socket = socket
     this.onTaken = onTaken
   }
 
-  /** Said, and not yet taken by the system. */
+  /** Bytes of output that the OS has not yet accepted. */
   get untakenBytes(): number {
     return this.untaken
   }
@@ -57,7 +57,7 @@ export class Output {
     this.parts.push(Buffer.from(payload.buffer, payload.byteOffset, length))
   }
 
-  /** Frames that are whole already. */
+  /** Queues frames that are already encoded. */
   frames(bytes: Buffer): void {
     this.count(bytes.length)
     if (bytes.length < largeBytes) {
@@ -71,13 +71,13 @@ export class Output {
     this.parts.push(bytes)
   }
 
-  /** Runs it when the system has taken all output up to now, or never. */
+  /** Calls `run` when the OS has accepted all output so far. It is never called if the socket closes first. */
   whenTaken(run: () => void): void {
     this.waiting.push(run)
     this.schedule()
   }
 
-  /** Gives back what a connection that has fallen silent does not need. */
+  /** Releases the block of an idle connection. */
   rest(): void {
     if (this.from < this.at) return
     this.block = noBytes
@@ -86,7 +86,7 @@ export class Output {
     this.copiedBefore = 0
   }
 
-  /** At once: the output must be written before the socket ends. */
+  /** Writes the pending output now. Call it before closing the socket. */
   flush(): void {
     this.isScheduled = false
     this.seal()
@@ -97,12 +97,12 @@ export class Output {
     if (this.isEnded) return
     this.copiedBefore = this.copied
     this.copied = 0
-    const { said } = this
-    this.said = 0
+    const { turnBytes } = this
+    this.turnBytes = 0
     const taken = (error?: Error | null) => {
-      // A socket that failed is closed, and says so.
+      // A failed socket reports the error through its own events.
       if (error) return
-      this.untaken -= said
+      this.untaken -= turnBytes
       for (const run of waiting) run()
       this.onTaken()
     }
@@ -116,7 +116,7 @@ export class Output {
     socket.uncork()
   }
 
-  /** After all that this turn has to say: answers come by promises, which are over when the next tick begins. */
+  /** Flushes on the next tick. Responses come from promise callbacks, which have all run by then. */
   private schedule(): void {
     if (this.isScheduled) return
     this.isScheduled = true
@@ -132,7 +132,7 @@ export class Output {
 
   private count(bytes: number): void {
     this.untaken += bytes
-    this.said += bytes
+    this.turnBytes += bytes
   }
 
   private reserve(bytes: number): void {
@@ -154,7 +154,7 @@ export class Output {
   }
 }
 
-/** One for all: a closure a turn would cost more. */
+/** A shared function avoids allocating a closure per turn. */
 function flush(output: Output): void {
   output.flush()
 }

@@ -1,7 +1,7 @@
-/** Whether headers are a request (RFC 9113, sections 8.2 and 8.3). What is malformed ends its own call and no other. */
+/** Validates request headers (RFC 9113, sections 8.2 and 8.3). A malformed request fails only its own stream. */
 import type { HeaderList } from './hpack.ts'
 
-/** Not in a name: capitals, spaces, control characters, what is not ASCII, and a colon. */
+/** A name must not contain uppercase letters, spaces, control characters, non-ASCII characters or colons. */
 const wrongName = /[^!-9;-@[-~]/
 const wrongValue = /[\0\r\n]/
 
@@ -14,7 +14,7 @@ export function isRequest(list: HeaderList): boolean {
   for (; at < list.length && list[at]!.startsWith(':'); at += 2) {
     const value = list[at + 1]!
     if (!isValue(value)) return false
-    // Each once, and no others.
+    // Each of these pseudo-headers may occur once, and no others are allowed.
     if (list[at] === ':method' && method === undefined) method = value
     else if (list[at] === ':scheme' && scheme === undefined) scheme = value
     else if (list[at] === ':path' && path === undefined) path = value
@@ -26,7 +26,7 @@ export function isRequest(list: HeaderList): boolean {
   return method !== undefined && scheme !== undefined && path !== undefined && path !== ''
 }
 
-/** Of trailers all are. */
+/** Checks that all headers starting at `from` are valid regular fields. Trailers are checked from the start. */
 export function areFields(list: HeaderList, from = 0): boolean {
   for (let i = from; i < list.length; i += 2) if (!isField(list[i]!, list[i + 1]!)) return false
   return true
@@ -35,7 +35,7 @@ export function areFields(list: HeaderList, from = 0): boolean {
 function isField(name: string, value: string): boolean {
   if (name === '' || wrongName.test(name) || !isValue(value)) return false
   switch (name) {
-    // Of a connection of HTTP/1.1 (section 8.2.2).
+    // Connection-specific headers of HTTP/1.1 are forbidden (section 8.2.2).
     case 'connection':
     case 'proxy-connection':
     case 'keep-alive':
@@ -60,7 +60,7 @@ function isBlank(code: number): boolean {
   return code === 0x20 || code === 0x09
 }
 
-/** Bytes that the request says it has; null: it does not say; NaN: it says what can't be. */
+/** Returns the declared content length: null if there is none, NaN if it is invalid or the values conflict. */
 export function contentLengthOf(list: HeaderList): number | null {
   let length: number | null = null
   for (let i = 0; i < list.length; i += 2) {

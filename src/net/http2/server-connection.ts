@@ -1,4 +1,4 @@
-/** The server's side of a connection. */
+/** The server side of an HTTP/2 connection. */
 import type { Duplex } from 'node:stream'
 import { Connection, type ConnectionOptions, headerListBytesMax, protocol } from './connection.ts'
 import { ConnectionError, encodeSettings, errorCodes, frameTypes, preface, settings } from './frame.ts'
@@ -7,33 +7,36 @@ import { areFields, contentLengthOf, isRequest } from './request.ts'
 import { Stream, type StreamReceiver } from './stream.ts'
 
 const streamMax = 2 ** 31 - 1
-/** The answer to a ping with this payload shows that the caller has read all frames before it. */
-const farewell = Buffer.from('farewell')
+/** Payload of the ping that follows the first GOAWAY. Its ack shows that the client has read all earlier frames. */
+const drainPing = Buffer.from('farewell')
 const roundTripMsMax = 500
-/** Clients may answer the ping before they send what they had begun. */
+/**
+ * Grace period after the ack, because a client may acknowledge the ping before it sends requests it has already
+ * started.
+ */
 const settleMs = 30
 
 export interface ServerConnectionOptions extends ConnectionOptions {
-  /** Concurrent calls. */
+  /** Limit on concurrent streams. */
   readonly streamsMax: number
-  /** Calls that were taken back, or timed out, and are at work still. */
+  /** Returns the number of calls that were canceled or timed out but are still executing. */
   readonly lingering?: () => number
-  /** More of them, and no call is begun. Many may time out together where a disk hangs. */
+  /** New streams are rejected at this many lingering calls. Many calls can time out together when a disk hangs. */
   readonly lingeringMax: number
-  /** The handler of the call. */
+  /** Creates the handler for a new stream. */
   readonly open: (stream: Stream, headers: HeaderList) => StreamReceiver
 }
 
 export class ServerConnection extends Connection {
   readonly isServer = true
   private readonly server: ServerConnectionOptions
-  /** Bytes of the preface that have come. */
+  /** Number of preface bytes received so far. */
   private prefaceBytes = 0
-  /** Numbers that the caller passed over last: from the first, to before the second. */
-  private passedOver: readonly [from: number, to: number] = [0, 0]
-  /** Calls that ended here before their callers knew: what still comes of them is forgotten. The oldest first. */
+  /** The range [from, to) of stream IDs that the client skipped most recently. */
+  private skipped: readonly [from: number, to: number] = [0, 0]
+  /** Streams that we reset, oldest first. The client may not know yet, so its late frames on them are ignored. */
   private readonly broken = new Set<number>()
-  /** The headers of the last request. */
+  /** The most recent header list that passed validation. */
   private wellFormed: HeaderList | null = null
   private lastCallTimer: NodeJS.Timeout | null = null
 
@@ -47,7 +50,7 @@ export class ServerConnection extends Connection {
         [settings.headerListSizeMax, headerListBytesMax],
       ]),
     )
-    this.widen()
+    this.announceWindow()
   }
 
   protected override takePreface(chunk: Buffer): Buffer {
@@ -55,19 +58,19 @@ export class ServerConnection extends Connection {
     if (from === preface.length) return chunk
     const length = Math.min(chunk.length, preface.length - from)
     if (preface.compare(chunk, 0, length, from, from + length) !== 0)
-      throw protocol('it does not speak HTTP/2')
+      throw protocol('invalid HTTP/2 connection preface')
     this.prefaceBytes += length
     return chunk.subarray(length)
   }
 
   /**
-   * Section 6.8: the caller is asked to begin no more calls, and a round trip later gets the number of the last one. Calls
-   * that it began meanwhile are served.
+   * Starts a graceful shutdown (section 6.8). A first GOAWAY tells the client to open no more streams, and a second
+   * one, a round trip later, names the last stream. Streams opened in between are served.
    */
   drain(): void {
     if (this.lastCallTimer !== null || this.isClosed) return
     this.goAway(errorCodes.none, streamMax)
-    this.output.frame(frameTypes.ping, 0, 0, farewell)
+    this.output.frame(frameTypes.ping, 0, 0, drainPing)
     this.lastCallAfter(roundTripMsMax)
     this.socket.once('close', () => clearTimeout(this.lastCallTimer!))
   }
@@ -80,10 +83,10 @@ export class ServerConnection extends Connection {
   }
 
   protected override takePong(payload: Buffer): void {
-    if (this.lastCallTimer !== null && payload.equals(farewell)) this.lastCallAfter(settleMs)
+    if (this.lastCallTimer !== null && payload.equals(drainPing)) this.lastCallAfter(settleMs)
   }
 
-  /** The caller is about to leave: what it began is answered, then the connection ends. */
+  /** The client is shutting down. Finish its open streams, then close the connection. */
   protected override takeGoAway(): void {
     this.drain()
   }
@@ -99,9 +102,9 @@ export class ServerConnection extends Connection {
   }
 
   protected override takeKnown(stream: Stream, headers: HeaderList, isLast: boolean): void {
-    // Only trailers come after the headers of a request.
+    // Only trailers may follow the headers of a request.
     if (!isLast || !areFields(headers)) {
-      this.breakOff(stream, errorCodes.protocol)
+      this.failStream(stream, errorCodes.protocol)
       return
     }
     stream.headed(headers)
@@ -114,9 +117,9 @@ export class ServerConnection extends Connection {
     const length = contentLengthOf(headers)
     const { streamsMax, lingering, lingeringMax, receiveWindowBytes, open } = this.server
     if (this.isDraining || this.streams.size >= streamsMax || (lingering?.() ?? 0) >= lingeringMax)
-      this.refuse(id, errorCodes.refused)
+      this.reject(id, errorCodes.refused)
     else if (!this.isWellFormed(headers) || Number.isNaN(length) || (isLast && (length ?? 0) > 0))
-      this.refuse(id, errorCodes.protocol)
+      this.reject(id, errorCodes.protocol)
     else {
       const stream = new Stream(this, id, this.streamWindow, receiveWindowBytes, isLast, length)
       this.streams.set(id, stream)
@@ -126,28 +129,29 @@ export class ServerConnection extends Connection {
 
   protected override takeTooLong(id: number): void {
     const stream = this.streams.get(id)
-    if (stream !== undefined) this.breakOff(stream, errorCodes.enhanceYourCalm)
-    else if (this.isNext(id)) this.refuse(id, errorCodes.enhanceYourCalm)
+    if (stream !== undefined) this.failStream(stream, errorCodes.enhanceYourCalm)
+    else if (this.isNext(id)) this.reject(id, errorCodes.enhanceYourCalm)
   }
 
   protected override takeStray(id: number): void {
-    if (!this.broken.has(id)) this.refuse(id, errorCodes.streamClosed)
+    if (!this.broken.has(id)) this.reject(id, errorCodes.streamClosed)
   }
 
-  /** Numbers only grow (section 5.1.1). False: headers of a call that ended here before its caller knew. */
+  /** Checks that stream IDs increase (section 5.1.1). Returns false for late headers on a stream that we reset. */
   private isNext(id: number): boolean {
-    const { lastStream, passedOver } = this
+    const { lastStream, skipped } = this
     if (id > lastStream) {
-      if (id > lastStream + 2) this.passedOver = [lastStream + 1, id]
+      if (id > lastStream + 2) this.skipped = [lastStream + 1, id]
       this.lastStream = id
       return true
     }
     if (this.broken.has(id)) return false
-    if (id >= passedOver[0] && id < passedOver[1]) throw protocol(`the call ${id} after ${lastStream}`)
-    throw new ConnectionError(errorCodes.streamClosed, 'headers of a call that its caller has ended')
+    if (id >= skipped[0] && id < skipped[1])
+      throw protocol(`stream ${id} was opened after stream ${lastStream}`)
+    throw new ConnectionError(errorCodes.streamClosed, 'HEADERS on a stream that the client has closed')
   }
 
-  /** Callers repeat themselves, and the decoder gives the same list for the same block. */
+  /** Clients repeat their headers and the decoder returns the same list for the same block, so the result is cached. */
   private isWellFormed(headers: HeaderList): boolean {
     if (headers === this.wellFormed) return true
     if (!isRequest(headers)) return false
@@ -155,7 +159,7 @@ export class ServerConnection extends Connection {
     return true
   }
 
-  private refuse(id: number, code: number): void {
+  private reject(id: number, code: number): void {
     this.resetStream(id, code)
     this.echoed()
   }

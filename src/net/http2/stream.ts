@@ -1,27 +1,24 @@
-/**
- * One call of a connection that is served here: its side of flow control, and what it has to say as far as the windows let
- * it.
- */
+/** One HTTP/2 stream: its flow control, and the output that is waiting for a send window. */
 import { Fifo } from '../../lib/fifo.ts'
 import type { Connection } from './connection.ts'
 import { errorCodes, framePayloadMax, windowBytesMax } from './frame.ts'
 import type { HeaderList } from './hpack.ts'
 
-/** Who is told what comes: at a server the request, at a client the answer. */
+/** Receives the events of a stream: the request on a server, the response on a client. */
 export interface StreamReceiver {
-  /** Of an answer: headers, and trailers. */
+  /** Response headers or trailers arrived. */
   headers?(list: HeaderList): void
-  /** A part; a view of what was read from the socket. */
+  /** Part of the body arrived. `bytes` is a view of a socket read. */
   data(bytes: Buffer): void
-  /** That was all. */
+  /** The peer has finished sending. */
   complete(): void
-  /** All that we had to say is with the system. */
+  /** The OS has accepted all of our output. */
   taken?(): void
-  /** Once: both sides are at their end, or the call was cut: by a reset, or with the connection. */
-  closed(wasCut: boolean): void
+  /** Called once, when both sides have ended the stream or it was aborted by a reset or a closed connection. */
+  closed(wasAborted: boolean): void
 }
 
-const nobody: StreamReceiver = { data: () => {}, complete: () => {}, closed: () => {} }
+const noReceiver: StreamReceiver = { data: () => {}, complete: () => {}, closed: () => {} }
 
 const noBytes = new Uint8Array()
 
@@ -33,29 +30,29 @@ interface Unsent {
 export class Stream {
   readonly id: number
   private readonly connection: Connection
-  private receiver: StreamReceiver = nobody
+  private receiver: StreamReceiver = noReceiver
   private sendWindow: number
   private receiveWindow: number
-  /** Read, and not yet told to the other side. */
+  /** Bytes consumed but not yet returned to the peer in a WINDOW_UPDATE. */
   private credit = 0
   private isHeld = false
-  /** What the windows do not let through. */
+  /** Data that flow control is holding back. */
   private readonly unsent = new Fifo<Unsent>()
   private trailers: Uint8Array | null = null
   private isFinished = false
   private hasHeaders = false
-  /** The other side has ended the stream. */
+  /** The peer has ended the stream. */
   isRemoteOver: boolean
-  /** The last frame is on its way. */
+  /** Our final frame is queued. */
   private isLocalOver = false
-  /** The system has it. */
+  /** The OS has accepted our final frame. */
   private isLocalTaken = false
   private isClosed = false
   private hasReportedEnd = false
-  /** What is still to come of a request that says how long it is. */
+  /** Remaining body bytes of a request that has a content-length. */
   private contentLeft: number | null
 
-  /** `isRemoteOver`: its headers are all that comes. */
+  /** `isRemoteOver` is true if the peer's headers ended the stream. */
   constructor(
     connection: Connection,
     id: number,
@@ -72,7 +69,7 @@ export class Stream {
     this.contentLeft = contentLength
   }
 
-  /** No output reaches the caller any more. */
+  /** True if no further output can reach the peer. */
   get isOver(): boolean {
     return this.isClosed || this.isLocalOver
   }
@@ -83,12 +80,12 @@ export class Stream {
 
   serve(receiver: StreamReceiver): void {
     this.receiver = receiver
-    // It was reset as it began.
+    // The stream was reset while its handler was being created.
     if (this.hasReportedEnd) receiver.closed(true)
     else if (this.isRemoteOver && !this.isClosed) receiver.complete()
   }
 
-  /** The headers of the answer; `isLast`: all of it. */
+  /** Sends our headers. `isLast` ends the stream without a body. */
   respond(block: Uint8Array, isLast = false): void {
     if (this.isOver || this.hasHeaders) return
     this.hasHeaders = true
@@ -96,7 +93,10 @@ export class Stream {
     if (isLast) this.localOver()
   }
 
-  /** What it holds must not change afterwards. `onTaken` is run when the system has it, or never. */
+  /**
+   * The caller must not modify `bytes` afterward. `onTaken` runs when the OS has accepted them, and never if the stream
+   * is aborted before they are sent.
+   */
   write(bytes: Uint8Array, onTaken?: () => void): void {
     if (this.isOver || this.isFinished) return
     const sent = this.unsent.length === 0 ? this.sendNow(bytes) : 0
@@ -106,7 +106,7 @@ export class Stream {
     } else if (onTaken !== undefined) this.connection.whenWritten(onTaken)
   }
 
-  /** Nothing more is written. A request ends without trailers. */
+  /** Ends our side of the stream after the pending data. A request passes null for `trailers`. */
   finish(trailers: Uint8Array | null): void {
     if (this.isOver || this.isFinished) return
     this.isFinished = true
@@ -114,7 +114,7 @@ export class Stream {
     if (this.unsent.length === 0) this.sendEnd()
   }
 
-  /** What comes is not counted as read until `release`: the caller's window closes. */
+  /** Stops returning flow-control credit until `release`, so the peer's send window closes. */
   hold(): void {
     this.isHeld = true
   }
@@ -130,17 +130,17 @@ export class Stream {
     this.close(true)
   }
 
-  // What the connection tells it.
+  // Methods called by the connection.
 
   received(frameBytes: number, bytes: Buffer, isLast: boolean): void {
     if (this.isRemoteOver) {
-      this.connection.breakOff(this, errorCodes.streamClosed)
+      this.connection.failStream(this, errorCodes.streamClosed)
       return
     }
     this.receiveWindow -= frameBytes
     this.credit += frameBytes
     if (this.receiveWindow < 0) {
-      this.connection.breakOff(this, errorCodes.flowControl)
+      this.connection.failStream(this, errorCodes.flowControl)
       return
     }
     if (this.contentLeft !== null) this.contentLeft -= bytes.length
@@ -156,7 +156,7 @@ export class Stream {
   remoteOver(): void {
     if (this.isRemoteOver || this.isClosed) return
     if ((this.contentLeft ?? 0) !== 0) {
-      this.connection.breakOff(this, errorCodes.protocol)
+      this.connection.failStream(this, errorCodes.protocol)
       return
     }
     this.isRemoteOver = true
@@ -164,13 +164,13 @@ export class Stream {
     this.forgetIfDone()
   }
 
-  /** False: no window may be so large. */
+  /** Adjusts the send window. Returns false if it exceeds the protocol's maximum. */
   grow(bytes: number): boolean {
     this.sendWindow += bytes
     return this.sendWindow <= windowBytesMax
   }
 
-  /** Says a frame more, if there is one and it may; true: there would be more to say if the connection's window were larger. */
+  /** Sends at most one frame. Returns true if more data is pending and the stream's own window allows it. */
   pump(): boolean {
     const next = this.unsent.first
     if (next === undefined || this.isOver) return false
@@ -184,19 +184,19 @@ export class Stream {
     return this.unsent.length > 0 && this.sendWindow > 0
   }
 
-  close(wasCut: boolean): void {
+  close(wasAborted: boolean): void {
     this.isClosed = true
     this.unsent.clear()
     this.connection.forget(this)
-    this.reportEnd(wasCut)
+    this.reportEnd(wasAborted)
   }
 
-  /** The rest of a request that was answered already is read and dropped. */
+  /** A server discards the rest of a request to which it has already responded. */
   private get isWanted(): boolean {
     return !this.isLocalOver || !this.connection.isServer
   }
 
-  /** As much as the windows let through, at most `max`; how much that was. */
+  /** Sends as much as the windows allow, up to `max` bytes, and returns the number of bytes sent. */
   private sendNow(bytes: Uint8Array, max = Number.POSITIVE_INFINITY): number {
     let sent = 0
     const end = Math.min(bytes.length, max)
@@ -233,8 +233,9 @@ export class Stream {
   }
 
   /**
-   * Its place is free when both sides have ended the stream, as the other side counts; the receiver hears when ours has left.
-   * So one that was answered early keeps it: what was begun for it may be at work still.
+   * Frees the stream's concurrency slot once both sides have ended it, which is how the peer counts. The receiver is
+   * notified after our final frame is written. A stream with an early response keeps its slot, because work started for
+   * it may still be running.
    */
   private forgetIfDone(): void {
     if (this.isClosed || !this.isLocalOver || !this.isRemoteOver) return
@@ -243,10 +244,10 @@ export class Stream {
     if (this.isLocalTaken) this.reportEnd(false)
   }
 
-  private reportEnd(wasCut: boolean): void {
+  private reportEnd(wasAborted: boolean): void {
     if (this.hasReportedEnd) return
     this.hasReportedEnd = true
-    this.receiver.closed(wasCut)
+    this.receiver.closed(wasAborted)
   }
 
   private returnCredit(): void {

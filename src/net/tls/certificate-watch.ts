@@ -1,7 +1,7 @@
 /**
- * Certificates that are reloaded when their files change, without a restart. Files are looked at, not listened to: mounted
- * secrets change by a link behind a link, which file events miss. Two checks in a row must see the same before files are
- * read, for certificate and key are replaced one after the other. Files that can't be used change nothing but the log.
+ * Reloads certificates when their files change, without a restart. The files are polled because mounted secrets change
+ * through nested symlinks, which file events miss. A certificate and its key are replaced one after the other, so the
+ * files are read only after two consecutive polls agree. Invalid files are logged and otherwise ignored.
  */
 import type { X509Certificate } from 'node:crypto'
 import { stat } from 'node:fs/promises'
@@ -12,29 +12,29 @@ import { type Certificates, type Loaded, nameOf, validityError } from './certifi
 export const watchLimits = {
   /** Interval between checks of the files. */
   pollMs: 1_000,
-  /** From so long before a certificate expires on, the log says so … */
+  /** Warnings start this long before a certificate expires. */
   warnBeforeMs: 14 * 24 * 3_600_000,
-  /** … this often. */
+  /** Interval between expiry warnings. */
   warnEveryMs: 24 * 3_600_000,
 } as const
 
 export interface CertificateWatchOptions<Sets> {
   readonly paths: readonly string[]
-  /** What is in the files now. */
+  /** Loads the current contents of the files. */
   readonly load: () => Loaded<Sets>
   readonly clock: Clock
   readonly log: Logger
   readonly pollMs?: number
 }
 
-/** `Sets` are certificates by their use, such as those of the port and those for peers. */
+/** `Sets` maps each use, such as the listener or peer connections, to its certificates. */
 export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>>> {
   private readonly options: CertificateWatchOptions<Sets>
   private readonly listeners: ((sets: Sets) => void)[] = []
   private sets: Sets
-  /** How the files looked when they were last read. */
+  /** The file versions at the last load. */
   private read: string
-  /** How they looked the last time. */
+  /** The file versions at the last poll. */
   private seen: string
   private warnedMs = Number.NEGATIVE_INFINITY
   private isClosed = false
@@ -49,12 +49,12 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
     this.schedule()
   }
 
-  /** Rejects with what `fail` makes of the mistakes. */
+  /** If the files are invalid, rejects with the error that `fail` creates from the problems found. */
   static async start<Sets extends Readonly<Record<string, Certificates>>>(
     options: CertificateWatchOptions<Sets>,
     fail: (mistakes: readonly string[]) => Error,
   ): Promise<CertificateWatch<Sets>> {
-    // Looked at before they are read: what changes in between is found at the next look.
+    // Record the versions before loading, so that the next poll detects a change in between.
     const seen = await fileVersionsOf(options.paths)
     const loaded = options.load()
     if (!loaded.ok) throw fail(loaded.mistakes)
@@ -92,7 +92,7 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
     this.read = versions
     const loaded = load()
     if (!loaded.ok) {
-      log.warn('certificates have changed and can’t be used: the old ones stay', { why: loaded.mistakes })
+      log.warn('the changed certificates are invalid; keeping the old ones', { why: loaded.mistakes })
       return
     }
     const before = this.sets
@@ -118,15 +118,15 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
   }
 }
 
-/** Changes whenever a file is written, replaced, linked elsewhere, removed or put back. */
+/** Returns a fingerprint that changes whenever a file is written, replaced, relinked, removed or restored. */
 async function fileVersionsOf(paths: readonly string[]): Promise<string> {
-  const looks = paths.map(async path => {
+  const versions = paths.map(async path => {
     const found = await stat(path, { bigint: true }).catch(() => null)
     return found === null
       ? 'none'
       : `${found.dev}:${found.ino}:${found.size}:${found.mtimeNs}:${found.ctimeNs}`
   })
-  return (await Promise.all(looks)).join(' ')
+  return (await Promise.all(versions)).join(' ')
 }
 
 interface CertificateFile {

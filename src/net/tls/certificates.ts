@@ -1,6 +1,6 @@
 /**
- * Certificates, keys and CAs from PEM files, checked before anything is done with them: what is wrong is found here, all of
- * it at once and with the file's name, and not in the first handshake, whose errors say little.
+ * Loads and validates certificates, keys and CAs from PEM files. All problems are reported together, with file names,
+ * instead of surfacing as an obscure error in the first handshake.
  */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -8,12 +8,12 @@ import { isIP } from 'node:net'
 import { createSecureContext } from 'node:tls'
 import { systemReason } from '../../lib/system-reason.ts'
 
-/** Paths; empty: none. */
+/** File paths. An empty string means that the file is not configured. */
 export interface CertificateFiles {
-  /** The own certificate, then those between it and the CA. */
+  /** Our certificate, followed by any intermediate certificates. */
   readonly cert: string
   readonly key: string
-  /** Those whose certificates are accepted from others; without, the authorities that Node.js brings. */
+  /** The CAs trusted to verify the other side. Defaults to the CAs bundled with Node.js. */
   readonly ca: string
 }
 
@@ -22,7 +22,7 @@ export interface Certificates {
   readonly chainPem: Buffer | null
   readonly keyPem: Buffer | null
   readonly caPem: Buffer | null
-  /** The own one first. */
+  /** The certificate chain, leaf first. */
   readonly chain: readonly X509Certificate[]
   readonly authorities: readonly X509Certificate[]
 }
@@ -31,13 +31,13 @@ export type Loaded<T> =
   | { readonly ok: true; readonly value: T }
   | { readonly ok: false; readonly mistakes: readonly string[] }
 
-/** What is missing where a certificate or its key is named alone. */
+/** Returns an error if only one of the certificate and its key is configured. */
 export function halfOf({ cert, key }: CertificateFiles): string[] {
-  if (cert !== '' && key === '') return [`${cert}: a certificate without its key`]
-  return key !== '' && cert === '' ? [`${key}: a key without its certificate`] : []
+  if (cert !== '' && key === '') return [`${cert}: the certificate is configured without its key`]
+  return key !== '' && cert === '' ? [`${key}: the key is configured without its certificate`] : []
 }
 
-/** Reads and checks the files that are named. */
+/** Reads and validates the configured files. */
 export function loadCertificates(files: CertificateFiles, wallMs: number): Loaded<Certificates> {
   const mistakes = halfOf(files)
   const chainPem = read(files.cert, mistakes)
@@ -51,15 +51,15 @@ export function loadCertificates(files: CertificateFiles, wallMs: number): Loade
     const wrong = validityError(own, wallMs)
     if (wrong !== null) mistakes.push(`${files.cert}: the certificate of ${nameOf(own)} ${wrong}`)
     if (key !== null && !own.checkPrivateKey(key))
-      mistakes.push(`${files.key}: the key does not fit the certificate in ${files.cert}`)
+      mistakes.push(`${files.key}: the key does not match the certificate in ${files.cert}`)
   }
   if (authorities.length > 0 && authorities.every(each => validityError(each, wallMs) !== null))
     mistakes.push(`${files.ca}: the CA ${nameOf(authorities[0]!)} ${validityError(authorities[0]!, wallMs)}`)
   else if (authorities.length > 0 && !authorities.some(each => isValidRoot(each, wallMs)))
     mistakes.push(`${files.ca}: ${missingRootOf(authorities[0]!)}`)
   if (mistakes.length === 0) {
-    const refusal = refusalOf(chainPem, keyPem, caPem)
-    if (refusal !== null) mistakes.push(`${files.cert || files.ca}: ${refusal}`)
+    const error = openSslError(chainPem, keyPem, caPem)
+    if (error !== null) mistakes.push(`${files.cert || files.ca}: ${error}`)
   }
   return mistakes.length > 0
     ? { ok: false, mistakes }
@@ -71,7 +71,7 @@ function read(path: string, mistakes: string[]): Buffer | null {
   try {
     return readFileSync(path)
   } catch (error) {
-    mistakes.push(`${path}: can't be read: ${systemReason(error)}`)
+    mistakes.push(`${path}: cannot be read: ${systemReason(error)}`)
     return null
   }
 }
@@ -87,14 +87,14 @@ function parseChain(path: string, pem: Buffer | null, mistakes: string[]): X509C
     mistakes.push(
       keyBlock.test(text)
         ? `${path}: holds a private key, not a certificate`
-        : `${path}: is not a certificate in PEM (no complete BEGIN CERTIFICATE … END CERTIFICATE in it)`,
+        : `${path}: is not a PEM certificate (no complete BEGIN CERTIFICATE … END CERTIFICATE block)`,
     )
   }
-  return blocks.flatMap((block, place) => {
+  return blocks.flatMap((block, index) => {
     try {
       return [new X509Certificate(block)]
     } catch {
-      mistakes.push(`${path}: certificate ${place + 1} of ${blocks.length} can't be understood`)
+      mistakes.push(`${path}: certificate ${index + 1} of ${blocks.length} cannot be parsed`)
       return []
     }
   })
@@ -109,17 +109,17 @@ function parseKey(path: string, pem: Buffer | null, mistakes: string[]): KeyObje
     const isEncrypted = /ENCRYPTED/.test(text)
     mistakes.push(
       isEncrypted
-        ? `${path}: the key is encrypted; one without a passphrase is accepted`
+        ? `${path}: the key is encrypted; use a key without a passphrase`
         : keyBlock.test(text)
-          ? `${path}: the private key can't be understood`
-          : `${path}: is not a private key in PEM (no BEGIN PRIVATE KEY in it)`,
+          ? `${path}: the private key cannot be parsed`
+          : `${path}: is not a PEM private key (no BEGIN PRIVATE KEY block)`,
     )
     return null
   }
 }
 
-/** What OpenSSL has against them that was not seen here (a key too short, an old digest); null: nothing. */
-function refusalOf(cert: Buffer | null, key: Buffer | null, ca: Buffer | null): string | null {
+/** Returns OpenSSL's error for problems not checked above, such as a short key or a weak digest, or null. */
+function openSslError(cert: Buffer | null, key: Buffer | null, ca: Buffer | null): string | null {
   try {
     createSecureContext({
       ...(cert === null ? {} : { cert }),
@@ -132,13 +132,12 @@ function refusalOf(cert: Buffer | null, key: Buffer | null, ca: Buffer | null): 
   }
 }
 
-// --- Questions to one certificate -----------------------------------------------------------------------------------
+// --- Certificate checks ---------------------------------------------------------------------------------------------
 
-/** Says when it expired or from when it is valid; null: it is valid now. */
+/** Describes why the certificate is expired or not yet valid. Returns null if it is valid at `wallMs`. */
 export function validityError(certificate: X509Certificate, wallMs: number): string | null {
   if (wallMs > Date.parse(certificate.validTo)) return `expired on ${dayOf(certificate.validTo)}`
-  if (wallMs < Date.parse(certificate.validFrom))
-    return `is valid from ${dayOf(certificate.validFrom)} on only`
+  if (wallMs < Date.parse(certificate.validFrom)) return `is not valid until ${dayOf(certificate.validFrom)}`
   return null
 }
 
@@ -196,13 +195,15 @@ function issuersOf(
   return [...found]
 }
 
-/** Whether it is good for a server that is dialled by this name or address. */
+/** Whether the certificate is valid for a server dialed by this host name or IP address. */
 export function namesHost(certificate: X509Certificate, host: string): boolean {
   const found = isIP(host) === 0 ? certificate.checkHost(host) : certificate.checkIP(host)
   return found !== undefined
 }
 
-/** URIs among the subject alternative names. Names with unusual characters come quoted, and are none that we know. */
+/**
+ * Returns the URIs among the subject alternative names. Node.js quotes names with unusual characters; ours have none.
+ */
 export function urisOf(certificate: X509Certificate): string[] {
   return (certificate.subjectAltName ?? '')
     .split(', ')
@@ -211,13 +212,13 @@ export function urisOf(certificate: X509Certificate): string[] {
 }
 
 export interface Subject {
-  /** Empty: none, or several. */
+  /** Empty if the subject has no common name or more than one. */
   readonly commonName: string
   readonly units: readonly string[]
 }
 
 export function subjectOf(certificate: X509Certificate): Subject {
-  // From the object and not from the text, where values are escaped.
+  // Use the object form, because values are escaped in the text form.
   const { CN, OU } = (certificate.toLegacyObject().subject ?? {}) as unknown as Record<string, unknown>
   return {
     commonName: typeof CN === 'string' ? CN : '',
@@ -225,7 +226,7 @@ export function subjectOf(certificate: X509Certificate): Subject {
   }
 }
 
-/** For people. */
+/** The certificate's name for use in messages. */
 export function nameOf(certificate: X509Certificate): string {
-  return subjectOf(certificate).commonName || certificate.subject?.replaceAll('\n', ', ') || 'nobody'
+  return subjectOf(certificate).commonName || certificate.subject?.replaceAll('\n', ', ') || '(no subject)'
 }

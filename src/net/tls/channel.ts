@@ -1,6 +1,6 @@
 /**
- * gRPC's client side over TLS, with the certificates that are current at each connect. (grpc-js's own credentials name an
- * address of digits in the handshake, which RFC 6066 forbids and Node.js warns of, and load a system's CAs by no way.)
+ * gRPC client credentials that use the current certificates for each new connection. The credentials in grpc-js send IP
+ * addresses as SNI, which RFC 6066 forbids and Node.js warns about, and they cannot load the system's CAs.
  */
 import { isIP, type Socket } from 'node:net'
 import { type ConnectionOptions, checkServerIdentity, connect, type TLSSocket } from 'node:tls'
@@ -10,16 +10,16 @@ import type { Certificates } from './certificates.ts'
 type Material = Pick<Certificates, 'chainPem' | 'keyPem' | 'caPem'>
 type Target = Parameters<ChannelCredentials['_createSecureConnector']>[0]
 
-/** For `tls.connect` to a host; its certificate must be for that host, or for the name that led there. */
+/** Options for `tls.connect`. The server's certificate must match `host`, or the DNS `name` that resolved to it. */
 export function tlsOptions(
   host: string,
   { chainPem, keyPem, caPem }: Material,
   name: string | null = null,
 ): ConnectionOptions {
-  const told = isIP(host) === 0 ? host : name
+  const serverName = isIP(host) === 0 ? host : name
   return {
     host,
-    ...(told !== null && isIP(told) === 0 ? { servername: told } : {}),
+    ...(serverName !== null && isIP(serverName) === 0 ? { servername: serverName } : {}),
     checkServerIdentity: (_name, certificate) => {
       const wrong = checkServerIdentity(host, certificate)
       return wrong === undefined || name === null || checkServerIdentity(name, certificate) !== undefined
@@ -44,7 +44,7 @@ export class TlsChannelCredentials extends ChannelCredentials {
     this.nameOf = nameOf
   }
 
-  // The names are grpc-js's.
+  // grpc-js dictates these method names.
 
   override _isSecure(): boolean {
     return true
@@ -75,9 +75,9 @@ function secure(socket: Socket, options: ConnectionOptions): Promise<{ socket: T
       tls.removeListener('close', onClose)
       resolve({ socket: tls, secure: true })
     })
-    const onClose = () => reject(new Error('the peer closed the connection within the handshake'))
+    const onClose = () => reject(new Error('the peer closed the connection during the TLS handshake'))
     tls.once('close', onClose)
-    // Stays: without a listener an error before gRPC has its own would end the process.
+    // This listener is never removed: an error before gRPC attaches its own listener would crash the process.
     tls.on('error', reject)
   })
 }

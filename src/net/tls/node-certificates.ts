@@ -1,6 +1,7 @@
 /**
- * What a node needs for TLS: a certificate for its port and one for dialling peers, mostly the same one, and the CAs of
- * both. With a CA the others will ask this node who it is, so a certificate that they would refuse is refused here first.
+ * A node's TLS material: one certificate for its listener and one for dialing peers (usually the same), and the CAs for
+ * both. If a CA is configured, peers will verify this node's identity, so a certificate that they would reject is
+ * rejected here first.
  */
 import {
   type CertificateFiles,
@@ -15,11 +16,11 @@ import {
 import { nodeUri } from './node-uri.ts'
 
 export interface NodeCertificateFiles {
-  /** Empty: not given yet, and then not checked. */
+  /** Empty if the ID is not assigned yet, in which case the certificate's identity is not checked. */
   readonly nodeId: string
-  /** What the port presents, and which CA its callers need. */
+  /** The certificate that the listener presents, and the CA that verifies its clients. */
   readonly server: CertificateFiles
-  /** What this node presents when it dials a peer, and which CA the peer needs. */
+  /** The certificate that this node presents when it dials a peer, and the CA that verifies the peer. */
   readonly peer: CertificateFiles
 }
 
@@ -39,17 +40,20 @@ export function loadNodeCertificates(files: NodeCertificateFiles, wallMs: number
   const mistakes = [server, peer].flatMap(each => (each.ok ? [] : each.mistakes))
   if (files.server.cert === '' && files.server.key === '')
     mistakes.push(
-      `${files.server.ca || files.peer.cert || files.peer.ca}: given for TLS, and no certificate for the port`,
+      `${files.server.ca || files.peer.cert || files.peer.ca}: TLS is configured, but the node has no server certificate`,
     )
   if (server.ok && peer.ok && mistakes.length === 0) {
-    mistakes.push(...strangers(server.value, peer.value, files.nodeId, wallMs))
+    mistakes.push(...peerTrustErrors(server.value, peer.value, files.nodeId, wallMs))
     if (mistakes.length === 0) return { ok: true, value: { server: server.value, peer: peer.value } }
   }
   return { ok: false, mistakes: [...new Set(mistakes)] }
 }
 
-/** Why nodes with the same CAs would not let this one in. Certificates are checked only where there is a CA to do it. */
-function strangers(server: Certificates, peer: Certificates, nodeId: string, wallMs: number): string[] {
+/**
+ * Lists the reasons why nodes with the same CAs would reject this node. A certificate is checked only if there is a CA
+ * to verify it.
+ */
+function peerTrustErrors(server: Certificates, peer: Certificates, nodeId: string, wallMs: number): string[] {
   const wrong: string[] = []
   const own = peer.chain[0]
   if (server.authorities.length > 0 && own !== undefined) {
@@ -57,8 +61,8 @@ function strangers(server: Certificates, peer: Certificates, nodeId: string, wal
     if (nodeId !== '' && !uris.includes(nodeUri(nodeId))) {
       const others = uris.length === 0 ? 'no URI' : uris.join(', ')
       wrong.push(
-        `${peer.files.cert}: the certificate of ${nameOf(own)} is not this node's: ` +
-          `${nodeUri(nodeId)} must be among its subject alternative names, which have ${others}`,
+        `${peer.files.cert}: the certificate of ${nameOf(own)} does not identify this node: ` +
+          `${nodeUri(nodeId)} must be among its subject alternative names (found ${others})`,
       )
     }
     wrong.push(...verify(peer, server, wallMs))

@@ -1,6 +1,6 @@
 /**
- * The identity in a node's certificate: a URI among its subject alternative names, `roundhouse://node/<id>`. Host names
- * say where a node is, which changes; this says who it is, which does not.
+ * A node's identity in its certificate is the subject alternative name `roundhouse://node/<id>`. Unlike a host name, it
+ * stays the same when the node moves.
  */
 const form = /^roundhouse:\/\/node\/([A-Za-z0-9][A-Za-z0-9._-]{0,63})$/
 
@@ -8,7 +8,7 @@ export function nodeUri(nodeId: string): string {
   return `roundhouse://node/${nodeId}`
 }
 
-/** The node's id; null where it is another URI. */
+/** Returns the node ID, or null if `uri` is not a node URI. */
 export function nodeOfUri(uri: string): string | null {
   return form.exec(uri)?.[1] ?? null
 }

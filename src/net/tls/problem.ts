@@ -1,6 +1,6 @@
 /**
- * What to say when TLS is why a node can't be talked to: gRPC reports that a connection is gone, and a person should not
- * have to guess which side was configured how. So the connection is tried once more, by hand.
+ * Diagnoses connection failures caused by TLS. gRPC reports only that the connection was lost, so this module probes
+ * the address directly to find out which side is misconfigured.
  */
 import { connect as connectPlain } from 'node:net'
 import { connect } from 'node:tls'
@@ -8,12 +8,12 @@ import type { Certificates } from './certificates.ts'
 import { tlsOptions } from './channel.ts'
 
 const probeMsMax = 1_500
-/** A server that speaks HTTP/2 in plain text says so at once. */
+/** A plaintext HTTP/2 server sends this frame type first. */
 const http2SettingsFrame = 4
 
 /**
- * Why a node that accepts connections can't be talked to; null when TLS is not the reason, nobody listens for instance.
- * `tls` is what the call was made with.
+ * Explains why a call to a node failed. Returns null if TLS is not the cause, for example if no process is listening.
+ * `tls` holds the certificates that the call used.
  */
 export async function tlsProblem(
   host: string,
@@ -21,20 +21,20 @@ export async function tlsProblem(
   tls: Certificates | null,
 ): Promise<string | null> {
   if (tls === null) {
-    const heard = await tryHandshake(host, port, null)
-    return heard === 'secure'
-      ? 'it speaks TLS and no certificates are given; TLS_CA_PATH names its CA, TLS_CERT_PATH and TLS_KEY_PATH your own ' +
+    const result = await tryHandshake(host, port, null)
+    return result === 'secure'
+      ? 'the node uses TLS, but no certificates are configured; set TLS_CA_PATH to its CA, and TLS_CERT_PATH and TLS_KEY_PATH to your certificate and key ' +
           '(or --tls-ca-path, --tls-cert-path, --tls-key-path)'
       : null
   }
-  const heard = await tryHandshake(host, port, tls)
-  if (heard === 'secure' || heard === null) return null
+  const result = await tryHandshake(host, port, tls)
+  if (result === 'secure' || result === null) return null
   if (await acceptsPlaintext(host, port)) {
-    return 'it speaks no TLS and certificates are given; without TLS_CA_PATH, TLS_CERT_PATH and TLS_KEY_PATH the connection is a plain one'
+    return 'the node does not use TLS, but certificates are configured; unset TLS_CA_PATH, TLS_CERT_PATH and TLS_KEY_PATH to connect in plaintext'
   }
-  if (heard.code === 'ERR_TLS_CERT_ALTNAME_INVALID')
-    return `its certificate is for other names: ${heard.message}`
-  return `the handshake failed: ${heard.message} (${heard.code})`
+  if (result.code === 'ERR_TLS_CERT_ALTNAME_INVALID')
+    return `the node's certificate does not match the host: ${result.message}`
+  return `the handshake failed: ${result.message} (${result.code})`
 }
 
 interface HandshakeFailure {
@@ -44,7 +44,7 @@ interface HandshakeFailure {
 
 const noConnection = ['ECONNREFUSED', 'ETIMEDOUT', 'EHOSTUNREACH', 'ENETUNREACH', 'ENOTFOUND', 'EAI_AGAIN']
 
-/** Without certificates of our own any of the other side will do. null: no connection, or no answer. */
+/** If `tls` is null, any server certificate is accepted. Resolves to null if the connection fails or times out. */
 function tryHandshake(
   host: string,
   port: number,
@@ -56,9 +56,9 @@ function tryHandshake(
       : tlsOptions(host, tls)
   return new Promise(resolve => {
     const socket = connect({ ...options, port, timeout: probeMsMax }, () => end('secure'))
-    const end = (heard: 'secure' | HandshakeFailure | null) => {
+    const end = (result: 'secure' | HandshakeFailure | null) => {
       socket.destroy()
-      resolve(heard)
+      resolve(result)
     }
     socket.on('timeout', () => end(null))
     socket.on('error', (error: NodeJS.ErrnoException) => {

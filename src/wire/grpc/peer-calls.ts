@@ -7,7 +7,7 @@ import type { Outcome } from '../../commands/machine/packed-calls.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import type { Call } from '../../node/ports.ts'
-import { decodeCalls, PackedWriter, unansweredMax } from '../../peer/call-messages.ts'
+import { decodeCalls, inFlightCallsMax, PackedWriter } from '../../peer/call-messages.ts'
 import type { CallMemory } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { Call as GrpcCall } from './call.ts'
@@ -52,8 +52,8 @@ export class PeerCalls {
     this.stream.memory.handOver()
     try {
       const calls = decodeCalls(message)
-      if (this.unanswered + calls.length > unansweredMax)
-        throw new RoundhouseError('OVERLOADED', { what: 'calls of one stream', max: unansweredMax })
+      if (this.unanswered + calls.length > inFlightCallsMax)
+        throw new RoundhouseError('OVERLOADED', { what: 'calls of one stream', max: inFlightCallsMax })
       for (const { id, call, bytes } of calls) this.begin(id, call, bytes)
     } catch (error) {
       if (!isExpected(error)) this.options.onUnexpected(error)

@@ -143,7 +143,7 @@ describe('the prompt', () => {
     const person = new Person(node)
     await person.sees('roundhouse> ')
     await person.enter('stauts', '"stauts" is not a command or a subcommand: did you mean status?')
-    await person.enter('SET k "v', 'a " that is not closed')
+    await person.enter('SET k "v', 'unclosed "')
     await person.enter('INCR user', 'error: WRONGTYPE it is a hash\n')
     await person.enter('set k - --nx', 'standard input is in use by the prompt')
     await person.enter('prompt', '"prompt" is not a command or a subcommand')

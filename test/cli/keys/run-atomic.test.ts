@@ -131,7 +131,7 @@ describe('run --atomic', () => {
     for (const [text, said] of [
       ['', /the file contains no commands/],
       ['# nothing', /the file contains no commands/],
-      ['SET a b\nSET "a', /f, line 2: a " that is not closed/],
+      ['SET a b\nSET "a', /f, line 2: unclosed "/],
       ['PRODUCE s', /f, line 1: usage PRODUCE STREAM/],
       ['PRODUCE s a b c', /f, line 1: usage PRODUCE STREAM/],
       ['PRODUCE s/99999999999999999999 a', /f, line 1: partition 99999999999999999999 exceeds the maximum/],

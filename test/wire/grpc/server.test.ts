@@ -391,7 +391,7 @@ describe('the gRPC server', () => {
       begin()
       await until('it is answered', () => ends.length === 1)
       const drained = own.server.drain(5_000)
-      while (client.room > 0) {
+      while (client.availableStreams > 0) {
         begin()
         await new Promise(resolve => setImmediate(resolve))
       }
