@@ -24,6 +24,7 @@ describe('a member on the wire', () => {
     for (const record of [
       plain,
       { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12 } as const,
+      { ...plain, duplicateAddress: 'copy:1', divergedReplicas: 3 },
       { ...plain, leads: [] },
     ])
       assert.deepEqual(readMember(writeMember(record)), record)

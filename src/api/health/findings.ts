@@ -205,9 +205,12 @@ function zones({ nodes, shards, meta, rebalance }: StatusResponse): Finding[] {
   const zoneOf = new Map(nodes.map(({ nodeId, zone }) => [nodeId, zone]))
   const all = [...new Set(zoneOf.values())].sort()
   if (all.length < 2 || rebalance?.state === 'running') return []
+  // A single voter is normal in a cluster of two nodes, but not in one that spans three zones.
+  const votersMin = all.length > 2 ? 1 : 2
   return all.flatMap((zone): Finding[] => {
     const inZone = new Set(nodes.filter(node => node.zone === zone).map(({ nodeId }) => nodeId))
-    const dependsOnZone = (shard: ShardStatus) => shard.voters.length > 1 && !hasQuorumWithout(shard, inZone)
+    const dependsOnZone = (shard: ShardStatus) =>
+      shard.voters.length >= votersMin && !hasQuorumWithout(shard, inZone)
     const count = shards.filter(dependsOnZone).length
     const groups = [
       ...(count > 0 ? [amount(count, 'shard')] : []),
@@ -220,7 +223,9 @@ function zones({ nodes, shards, meta, rebalance }: StatusResponse): Finding[] {
         severity: 'warning',
         message: `${zone === '' ? 'the nodes without a zone hold' : `zone ${zone} holds`} a majority of the voters of ${groups.join(' and ')}`,
         actions: [
-          { text: 'To survive the loss of a zone, run nodes in at least three zones of similar size.' },
+          {
+            text: 'To survive the loss of a zone, use three or more similar zones and a replication factor of at least 3.',
+          },
         ],
       },
     ]

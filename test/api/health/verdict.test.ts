@@ -52,6 +52,11 @@ describe('the verdict', () => {
     assert.deepEqual(inZones('a', 'b', 'c'), ['healthy'])
     assert.deepEqual(inZones('a', 'a', 'a'), ['healthy'])
     assert.match(inZones('a', 'b', 'a').join(), /^healthy,zone a holds a majority of the voters of 2 shards/)
+    const sole = verdict(
+      [{ zone: 'a' }, { zone: 'b' }, { zone: 'c' }],
+      [{ voters: ['n2'], learners: ['n1', 'n3'] }],
+    )
+    assert.deepEqual(sole.brief, ['healthy', 'zone b holds a majority of the voters of 1 shard'])
     assert.match(inZones('', '', 'a').join(), /^healthy,the nodes without a zone hold a majority/)
   })
 
