@@ -195,7 +195,7 @@ describe('a development cluster', () => {
     assert.equal(await endOf({ ended }), 1)
     assert.match(
       shell.stdout.text(),
-      /node1 TypeError: broken on purpose[\s\S]*node1 ended with 3 \(log: .*node1\.log\)/,
+      /node1 TypeError: broken on purpose[\s\S]*node1 exited with status 3 \(log: .*node1\.log\)/,
     )
   })
 

@@ -46,7 +46,7 @@ describe('npm start with TLS', () => {
     )
     const missing = mistakesOf(() => checkCertificates(devTlsOf(env('root')), ['node1', 'node3', 'node4']))
     assert.match(missing, /node3\.crt: cannot be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3" to create/)
-    assert.match(missing, /\.\/certs\.sh node4 makes/)
+    assert.match(missing, /\.\/certs\.sh node4" to create/)
     assert.doesNotMatch(missing, /node1/)
     rmSync(home.file('admin.key'))
     assert.match(

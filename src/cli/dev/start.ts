@@ -8,6 +8,7 @@ import { sinkOf } from '../../lib/log-sink.ts'
 import { type GapLine, LogWriter } from '../../lib/log-writer.ts'
 import { nodesTable } from '../cluster/status-view.ts'
 import { colorsFor } from '../core/colors.ts'
+import { countText } from '../core/print.ts'
 import {
   exitCodes,
   type Input,
@@ -140,7 +141,9 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
   }
   try {
     await cluster.start(firstNodes)
-    say(`starting ${cluster.size} nodes, with data in ${dataDir}/ and logs in ${join(dataDir, 'node*.log')}`)
+    say(
+      `starting ${countText(cluster.size, 'node')}, with data in ${dataDir}/ and logs in ${join(dataDir, 'node*.log')}`,
+    )
     const timer = setTimeout(() => {
       say(`startup is taking longer than usual: check the logs in ${join(dataDir, 'node*.log')}`)
     }, slowStartMs)
@@ -157,7 +160,7 @@ async function supervise(options: DevOptions, firstNodes: number, signal: AbortS
       say('all nodes have exited')
       return exitCodes.failed
     }
-    say(`\nstopping ${cluster.size} nodes`)
+    say(`\nstopping ${countText(cluster.size, 'node')}`)
     const isClean = await cluster.stop()
     say(
       isClean
