@@ -169,7 +169,7 @@ const streamGone = read({
 const streamCompactable = read({
   name: 'STREAM.COMPACTABLE',
   summary:
-    'Returns which records before the first time the next STREAM.COMPACT retains, and whether tombstones before the second time await removal',
+    'Returns which records before the first time the next STREAM.COMPACT retains, and whether tombstones before the second time remain to be removed',
   usage: `${partitionUsage} milliseconds milliseconds`,
   since: 3,
   mayBeAtomic: false,
