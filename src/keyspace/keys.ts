@@ -33,47 +33,47 @@ export type ValueType = Header['type']
 type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>
 
 /**
- * The keys of a shard and the clock they are judged by; what belongs to a key is for the types' own files (hashes.ts,
- * lists.ts, sets.ts, sorted-sets.ts), which share this one.
+ * The keys of a shard and the clock that expires them. The data types in types/ build on this class.
  *
- * Time here is the *log clock*, the highest stamp of the entries applied so far: all replicas judge an expiry alike. A
- * linearizable read must not answer with what its leader's own clock already calls expired, and must not call expired
- * what the log does not: it sets `clockWanted` instead, and its caller commits a clock entry and reads again.
+ * Time is the *log clock*: the highest timestamp of the entries applied so far, so all replicas agree on what has
+ * expired. A linearizable read must neither return data that has expired by the leader's wall clock nor hide data that
+ * is live by the log clock. When the two disagree, the read sets `clockWanted`, and its caller commits a clock entry
+ * and retries.
  *
- * Invariants: a key's count row, due rows and header change together; a collection has at least one element.
+ * Invariants: the key count, a key's due rows and its header change together. A collection has at least one element.
  */
 export class Keys {
   readonly rows: RowStore
   readonly absences: Absences
-  /** The log clock, ms since 1970. While an entry is applied: its own stamp counts already. */
+  /** The log clock in ms since 1970. While an entry is applied, it includes that entry's timestamp. */
   logNowMs = 0
   /** The leader's wall clock for a linearizable read, ms since 1970; null for writes and stale reads. */
   wallNowMs: number | null = null
-  /** Set by a read that met what is expired by `wallNowMs` and not by `logNowMs`: its answer must not be used. */
+  /** Set when a read found data that has expired by `wallNowMs` but not by `logNowMs`. Its result must be discarded. */
   clockWanted = false
   /**
-   * Of the entry that is being applied; for a read, of the last one applied: its Raft index, and what it was raised by
-   * (`raiseRevision`).
+   * The revision of the entry being applied or, in a read, of the last applied entry. A revision is the Raft index plus
+   * the offset added by `raiseRevision`.
    */
   revision = 0
-  /** What the entry or read under way is judged by. */
+  /** The limits for the current entry or read. */
   limits: JudgedLimits = firstLimits
   /** The feature level recorded in the entry being applied, or `readLevel`. */
   level = 1
   /** Raft term of the entry that is being applied. */
   term = 0
-  /** Collections born in the entry that is being applied. */
+  /** Number of collections created by the current entry. */
   private births = 0
   private isEntry = false
   private entryRandom: Random | null = null
   private readRandom: Random | null = null
-  /**
-   * Told of each key that the entry under way writes or takes away, by its header's row; expire: its time was over.
-   */
+  /** Called with the header row of each key that the current entry writes, deletes or expires. */
   onKey: (row: string, became: 'set' | 'delete' | 'expire') => void = () => {}
   private lastName = ''
   private lastRow: string = prefixes.header
-  /** Headers are made in the order of the entries, and go with a checkpoint, or as the oldest of the changes. */
+  /**
+   * An arena suits headers: they are allocated in log order and released in bulk, by a checkpoint or the change ring.
+   */
   private readonly arena = new Arena()
 
   constructor(rows: RowStore) {
@@ -101,14 +101,14 @@ export class Keys {
     this.clockWanted = false
   }
 
-  /** The time to measure what is left of a TTL by. */
+  /** The current time for computing a remaining TTL. */
   get nowMs(): number {
     return this.wallNowMs === null ? this.logNowMs : Math.max(this.logNowMs, this.wallNowMs)
   }
 
   /**
-   * Seed of random choices. In an entry it follows from its place and time alone, which nobody knows before: all replicas
-   * choose alike.
+   * The source of random choices. In an entry it is seeded by the revision and log time, so all replicas make the same
+   * choices and clients cannot know them in advance.
    */
   get random(): Random {
     if (!this.isEntry) {
@@ -119,12 +119,12 @@ export class Keys {
     return this.entryRandom
   }
 
-  /** Expired keys that were not swept yet are in it. */
+  /** The number of keys, including expired ones not yet swept. */
   get count(): number {
     return readCount(this.rows, systemRows.keys)
   }
 
-  /** Of its header. A header that was read is written next: of the same string the hash is known. */
+  /** Returns the header's row key. A write usually follows a read, and reusing the string reuses its cached hash. */
   private rowOf(name: string): string {
     if (name !== this.lastName) {
       this.lastName = name
@@ -133,15 +133,15 @@ export class Keys {
     return this.lastRow
   }
 
-  /** The key's header, expired or not. Without `hasValue`, a string's is left out. */
+  /** Returns the key's header, even if it has expired. Without `hasValue`, a string's value is omitted. */
   load(name: string, hasValue = true): Header | undefined {
-    // A glance will do without the value: all else of a header is numbers and text, no view of the bytes. And only a
-    // string's header is long enough to be cut.
+    // Without the value a glance is safe: no other field is a view of the bytes, and only a string's header is long
+    // enough to be truncated.
     const bytes = this.rows.get(this.rowOf(name), !hasValue)
     return bytes && decodeHeader(bytes, hasValue)
   }
 
-  /** The key's header; undefined when there is none or it expired. */
+  /** Returns the key's header, or undefined if the key is missing or expired. */
   find(name: string): Header | undefined {
     const header = this.load(name)
     return header !== undefined && this.isLive(header) ? header : undefined
@@ -156,7 +156,8 @@ export class Keys {
   }
 
   /**
-   * The key's header, or a new one in the place of what is missing or dead: `store` or `settle` it. Throws WRONG_TYPE.
+   * Returns the key's header, or a new one if the key is missing or expired. The caller must `store` or `settle` it.
+   * Throws WRONG_TYPE.
    */
   findOrCreate<Type extends ValueType>(
     name: string,
@@ -169,15 +170,15 @@ export class Keys {
     return this.create(make(this.birth()))
   }
 
-  /** Takes away whatever the key holds, live or dead. */
+  /** Removes the key, whether live or expired. */
   clear(name: string): void {
     const header = this.load(name)
     if (header !== undefined) this.remove(name, header)
   }
 
   /**
-   * Later entries have revisions above this one. After a restore none is reused that a client may still hold: as an ETag it
-   * would fit another value.
+   * Makes later entries have revisions above this one. A restore uses it so that a revision that a client still holds,
+   * for example as an ETag, can never match a different value.
    */
   raiseRevision(revision: number): void {
     if (revision <= this.revision) return
@@ -185,7 +186,7 @@ export class Keys {
     writeCount(this.rows, systemRows.raised, raised + revision - this.revision)
   }
 
-  /** The name of a new collection's life. */
+  /** Allocates the generation of a new collection. */
   birth(): string {
     return generationOf(this.revision, this.births++)
   }
@@ -212,19 +213,19 @@ export class Keys {
     this.unname(name, header)
     if (header.type !== 'string') {
       const garbage = prefixes.garbage + header.generation
-      // A trimmed list may have left rows behind though it is empty now: all of its life goes then.
+      // A list that is empty now may still have rows left by a trim. Mark its whole generation as garbage.
       if (sizeOf(header) > 0 || this.rows.get(garbage) !== undefined) this.rows.put(garbage, emptyRow)
     }
     writeCount(this.rows, systemRows.keys, this.count - 1)
   }
 
-  /** Stores a collection after elements went, or removes it with its last one. */
+  /** Stores a collection after elements were removed, or deletes it if it is empty. */
   settle(name: string, header: Header, revision = this.revision): void {
     if (sizeOf(header) === 0) this.remove(name, header)
     else this.store(name, header, header.expiresAtMs, revision)
   }
 
-  /** O(1): elements belong to the generation, not to the name. What `to` held is gone. */
+  /** Overwrites `to`. This is O(1), because elements belong to the generation rather than the name. */
   rename(from: string, to: string, header: Header): void {
     this.unname(from, header)
     this.clear(to)
@@ -238,7 +239,7 @@ export class Keys {
     this.store(to, header)
   }
 
-  /** Takes the header away, and what in the due index leads to it. */
+  /** Deletes the header and its entries in the due index. */
   private unname(name: string, header: Header): void {
     const row = this.rowOf(name)
     this.rows.delete(row)
@@ -251,7 +252,7 @@ export class Keys {
       this.rows.delete(dueKey(header.fieldsDueMs, 'fields', name))
   }
 
-  /** Refuses a reply of so many elements before one of them is read. Throws REPLY_TOO_LARGE. */
+  /** Rejects a reply with too many elements before they are read. Throws REPLY_TOO_LARGE. */
   checkReplySize(elements: number, what: string, hint: string): void {
     if (elements > this.limits.rowsVisitedMax)
       throw new RoundhouseError('REPLY_TOO_LARGE', {
@@ -260,7 +261,7 @@ export class Keys {
       })
   }
 
-  /** Rows to be written elsewhere; throws INVALID_ARGUMENT where they are more than one command may move. */
+  /** Reads a range of rows for copying. Throws INVALID_ARGUMENT if it is more than one command may move. */
   collect(from: string, to: string): (readonly [row: string, value: Bytes])[] {
     const found: (readonly [string, Bytes])[] = []
     let bytes = 0
@@ -286,7 +287,7 @@ export class Keys {
   isLive(header: Header): boolean {
     if (this.isExpired(header.expiresAtMs)) return false
     if (header.type !== 'hash' || header.fields > header.expiringFields) return true
-    // Every field has an expiry: the hash lives while one of them does, and most often none is due yet.
+    // Every field has an expiry, so the hash is live only if some field is. Usually none is due yet.
     if (header.fieldsDueMs > this.nowMs) return true
     if (!this.hasFieldAfter(header, this.logNowMs)) return false
     if (this.wallNowMs !== null && !this.hasFieldAfter(header, this.nowMs)) this.clockWanted = true
@@ -300,7 +301,7 @@ export class Keys {
   }
 }
 
-/** Elements of a collection, a hash's expired fields among them; a string is one. */
+/** Returns the number of elements, including a hash's expired fields. A string counts as one. */
 export function sizeOf(header: Header): number {
   switch (header.type) {
     case 'string':
@@ -315,7 +316,7 @@ export function sizeOf(header: Header): number {
   }
 }
 
-/** Throws OVERLOADED for a collection that would outgrow its counters. */
+/** Throws OVERLOADED if the collection would exceed `elementsMax`. */
 export function checkGrowth(header: Header, by: number): void {
   if (sizeOf(header) + by > limits.elementsMax)
     throw new RoundhouseError('OVERLOADED', {

@@ -16,11 +16,10 @@ import { Sets } from './types/sets.ts'
 import { SortedSets } from './types/sorted-sets.ts'
 
 /**
- * Typed access to a shard's rows, as commands see them: keys with a type and perhaps an expiry, strings, and collections
- * of elements. What is expired is missing for everybody, swept or not; the clock that judges it stands in keys.ts, how
- * all of it becomes rows in rows.ts.
+ * The typed view of a shard's rows that commands use: strings and collections, each with an optional expiry. An expired
+ * key is invisible even before it is swept. See keys.ts for the clock and rows/rows.ts for the encoding.
  *
- * `keyCount` counts as Redis does: keys that expired and were not swept yet are in it.
+ * As in Redis, `keyCount` includes expired keys that have not been swept yet.
  */
 export class Keyspace {
   readonly rows: RowStore
@@ -51,9 +50,7 @@ export class Keyspace {
     this.sweeper = new Sweeper(this.keys, this.hashes, this.sessions, this.groups, this.places, this.fences)
   }
 
-  /**
-   * `revision` is the Raft index of the entry, `term` its term, `logNowMs` the log clock with the entry's stamp in it.
-   */
+  /** `revision` and `term` are those of the entry. `logNowMs` is the log clock, including the entry's timestamp. */
   beginEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
     this.keys.beginEntry(revision, logNowMs, term, level)
   }
@@ -63,22 +60,25 @@ export class Keyspace {
     this.keys.beginRead(revision, logNowMs, wallNowMs)
   }
 
-  /** Set by a read that met what is expired by the wall clock and not by the log's: its answer must not be used. */
+  /**
+   * Set when a read found data that has expired by the wall clock but not by the log clock. Its result must be
+   * discarded.
+   */
   get clockWanted(): boolean {
     return this.keys.clockWanted
   }
 
-  /** The time to measure what is left of a TTL by, ms since 1970. */
+  /** The current time for computing a remaining TTL, in ms since 1970. */
   get nowMs(): number {
     return this.keys.nowMs
   }
 
-  /** Of the entry that is being applied; for a read, of the last one applied. */
+  /** The revision of the entry being applied or, in a read, of the last applied entry. */
   get revision(): number {
     return this.keys.revision
   }
 
-  /** Later entries have revisions above this one. */
+  /** Makes later entries have revisions above this one. */
   raiseRevision(revision: number): void {
     this.keys.raiseRevision(revision)
   }
@@ -88,12 +88,12 @@ export class Keyspace {
     return this.keys.level
   }
 
-  /** What the entry or read under way is judged by. */
+  /** The limits for the current entry or read. */
   get limits(): JudgedLimits {
     return this.keys.limits
   }
 
-  /** Seed of a command's random choices, see keys.ts. */
+  /** The source of a command's random choices (keys.ts). */
   get random(): Random {
     return this.keys.random
   }
@@ -108,17 +108,19 @@ export class Keyspace {
     return this.keys.find(toLatin1(key)) !== undefined
   }
 
-  /** That of the entry that changed the key last; null when it is missing. */
+  /** Returns the revision that last changed the key, or null if the key is missing. */
   revisionOf(key: Bytes): number | null {
     return this.keys.find(toLatin1(key))?.revision ?? null
   }
 
-  /** Absolute, ms since 1970; null = never; undefined = no such key. */
+  /** Returns the expiry in ms since 1970, null if there is none, or undefined if the key is missing. */
   expiryOf(key: Bytes): number | null | undefined {
     return this.keys.find(toLatin1(key))?.expiresAtMs
   }
 
-  /** Sets or (null) removes a key's expiry; one that has passed already deletes the key. False: no such key. */
+  /**
+   * Sets the expiry, or removes it if null. An expiry in the past deletes the key. Returns false if the key is missing.
+   */
   setExpiry(key: Bytes, expiresAtMs: number | null): boolean {
     const name = toLatin1(key)
     const header = this.keys.find(name)
@@ -137,7 +139,7 @@ export class Keyspace {
     return wasLive
   }
 
-  /** Takes away up to `keysMax` keys, expired ones too; answers how many are left. */
+  /** Deletes up to `keysMax` keys, including expired ones, and returns how many remain. */
   deleteSome(keysMax: number): number {
     const { keys, rows } = this
     const found: (readonly [name: string, header: Header])[] = []
@@ -149,7 +151,7 @@ export class Keyspace {
     return keys.count
   }
 
-  /** Value and expiry go to the other name, and what that held is gone. False: no such key. */
+  /** Moves the value and expiry to `to`, overwriting it. Returns false if `from` is missing. */
   rename(from: Bytes, to: Bytes): boolean {
     const [name, newName] = [toLatin1(from), toLatin1(to)]
     const header = this.keys.find(name)
@@ -158,7 +160,7 @@ export class Keyspace {
     return true
   }
 
-  /** Value and expiry for the other name too. False: no such key, or the other one exists and is not to be replaced. */
+  /** Copies the value and expiry. Returns false if `from` is missing, or if `to` exists and may not be replaced. */
   copy(from: Bytes, to: Bytes, mayReplace: boolean): boolean {
     const { keys } = this
     const name = toLatin1(to)
@@ -190,18 +192,18 @@ export class Keyspace {
 
   // --- Strings --------------------------------------------------------------------------------------------------------
 
-  /** undefined = no such key. Throws WRONG_TYPE. */
+  /** Returns undefined if the key is missing. Throws WRONG_TYPE. */
   getString(key: Bytes): Bytes | undefined {
     return this.keys.findTyped(toLatin1(key), 'string')?.value
   }
 
-  /** Like `getString`, but a key of another type is missing too. */
+  /** Like `getString`, but treats a key of another type as missing. */
   getIfString(key: Bytes): Bytes | undefined {
     const header = this.keys.find(toLatin1(key))
     return header?.type === 'string' ? header.value : undefined
   }
 
-  /** Makes the key a string, whatever it was. */
+  /** Sets a string value, overwriting a key of any type. */
   putString(key: Bytes, value: Bytes, expiresAtMs: number | null | 'keep'): void {
     const { keys } = this
     const name = toLatin1(key)
@@ -219,12 +221,12 @@ export class Keyspace {
 
   // --- The sweep ------------------------------------------------------------------------------------------------------
 
-  /** The log clock at which a sweep has work; one that has passed: now. null = nothing ever expires as things stand. */
+  /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. */
   nextDueMs(): number | null {
     return this.sweeper.nextDueMs()
   }
 
-  /** Removes about `rowsMax` unreachable rows and answers how many. */
+  /** Removes about `rowsMax` unreachable rows and returns how many. */
   sweep(rowsMax: number): number {
     return this.sweeper.sweep(rowsMax)
   }

@@ -15,24 +15,24 @@ import {
 import { randomPlace } from './types/choice.ts'
 
 /**
- * Going through keys, or the elements of one, a page at a time. A page goes on behind a name: rows are ordered by their
- * names, so whatever was there from the first page to the last is met, exactly once, whatever came and went meanwhile.
- * There is nothing to keep between pages, and no other replica to ask than one that has the rows.
+ * Paginated scans over keys or over the elements of one key. The cursor is the last name visited. Rows are ordered by
+ * name, so anything that exists throughout the scan is returned exactly once, regardless of concurrent changes. No
+ * state is held between pages, so any replica can serve the next one.
  */
 export interface PageLimits {
-  /** Rows to visit, wanted or not. */
+  /** The most rows to visit, whether they match or not. */
   readonly rowsMax: number
-  /** Asked after each row: whether matching has cost enough. */
+  /** Called after each row. Returns true when the pattern matching budget is spent. */
   readonly isTired: () => boolean
 }
 
-/** `after`: where the next page goes on; null = there is none. */
+/** `after` is the cursor for the next page, or null on the last page. */
 export interface Page<Item> {
   readonly items: readonly Item[]
   readonly after: Bytes | null
 }
 
-/** Names of live keys behind `after` that begin with `prefix`, as `wanted` chooses. */
+/** Returns the live keys after `after` that start with `prefix` and satisfy `wanted`. */
 export function scanKeys(
   keys: Keys,
   after: Bytes | null,
@@ -60,11 +60,11 @@ export type ScannedType = 'hash' | 'set' | 'zset'
 
 export interface Element {
   readonly name: Bytes
-  /** Of a hash's field its value, of a set's member nothing, of a sorted set's member its score. */
+  /** A hash field's value or a sorted set member's score. Undefined for a set member. */
   readonly value: Bytes | number | undefined
 }
 
-/** Live elements behind `after`, in the order of their names; none when the key is missing. Throws WRONG_TYPE. */
+/** Returns the live elements after `after` in name order, or none if the key is missing. Throws WRONG_TYPE. */
 export function scanElements(
   keys: Keys,
   key: Bytes,
@@ -84,7 +84,7 @@ export function scanElements(
     const rowName = row.slice(prefix.length)
     budget.visit(rowName, bytes)
     const field = type === 'hash' ? decodeField(bytes) : null
-    // Of a long name the row's value has the whole (element-names.ts); the cursor goes on behind the row's.
+    // A long name is stored in the row's value (rows/element-names.ts), but the cursor uses the row key.
     const name = !isLongName(rowName)
       ? budget.last!
       : (field?.name ?? (type === 'zset' ? bytes.subarray(8) : bytes))
@@ -131,16 +131,14 @@ export function countExpiring(keys: Keys, rowsMax: number): number | null {
   return found
 }
 
-/** Rows that a random choice visits before it takes what it has. */
+/** The most rows that a random choice visits after its starting position. */
 const probesMax = 500
-/** Keys behind the place that was found, of which one is taken. */
+/** The number of keys after a random position from which one is picked. */
 const neighboursMax = 64
 
 /**
- * A random live key; undefined when none was met. Each key of a shard of up to 64 has the same chance. Of a larger one a
- * place is found byte by byte, each taken from those that names go on with there, and one of the keys behind it is chosen:
- * every key can come, those with few neighbours more often. (A fair choice needs a count over all names, which every write
- * would pay for.)
+ * Returns a random live key, or undefined if none was found. The choice is uniform in a shard of up to 64 keys. In a
+ * larger shard it picks among the keys after a random position (`randomPlace`), which favors keys with few neighbors.
  */
 export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const random: Random = new Prng(seed)
@@ -151,7 +149,7 @@ export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   return found.length === 0 ? undefined : found[random.below(found.length)]
 }
 
-/** The live keys among the first few rows at and behind a place. */
+/** Returns the live keys among the first rows at or after a position. */
 function neighbours(keys: Keys, place: string): Bytes[] {
   const found: Bytes[] = []
   let visited = 0

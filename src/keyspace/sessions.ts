@@ -40,7 +40,7 @@ import { dueKey, emptyRow, numberKey, prefixes, readCount, systemRows, writeCoun
 export interface SessionUse {
   /** 16 bytes; the first six are the creation time in ms since 1970, big-endian. */
   readonly id: Bytes
-  /** Counts the session's writes over all shards, from 1. */
+  /** Numbers the session's writes across all shards, starting at 1. */
   readonly sequence: number
   /** The client has the outcome of every sequence below this one and never sends it again. */
   readonly ackedBelow: number
@@ -78,7 +78,10 @@ export class SessionTable {
   private readonly rows: RowStore
   /** The count row of the largest origin seen. It is not replicated and serves only `usage`. */
   private largestOrigin: string = systemRows.origin
-  /** The row that was read or written last: most writes are of the session of the one before. Who changes it stores or drops it. */
+  /**
+   * Caches the most recently used row, because consecutive writes usually share a session. A caller that modifies it
+   * must store it or clear the cache.
+   */
   private last: { readonly bytes: Bytes; readonly row: SessionRow } | null = null
   private readonly arena = new Arena()
 
@@ -87,7 +90,7 @@ export class SessionTable {
     this.receipts = new Receipts(rows)
   }
 
-  /** Sessions with a row here, expired ones that were not swept yet among them. */
+  /** The number of session rows, including expired ones not yet swept. */
   get count(): number {
     return readCount(this.rows, systemRows.sessions)
   }
@@ -217,8 +220,8 @@ export class SessionTable {
   }
 
   /**
-   * The sweep met the session's due row: removes the session, or files it again if it was used since. Removes at most
-   * `rowsMax` rows and answers how many; a session that is removed in part stays expired and filed.
+   * Handles a session's due row: removes the session, or reschedules it if it was used since. Removes at most `rowsMax`
+   * rows and returns how many. A partly removed session stays expired and due.
    */
   sweep(id: string, filedMs: number, logNowMs: number, rowsMax: number): number {
     const row = this.load(id)
@@ -288,12 +291,15 @@ export class SessionTable {
 /** `'s' id(16) sequence(8)` */
 const answerKeyChars = 25
 
-/** An answer's row is put once, ever: from then on its sequence is repeated, below the mark, or of a session that is refused. */
+/**
+ * A reply row is written only once. Afterward its sequence is a duplicate, is below the mark, or belongs to a rejected
+ * session.
+ */
 export function isPutOnce(row: string): boolean {
   return row.length === answerKeyChars && row[0] === prefixes.session
 }
 
-/** The first six bytes of a session id: what its client took for the time, ms since 1970. */
+/** Returns the first six bytes of a session ID: its creation time by the client's clock, in ms since 1970. */
 export function createdAt(id: Bytes): number {
   let ms = 0
   for (let i = 0; i < 6; i++) ms = ms * 256 + id[i]!
@@ -339,7 +345,7 @@ function refused(error: RoundhouseError): SessionCheck {
   return { kind: 'refused', error }
 }
 
-/** The place of the first number ≥ `value` in an ascending list. */
+/** Returns the index of the first number ≥ `value` in an ascending list. */
 function lowerBound(ascending: readonly number[], value: number): number {
   let from = 0
   let to = ascending.length

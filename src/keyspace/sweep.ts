@@ -39,7 +39,7 @@ export class Sweeper {
     this.fences = fences
   }
 
-  /** The log clock at which a sweep has work; one that has passed: now. null = nothing ever expires as things stand. */
+  /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. */
   nextDueMs(): number | null {
     const { rows } = this.keys
     if (this.fences.unfinished().length > 0) return 0
@@ -51,8 +51,8 @@ export class Sweeper {
   }
 
   /**
-   * Removes what the log clock has passed, in the order of (expiry, key), then garbage; about `rowsMax` rows at most (the
-   * last key may take a few more). Answers how many.
+   * Removes what has expired by the log clock in (expiry, key) order, then garbage. Returns the number of rows removed,
+   * which the last key may push slightly above `rowsMax`.
    */
   sweep(rowsMax: number): number {
     const { keys } = this
@@ -65,7 +65,7 @@ export class Sweeper {
     let bytes = 0
     for (const row of due) {
       if (swept >= rowsMax || bytes > limits.sweepBytesMax || this.fences.isBusy) return swept
-      // An earlier one may have taken its key, and this row with it.
+      // An earlier step may have removed this row along with its key.
       if (keys.rows.get(row) === undefined) continue
       const { dueMs, kind, name } = parseDueKey(row)
       if (kind === 'session') swept += this.sessions.sweep(name, dueMs, keys.logNowMs, rowsMax - swept)
@@ -120,7 +120,7 @@ export class Sweeper {
     return swept
   }
 
-  /** Where the rows of a garbage row stand: all of that life, or those that the list of that name has no more. */
+  /** Returns the ranges to delete for a garbage row: the whole generation, or the trimmed ends of the named list. */
   private garbageRanges(generation: string, name: string): (readonly [from: string, to: string])[] {
     const all = (prefix: string) => [prefix + generation, endOf(prefix + generation)] as const
     if (name === '') return [prefixes.field, prefixes.fieldDue, prefixes.element, prefixes.node].map(all)

@@ -4,21 +4,20 @@ import type { Command } from '../command.ts'
 import { eventsOf } from '../redis/events.ts'
 import { sweep } from '../server/sweep.ts'
 
-/** Room for what more keys took is given back. */
+/** Arrays that grew beyond this length are released before the next entry. */
 const keptMax = 64
 
 /**
- * What the entry under way did to each key, as Redis's notifications call it: the ring of changes notes it with the change.
- * An entry may have several operations on a key, each with its events. In columns, since most entries write one key and
- * are applied by the million.
+ * Collects the Redis notification events of the current entry per key, for the change ring. Several operations of an
+ * entry may add events to the same key. The data is stored in columns to avoid allocations on the apply path.
  */
 export class KeyEvents implements EventSource {
-  /** Of the headers of the keys, in the order in which they were written or taken away. */
+  /** Header row keys, in the order in which they were written or deleted. */
   private rows: string[] = []
   private kinds: ChangeKind[] = []
   private events: string[] = []
   private count = 0
-  /** Where the operation under way begins. */
+  /** Index of the current operation's first change. */
   private begun = 0
   private byRow: Map<string, string> | null = null
 
@@ -37,14 +36,14 @@ export class KeyEvents implements EventSource {
     this.kinds[this.count++] = kind
   }
 
-  /** The operation under way was applied. */
+  /** Assigns events to the changes of the current operation, which succeeded. */
   applied(command: Command, args: readonly Bytes[]): void {
     const { rows, kinds, events, count } = this
     let kept = this.begun
     for (let i = kept; i < count; i++) {
       const row = rows[i]!
       const isOver = kinds[i] === 'expire' || command === sweep
-      // Replaced, or written on.
+      // The operation wrote the same key again, so only the last change counts.
       if (!isOver && i + 1 < count && row === rows[i + 1]) continue
       rows[kept] = row
       events[kept++] = isOver ? 'expired' : eventsOf(command.events ?? '', args, row, kinds[i] === 'delete')
@@ -52,7 +51,7 @@ export class KeyEvents implements EventSource {
     this.count = this.begun = kept
   }
 
-  /** It changed nothing. */
+  /** Discards the changes of the current operation, which was rejected. */
   refused(): void {
     this.count = this.begun
   }

@@ -31,7 +31,7 @@ export type Outcome = { readonly reply: Reply; readonly revision: number; readon
 const flagSession = 1
 const flagShard = 2
 const flagStale = 4
-/** As many as a call of gRPC may have. */
+/** The same limit as for a gRPC call. */
 const argumentsMax = 100_000
 
 export function writeCall(writer: ByteWriter, { command, args, session, read, shard }: PackedCall): void {
@@ -51,7 +51,7 @@ export function writeCall(writer: ByteWriter, { command, args, session, read, sh
   for (const arg of args) writer.sized(arg)
 }
 
-/** As its receiver runs it: it has come its one hop. Arguments are views of what is read. Throws Malformed. */
+/** Decodes a forwarded call, which must not be forwarded again. Arguments are views of the input. Throws Malformed. */
 export function readCall(
   reader: ByteReader,
   timeoutMs: number,
@@ -73,7 +73,7 @@ export function readCall(
   return { command, args, session, read, forward: false, hops: 1, shard, timeoutMs }
 }
 
-/** The text of an error that was not expected stays here. */
+/** The message of an unexpected error is not sent to the other node. */
 export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
   if (outcome instanceof Error) {
     writer.byte(1)
@@ -88,7 +88,10 @@ export function writeOutcome(writer: ByteWriter, outcome: Outcome): void {
   writeReply(writer, outcome.reply)
 }
 
-/** An error that this release does not know says nothing of the call: it is OUTCOME_UNKNOWN. Throws Malformed. */
+/**
+ * An error code unknown to this release becomes OUTCOME_UNKNOWN, because the call may have been applied. Throws
+ * Malformed.
+ */
 export function readOutcome(reader: ByteReader): Outcome {
   const kind = reader.byte()
   if (kind > 1) throw new Malformed(`outcome of kind ${kind}`)

@@ -8,31 +8,31 @@ import type { PartitionId, Partitions } from '../streams/partitions.ts'
 import { encodeRecords } from '../streams/record.ts'
 
 /**
- * Fences: areas whose events are appended to a stream by the very entry that moves a thing, in the shard that has it. The
- * catalogue of the cluster holds them (node/meta-fences.ts); each shard has a copy of all, which replaces an older one as a
- * whole, so that whatever comes late or twice changes nothing.
+ * Geofences: areas whose events are appended to a stream by the same entry that moves an object, in the object's shard.
+ * The cluster metadata defines the fences, and each shard has a versioned copy of all of them. A copy is replaced as a
+ * whole and only by a newer version, so late or duplicate updates have no effect.
  *
  * ```
- *  'c' fences       version of the catalogue(8)
+ *  'c' fences       catalog version(8)
  *  'h'              the fences, as JSON
- *  'h' fence(8)     log clock(8) and revision(8) at which this shard got it, and while its first events are written:
- *                   the id behind which they go on
+ *  'h' fence(8)     log clock(8) and revision(8) at which this shard received the fence, and, while its initial
+ *                   events are being written, the last object ID processed
  * ```
  *
- * What an event is follows from the old and the new position alone. Things that expired are gone when their time is over, so
- * their exit has that time, though it is written by whichever comes first: the next write to them or the sweep.
+ * An event depends only on the old and new positions. An expired object's exit event carries the expiry time, although
+ * it is written by the next write to the object or by the sweep, whichever comes first.
  */
 export interface Fence {
-  /** Never used again. */
+  /** Never reused. */
   readonly id: number
-  /** A char a byte. */
+  /** A latin1 string. */
   readonly namespace: string
   readonly name: string
   readonly shape: Shape
   readonly detect: readonly FenceEvent[]
-  /** Whatever is inside when it is made has entered. */
+  /** Objects that are inside when the fence is created get an enter event. */
   readonly isInitial: boolean
-  /** Where this shard's events go. `key`: the partition's, a char a byte. */
+  /** The partition for this shard's events. `key` is its routing key, as a latin1 string. */
   readonly events: PartitionId & { readonly key: string }
 }
 
@@ -40,9 +40,9 @@ export const fenceEvents = ['enter', 'exit', 'inside'] as const
 export type FenceEvent = (typeof fenceEvents)[number]
 
 export const fenceLimits = {
-  /** Of one entry. Judged while entries are applied. */
+  /** Events per entry. Enforced while entries are applied. */
   eventsMax: 10_000,
-  /** Things that the entry which brings a fence looks at, and each sweep behind it. */
+  /** Objects visited for initial events by the entry that installs a fence, and by each later sweep. */
   firstThingsMax: 1_000,
 } as const
 
@@ -59,11 +59,11 @@ interface Loaded {
 interface Creation {
   readonly clockMs: number
   readonly revision: number
-  /** null: all things that were there are through. */
+  /** The last object ID processed for initial events, or null when they are complete. */
   readonly after: string | null
 }
 
-/** A thing as an entry finds it. */
+/** An object's state before the current entry. */
 export interface OldThing {
   readonly position: Position
   readonly expiresAtMs: number | null
@@ -75,7 +75,7 @@ const strictText = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 export class Fences {
   private readonly keys: Keys
   private readonly partitions: Partitions
-  /** What the rows say, as of a version. */
+  /** Cache of the decoded fences, valid for one version. */
   private known: Loaded = { version: 0, all: [], byNamespace: new Map() }
   private entry = { revision: 0, events: 0 }
 
@@ -93,7 +93,7 @@ export class Fences {
     return this.load().byNamespace.get(namespace) ?? []
   }
 
-  /** A version is the same fences on every replica, for ever. */
+  /** Caching by version is safe because a version always denotes the same fences on every replica. */
   private load(): Loaded {
     const { version } = this
     if (this.known.version === version) return this.known
@@ -107,12 +107,12 @@ export class Fences {
     return this.known
   }
 
-  /** Those of all namespaces, as of the shard's version. */
+  /** Returns the fences of all namespaces, as of this shard's version. */
   all(): readonly Fence[] {
     return this.load().all
   }
 
-  /** Takes the place of an older version. */
+  /** Installs the fences if `version` is newer than the current one. */
   replace(version: number, fences: readonly Fence[]): void {
     const { rows, logNowMs, revision } = this.keys
     if (version <= this.version) return
@@ -127,9 +127,12 @@ export class Fences {
     rows.put(systemRows.fences, bytes)
   }
 
-  // --- What happens to a thing ----------------------------------------------------------------------------------------
+  // --- Object changes ------------------------------------------------------------------------------------------------
 
-  /** `position`: null where it is gone. Throws OVERLOADED where an entry has too many events. */
+  /**
+   * Emits the events for a change. `position` is null for a removal. Throws OVERLOADED if the entry has too many
+   * events.
+   */
   changed(namespace: string, id: string, old: OldThing | undefined, position: Position | null): void {
     const fences = this.of(namespace)
     if (fences.length === 0) return
@@ -141,7 +144,7 @@ export class Fences {
       const isOver = old !== undefined && old.expiresAtMs !== null && old.expiresAtMs <= logNowMs
       if (was) {
         const creation = this.creationOf(fence)
-        // It was gone before there was the fence.
+        // The object expired before the fence was created.
         const isBefore = isOver && old.expiresAtMs! <= creation.clockMs
         if (isBefore) {
           if (is) this.tell(fence, 'enter', id, position, logNowMs)
@@ -156,14 +159,14 @@ export class Fences {
     }
   }
 
-  /** Whatever can go on in another entry should. */
+  /** True when the entry has used half of its event budget. Resumable work should then stop. */
   get isBusy(): boolean {
     return this.entry.revision === this.keys.revision && this.entry.events >= fenceLimits.eventsMax / 2
   }
 
   private tell(fence: Fence, event: FenceEvent, id: string, position: Position, at: number): void {
     const { events, name, detect } = fence
-    // A stream can be deleted when the catalogue has no fence for it, which this shard may hear later.
+    // A stream can be deleted once no fence uses it, and this shard may learn of the fence's removal later.
     if (!detect.includes(event) || this.partitions.isGone(events.stream)) return
     const { revision } = this.keys
     if (this.entry.revision !== revision) this.entry = { revision, events: 0 }
@@ -178,18 +181,18 @@ export class Fences {
     this.partitions.append(events, fromLatin1(events.key), [encodeRecords([record])])
   }
 
-  // --- What was there before the fence --------------------------------------------------------------------------------
+  // --- Initial events ------------------------------------------------------------------------------------------------
 
   private creationOf({ id }: Fence): Creation {
     return decodeCreation(this.keys.rows.get(creationRow(id))!)
   }
 
-  /** Those whose first events are not all written. */
+  /** Returns the fences whose initial events are incomplete. */
   unfinished(): readonly Fence[] {
     return this.load().all.filter(fence => fence.isInitial && this.creationOf(fence).after !== null)
   }
 
-  /** `things`: all behind `placeOf`, in the order of their ids; answers how many of them it has looked at. */
+  /** Emits initial events for the objects after the fence's cursor, in ID order. Returns the number visited. */
   begin(fence: Fence, things: Iterable<OldThing & { readonly id: string }>, thingsMax: number): number {
     const creation = this.creationOf(fence)
     const { area } = this.load().all.find(({ id }) => id === fence.id)!
@@ -210,13 +213,13 @@ export class Fences {
     return visited
   }
 
-  /** Behind which id `begin` is to go on. */
+  /** Returns the object ID after which `begin` resumes. */
   placeOf(fence: Fence): string {
     return this.creationOf(fence).after ?? ''
   }
 }
 
-/** The words that GEO.FENCE.CREATE and GEO.WITHIN have for a shape. */
+/** Formats a shape as arguments of GEO.FENCE.CREATE and GEO.WITHIN. */
 export function shapeWords(shape: Shape): readonly string[] {
   switch (shape.kind) {
     case 'box': {
@@ -233,12 +236,12 @@ export function shapeWords(shape: Shape): readonly string[] {
   }
 }
 
-/** The thing was inside when the fence was made, and no event has said so yet. */
+/** True if the object predates the fence and its initial event has not been emitted yet. */
 function isUnreported({ after, revision }: Creation, id: string, thing: OldThing): boolean {
   return after !== null && id > after && thing.revision <= revision
 }
 
-/** As JSON has bytes: a text where they are UTF-8. */
+/** Returns the JSON form of an ID: a string if it is valid UTF-8, otherwise base64. */
 function textOf(id: string): string | { readonly base64: string } {
   try {
     return strictText.decode(fromLatin1(id))

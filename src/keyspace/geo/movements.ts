@@ -6,13 +6,12 @@ import { ChangeRing } from '../watch/changes.ts'
 import { expiryIn, nameOf, positionIn } from './object-rows.ts'
 
 /**
- * Recent changes of located things, for those who watch an area: a ring as that of the keys. A change's key is the thing's
- * name and, behind it, where it is and where it was: a ring gives up values when it has no room, and a movement without
- * positions would match no watch.
+ * A ring of recent geo object changes, for area watches. The new and old positions are part of a change's key, because
+ * the ring evicts values under memory pressure and a movement without positions would match no watch.
  *
  * ```
- *  key   namespace bytes(2) namespace id [latitude(8) longitude(8)] [the same before] flags(1)
- *        bit 0: it is somewhere, bit 1: it was
+ *  key   namespace bytes(2) namespace id [latitude(8) longitude(8)] [old position(16)] flags(1)
+ *        bit 0: has a new position, bit 1: has an old position
  * ```
  */
 export class MovementRing extends ChangeRing {
@@ -23,7 +22,7 @@ export class MovementRing extends ChangeRing {
     if (value === null && old === undefined) return
     const expiresAtMs = old === undefined ? null : expiryIn(old)
     const isOver = isSweep || (expiresAtMs !== null && expiresAtMs <= timeMs)
-    // One that is saved when its time is over is there anew.
+    // Saving an expired object creates a new one, so it has no old position.
     const from = old === undefined || (value !== null && isOver) ? null : old
     const flags = (value === null ? 0 : 1) | (from === null ? 0 : 2)
     const movement = `${placeText(value)}${placeText(from)}${String.fromCharCode(flags)}`
@@ -38,7 +37,7 @@ export interface Movement {
 }
 
 const thingCode = prefixes.thing.charCodeAt(0)
-/** Where a row has latitude and longitude. */
+/** Offset of the latitude and longitude in an object's row. */
 const placeAt = 8
 const placeBytes = 16
 
@@ -46,10 +45,10 @@ function placeText(row: Bytes | null): string {
   return row === null ? '' : latin1Of(row, placeAt, placeAt + placeBytes)
 }
 
-/** What the keys of all changes in a namespace begin with. */
+/** Returns the key prefix of all changes in a namespace. */
 export const movementsOf = (namespace: string) => nameOf(namespace)
 
-/** `key`: of a change. */
+/** Decodes the key of a change. */
 export function readMovement(key: string): Movement {
   const flags = key.charCodeAt(key.length - 1)
   const count = (flags & 1) + (flags >> 1)

@@ -2,15 +2,15 @@ import type { Position } from '../../geometry/cells.ts'
 import { cellNumberOf } from '../../geometry/cover.ts'
 import { numberKey, prefixes, readNumber, writeNumber } from '../rows/rows.ts'
 
-/** A located thing as a row; places.ts draws them. */
+/** The stored state of a geo object. See objects.ts for the row layout. */
 export interface Thing {
   readonly position: Position
   readonly expiresAtMs: number | null
-  /** Raft index of the entry that saved it last. */
+  /** Revision of the entry that last saved it. */
   readonly revision: number
 }
 
-/** With its length, so that no namespace is the beginning of another. */
+/** Prefixes the namespace with its length, so that no namespace is a prefix of another. */
 export function nameOf(namespace: string): string {
   return String.fromCharCode(namespace.length >>> 8, namespace.length & 0xff) + namespace
 }
@@ -19,7 +19,7 @@ export function cellRow(name: string, id: string, position: Position): string {
   return prefixes.cell + name + numberKey(cellNumberOf(position)) + id
 }
 
-/** Positions go through here: a view of each row would cost more than all that is done with it. */
+/** Scratch buffer for positions. Creating a DataView per row would cost more than the rest of the work. */
 const place = new Uint8Array(16)
 const degrees = new DataView(place.buffer)
 

@@ -19,21 +19,22 @@ import { cellRow, decode, encode, expiryIn, nameOf, positionIn, type Thing } fro
 import { type ReadView, ReadViews } from './read-views.ts'
 
 /**
- * Things with a position, by namespace and id. Each has two rows of the same value: one under its id, and one under its cell,
- * so that an area is a few ranges (geo/cover.ts). What is expired is missing for everybody, swept or not.
+ * Geo objects, by namespace and ID. Each object has two rows with the same value: one keyed by ID and one keyed by
+ * cell, so that an area maps to a few key ranges (geometry/cover.ts). An expired object is invisible even before it is
+ * swept.
  *
  * ```
  *  row key                                             value
  *  'a' namespace bytes(2) namespace id                 revision(8) latitude(8) longitude(8) [expiry ms(8)]
  *  'b' namespace bytes(2) namespace cell(8) id         the same
- *  'q' namespace                                       how many things it has here (8)
- *  'e' due(8) 't' namespace bytes(2) namespace id      –   the thing's expiry
+ *  'q' namespace                                       number of objects in this shard (8)
+ *  'e' due(8) 't' namespace bytes(2) namespace id      –   the object's expiry
  * ```
  *
- * Invariants: a thing's rows and its namespace's count change together; a namespace without things has no row.
+ * Invariants: an object's rows and its namespace's count change together. An empty namespace has no row.
  */
 export interface FoundThing {
-  /** A char a byte. */
+  /** A latin1 string. */
   readonly id: string
   readonly position: Position
 }
@@ -43,30 +44,33 @@ export interface NearThing extends FoundThing {
 }
 
 export interface PageRequest {
-  /** The id behind which it begins; null: at the first. */
+  /** The page starts after this ID, or at the first object if null. */
   readonly after: string | null
   readonly thingsMax: number
   readonly bytesMax: number
-  /** The revision that the pages before were of; 0: where this one is not the last, the next ones are to be of its revision. */
+  /** The revision of the previous pages, 0 to open a view if more pages follow, or null to read without a view. */
   readonly view: number | null
 }
 
-/** `after`: the id behind which the next page goes on; null: there is none. `view`: the page's revision, where one was asked for. */
+/** `after` is the cursor for the next page, or null on the last page. `view` is the page's revision, if requested. */
 export interface ThingPage {
   readonly things: readonly FoundThing[]
   readonly after: string | null
   readonly view: number | null
 }
 
-/** An area with more rows in its cells is searched in the order of ids: a page costs no more then, however many it has. */
+/** An area with more rows in its cells is scanned in ID order instead, which bounds the cost of a page. */
 const cellRowsMax = 50_000
-/** Where an area has few rows, most of the time goes into the searches for ranges; where it has many, into rows beside it. */
+/**
+ * For a sparse area, range seeks dominate the cost. For a dense one, rows outside the area do, so it gets a finer
+ * cover.
+ */
 const [fewRanges, fewRows, manyRanges] = [12, 64, 96]
-/** Rows that such a page visits. */
+/** The most rows that a page visits in ID order. */
 const pageRowsMax = 100_000
-/** About what a thing takes in a reply beside its id. */
+/** Approximate size of an object in a reply, excluding its ID. */
 const thingBytes = 48
-/** A first circle that holds too few things is widened by so much, until the earth is searched. */
+/** Factor by which the search radius grows while the circle holds too few objects. */
 const widening = 8
 
 export class Places {
@@ -84,7 +88,7 @@ export class Places {
     return thing !== undefined && !this.keys.isExpired(thing.expiresAtMs) ? thing : undefined
   }
 
-  /** Puts the thing there, wherever it was. */
+  /** Creates the object or moves it. */
   save(namespace: string, id: string, position: Position, expiresAtMs: number | null): void {
     const { rows } = this.keys
     const name = nameOf(namespace)
@@ -105,7 +109,7 @@ export class Places {
     rows.put(cell, value)
   }
 
-  /** False: there was none. */
+  /** Returns false if there was no live object. */
   delete(namespace: string, id: string): boolean {
     const thing = this.loadToChange(namespace, id)
     if (thing === undefined) return false
@@ -113,7 +117,7 @@ export class Places {
     return !this.keys.isExpired(thing.expiresAtMs)
   }
 
-  /** Number of live things. Throws OVERLOADED where too many that are over wait for the sweep. */
+  /** Counts the live objects. Throws OVERLOADED if too many expired rows are waiting for the sweep. */
   count(namespace: string): number {
     const { keys } = this
     const stored = this.stored(namespace)
@@ -133,7 +137,7 @@ export class Places {
     return stored - expired
   }
 
-  /** By name. Things that are over count until the sweep. */
+  /** Lists the namespaces by name. Counts include expired objects not yet swept. */
   namespaces(): { readonly namespace: string; readonly count: number }[] {
     const { things } = prefixes
     return Array.from(this.keys.rows.range(things, endOf(things)), ([row]) => {
@@ -143,8 +147,9 @@ export class Places {
   }
 
   /**
-   * Things in the area, in the order of their ids. All pages of a view are of one revision; without one, a thing that stays in
-   * the area still comes exactly once, however it moves meanwhile, for a page has all between its first and its last id.
+   * Returns a page of the objects in an area, in ID order. All pages of a view reflect one revision. Even without a
+   * view, an object that stays in the area is returned exactly once however it moves, because each page covers a range
+   * of IDs.
    */
   within(namespace: string, area: Area, { after, thingsMax, bytesMax, view }: PageRequest): ThingPage {
     const { keys, views } = this
@@ -167,18 +172,18 @@ export class Places {
     }
     found.sort((a, b) => (a.id < b.id ? -1 : 1))
     let count = 0
-    // At least one comes: else the next page would begin where this one did.
+    // Return at least one object, or the cursor would not advance.
     for (let bytes = 0; count < found.length && (count === 0 || (count < thingsMax && bytes <= bytesMax)); )
       bytes += found[count++]!.id.length + thingBytes
     const isCut = count < found.length
     const next = isCut ? found[count - 1]!.id : upTo
-    // What a read answers that wants the clock is not used.
+    // A read that set `clockWanted` is discarded and retried, so it must not open a view.
     if (next !== null && view !== null && past === undefined && !keys.clockWanted)
       views.open(namespace, keys.revision, keys.logNowMs)
     return { things: isCut ? found.slice(0, count) : found, after: next, view: pageView }
   }
 
-  /** All of them; null: there are more than `rowsMax` rows to look at. What changed since `past` is left out. */
+  /** Finds all matches by cell, except objects changed since `past`. Returns null if that takes over `rowsMax` rows. */
   private inCells(
     namespace: string,
     area: Area,
@@ -215,7 +220,7 @@ export class Places {
     return { found, upTo: null }
   }
 
-  /** Those up to an id. */
+  /** Scans in ID order until the page is full or its budget is spent. */
   private inOrder(
     namespace: string,
     after: string | null,
@@ -241,13 +246,13 @@ export class Places {
     return { found, upTo: null }
   }
 
-  /** The nearest `thingsMax` within so many metres, nearest first; of equal ones those whose ids come first. */
+  /** Returns the nearest objects within `metersMax`, nearest first. Ties are broken by ID. */
   nearest(namespace: string, centre: Position, thingsMax: number, metersMax: number): NearThing[] {
     const stored = this.stored(namespace)
     if (stored === 0) return []
     const halfway = Math.PI * earthRadiusMeters
     const farthest = Math.min(metersMax, halfway)
-    // What holds enough where things are spread evenly; most are not, and lie closer together.
+    // Start well below the radius that a uniform distribution would need, because real objects are clustered.
     let radius = (halfway * Math.sqrt(thingsMax / stored)) / widening ** 2
     for (;;) {
       const isLast = radius >= farthest
@@ -267,8 +272,8 @@ export class Places {
   }
 
   /**
-   * Takes away up to `thingsMax` things behind the id `after` that were saved at `revisionMax` or before. Answers how many,
-   * expired ones not counted, and where to go on.
+   * Deletes objects last saved at or before `revisionMax`, visiting a limited number after the ID `after`. Returns the
+   * number of live objects deleted and the cursor to resume from.
    */
   drop(
     namespace: string,
@@ -299,7 +304,7 @@ export class Places {
     return { dropped, after: visited > thingsMax ? last : null }
   }
 
-  /** Tells fences that are new of what was there before them; answers how many things it has looked at. */
+  /** Emits the initial events of new fences for objects that already existed. Returns the number of objects visited. */
   beginFences(thingsMax: number): number {
     let visited = 0
     for (const fence of this.fences.unfinished()) {
@@ -318,7 +323,7 @@ export class Places {
       yield { id: row.slice(prefix.length), ...decode(value) }
   }
 
-  /** `name` is as the due row has it. */
+  /** Removes an expired object. `name` comes from its due row. */
   sweep(name: string): void {
     const end = 2 + name.charCodeAt(0) * 256 + name.charCodeAt(1)
     const [namespace, id] = [name.slice(2, end), name.slice(end)]
@@ -338,12 +343,12 @@ export class Places {
     else writeCount(rows, prefixes.things + namespace, left)
   }
 
-  /** Expired ones that were not swept are among them. */
+  /** Counts the stored objects, including expired ones not yet swept. */
   private stored(namespace: string): number {
     return readCount(this.keys.rows, prefixes.things + namespace)
   }
 
-  /** All of this shard, what is over and not swept yet among them. */
+  /** Yields all objects of this shard, including expired ones not yet swept. */
   *all(): Generator<Thing & { readonly namespace: string; readonly id: string }> {
     for (const [row, bytes] of this.keys.rows.range(prefixes.thing, endOf(prefixes.thing))) {
       const idAt = 3 + row.charCodeAt(1) * 256 + row.charCodeAt(2)
@@ -362,7 +367,7 @@ export class Places {
     return value && decode(value)
   }
 
-  /** The rows were replaced from outside. */
+  /** Must be called when the rows were replaced externally. */
   reload(): void {
     this.views.clear()
   }
@@ -370,7 +375,7 @@ export class Places {
 
 interface FoundPart {
   readonly found: FoundThing[]
-  /** It has all behind `after` up to this id; null: all. */
+  /** `found` is complete up to this ID, or to the end if null. */
   readonly upTo: string | null
 }
 

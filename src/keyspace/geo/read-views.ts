@@ -1,17 +1,18 @@
 import type { Bytes } from '../../lib/bytes.ts'
 
 /**
- * Namespaces of located things as they were at one revision, for answers that take several turns: what an entry changes
- * meanwhile leaves its old row here. They are in the memory of one replica. Where a view is gone (another replica leads,
- * nobody used it for long, too much has changed), an answer goes on with the rows as they are, in the order of ids.
+ * Snapshots of a geo namespace at one revision, for paginated queries. When an entry changes an object, its old row is
+ * saved in every open view. Views live in one replica's memory. If a view is lost (after a leader change, a long idle
+ * time or too many changes), the query continues on the current rows in ID order.
  *
- * Invariant: a view has, for each thing of its namespace that changed after its revision, the row that it had at it.
+ * Invariant: for each object of its namespace that changed after its revision, a view holds the row as of that
+ * revision.
  */
 export interface ReadView {
   readonly revision: number
-  /** What is over by then is not in it, ms since 1970. */
+  /** Objects that had expired by this time, in ms since 1970, are not in the view. */
   readonly nowMs: number
-  /** By id; null: there was none. */
+  /** Old rows by object ID, or null if the object did not exist. */
   readonly old: ReadonlyMap<string, Bytes | null>
 }
 
@@ -24,10 +25,10 @@ interface Kept extends ReadView {
 export const readViewLimits = { viewsMax: 32, changesMax: 200_000, idleMs: 30_000 } as const
 
 export class ReadViews {
-  /** Those that were used last are last. */
+  /** Ordered from least to most recently used. */
   private readonly views = new Map<string, Kept>()
 
-  /** The view of what there is now: several answers may share it. */
+  /** Opens a view of the current state. Several queries may share it. */
   open(namespace: string, revision: number, nowMs: number): void {
     if (this.find(namespace, revision, nowMs) !== undefined) return
     const view = { namespace, revision, nowMs, old: new Map(), usedMs: nowMs }
@@ -47,7 +48,7 @@ export class ReadViews {
     return view
   }
 
-  /** An entry is about to change a thing, whose row is this one. */
+  /** Saves an object's current row before an entry changes it. */
   note(namespace: string, id: string, row: Bytes | undefined, nowMs: number): void {
     for (const [name, view] of this.views) {
       if (view.usedMs + readViewLimits.idleMs < nowMs || view.old.size >= readViewLimits.changesMax)
@@ -56,7 +57,7 @@ export class ReadViews {
     }
   }
 
-  /** The rows were replaced from outside. */
+  /** Must be called when the rows were replaced externally. */
   clear(): void {
     this.views.clear()
   }

@@ -1,20 +1,21 @@
 import { assert } from '../../lib/assert.ts'
 
 /**
- * Which member of a consumer group is to have which partition: pure functions of numbers, so that every replica finds the
- * same. Members, streams and partitions are numbered as their caller orders them; `owners[p]` is the member of partition p,
- * -1 for none. A stream that nobody reads stays without owners.
+ * Partition assignment for consumer groups. The functions are pure, so every replica computes the same result. The
+ * caller numbers members, streams and partitions. `owners[p]` is the owner of partition p, or -1 if its stream has no
+ * readers.
  *
- * - *range*: of each stream by itself, neighbouring partitions to a member, the first members get one more where it does
- *   not divide. Partition p of two streams of one size, read by the same members, goes to one member.
- * - *sticky*: over all streams together as even as subscriptions allow (an optimal semi-matching: no chain of moves takes
- *   a partition from a member to one that has two fewer; Harvey et al. 2003), moving what has to move. Where all read the
- *   same streams that is the fewest moves there are; otherwise chains are short, but not proven the cheapest.
+ * - *range* assigns each stream separately, in contiguous ranges; the first members get the remainder. If two streams
+ *   have the same size and readers, partition p of both goes to the same member.
+ * - *sticky* balances all streams together as evenly as the subscriptions allow, and moves partitions only when
+ *   necessary. The result is an optimal semi-matching (Harvey et al. 2003): no chain of moves leads from a member to
+ *   one with two fewer partitions. The number of moves is minimal if all members read the same streams. Otherwise
+ *   chains are short, but not proven minimal.
  */
 export interface AssignmentProblem {
-  /** Of each partition its stream; partitions of one stream stand together, in order. */
+  /** The stream of each partition. The partitions of a stream are adjacent and in order. */
   readonly streams: readonly number[]
-  /** Of each stream the members that read it, ascending. */
+  /** The members that read each stream, ascending. */
   readonly readers: readonly (readonly number[])[]
   readonly members: number
 }
@@ -22,7 +23,7 @@ export interface AssignmentProblem {
 export const strategies = ['range', 'sticky'] as const
 export type Strategy = (typeof strategies)[number]
 
-/** `before[p]` is who has the partition now; range does not look at it. */
+/** `before[p]` is the current owner of partition p. The range strategy ignores it. */
 export function assign(strategy: Strategy, problem: AssignmentProblem, before: readonly number[]): number[] {
   return strategy === 'range' ? assignRange(problem) : new Balance(problem, before).settle()
 }
@@ -43,7 +44,7 @@ function assignRange({ streams, readers }: AssignmentProblem): number[] {
   })
 }
 
-/** A chain of moves: `member` passes a partition of `stream` on to the next. */
+/** One step in a chain of moves: `member` passes a partition of `stream` to the next member. */
 interface Hop {
   readonly member: number
   readonly stream: number
@@ -54,7 +55,7 @@ class Balance {
   private readonly before: readonly number[]
   private readonly owners: number[]
   private readonly loads: number[]
-  /** Partitions held, by member and then stream: those it had before, and those that were moved to it. */
+  /** Partitions by member and stream: `kept` were owned before, and `moved` are newly assigned. */
   private readonly kept: number[][][]
   private readonly moved: number[][][]
 
@@ -90,8 +91,8 @@ class Balance {
           readers.reduce((least, member) => (this.loads[member]! < this.loads[least]! ? member : least)),
         )
     }
-    // The fullest first: whom no chain relieves then, none ever will. All whom its chains reach are about as full, chains
-    // of emptier members can't end among them, and what such a chain can't end in it does not enter.
+    // Relieve the most loaded member first. If no chain relieves it now, none ever will: all members that it reaches
+    // are about as loaded, so chains from less loaded members can neither end among them nor pass through them.
     const settled = new Array<boolean>(this.problem.members).fill(false)
     for (;;) {
       let fullest = -1
@@ -103,7 +104,7 @@ class Balance {
     }
   }
 
-  /** Moves one partition's worth away from `source`, to the emptiest member in reach that has at least two fewer. */
+  /** Moves one unit of load from `source` to the least loaded reachable member, if that has at least two fewer. */
   private relieve(source: number): boolean {
     const { members, readers } = this.problem
     const via = new Array<Hop | undefined>(members)
@@ -134,7 +135,7 @@ class Balance {
     return true
   }
 
-  /** Which partition goes: one that comes home, or else one that was moved already, or else the last. */
+  /** Picks the partition to move: preferably one that `to` owned before, then one already moved, then the last. */
   private take(from: number, stream: number, to: number): number {
     const moved = this.moved[from]![stream]!
     const home = moved.findIndex(partition => this.before[partition] === to)

@@ -21,44 +21,47 @@ import {
 import { GroupStore } from './store.ts'
 
 /**
- * Consumer groups: who reads which partition of which streams, and how far. A group is rows in the shard of its name
- * (group-rows.ts); what it does is decided where entries are applied, alike on every replica. Rebalancing is cooperative
- * (KIP-429) and reckoned here rather than by a member (KIP-848): a member that keeps a partition never stops reading it.
+ * Consumer groups: partition assignments and committed offsets. A group is a set of rows in the shard that owns its
+ * name (rows.ts), and all decisions are made on apply, so replicas agree. Rebalancing is cooperative (KIP-429) and
+ * computed by the server (KIP-848): a member that keeps a partition never stops reading it.
  *
  * ```
  *               rebalance: target is m            rebalance: target is n            m acknowledges a generation ≥ g,
- *   free ────────────────────────▶ m has it ─────────────────▶ m gives it up, n awaits ─────────────▶ n has it
+ *   free ────────────────────────▶ m owns it ────────────────▶ m is revoked, n waits ───────────────▶ n owns it
  *                                  [from, ∞)    (generation g)      [from, g)     m leaves, m is silent   [now, ∞)
  *                                      ▲                                │
  *                                      └── a later rebalance: target is m
  * ```
- * 1. Each join, leave and expiry makes a new generation, its targets, and of each partition that shall go a revocation.
- * 2. A member learns of it from its next heartbeat's answer, stops reading what is revoked, commits that for the last
- *    time *under its old generation*, and from then on says the new one: that is the acknowledgement. Until then its
- *    heartbeats and commits say the old one; it reads what it keeps all the while, and what is new to it afterwards.
- * 3. A member that says nothing for its timeout, or does not acknowledge a revocation for five minutes, by the log clock,
- *    is taken out by the sweep, and its partitions are free.
+ * 1. Each join, leave and expiry starts a new generation, with a target assignment and a revocation for each partition
+ * that moves.
+ * 2. A member learns of it from its next heartbeat response. It stops reading the revoked partitions, commits them one
+ * last time *under its old generation*, and then sends the new generation as its acknowledgment. It reads the
+ * partitions that it keeps throughout, and starts on new ones afterward.
+ * 3. The sweep removes a member that is silent for its timeout or does not acknowledge a revocation within five
+ * minutes, by the log clock. Its partitions become free.
  *
- * Invariants: in one generation a partition has one member at most (the ranges above don't meet), and a commit is taken
- * under a generation in its range only; a committed offset never goes back but by RESET; generations of a name are never
- * used twice, not even when the group was deleted between (the shard keeps the highest one).
+ * Invariants:
+ * - A partition has at most one owner per generation (the ranges above do not overlap), and a commit is accepted only
+ *   with a generation in the owner's range.
+ * - A committed offset decreases only through RESET.
+ * - A group name never reuses a generation, even after deletion, because the shard remembers the highest one.
  */
 export interface Joining {
   readonly member: Bytes
   readonly timeoutMs: number
   readonly strategy: Strategy
-  /** By stream, each once. */
+  /** Sorted by stream, without duplicates. */
   readonly reads: readonly Subscription[]
 }
 
-/** What a member gets: read `assigned`, stop reading `revoked`, then say `generation`. */
+/** Instructions for a member: read `assigned`, stop reading `revoked`, then acknowledge `generation`. */
 export interface Membership {
   readonly generation: number
   readonly assigned: readonly Partition[]
   readonly revoked: readonly Partition[]
 }
 
-/** `offset`: of the record that is to be read next; null takes the committed one away. */
+/** `offset` is the next record to read. Null deletes the committed offset. */
 export interface NewOffset extends Partition {
   readonly offset: number | null
 }
@@ -68,7 +71,7 @@ export type CommittedOffset = Partition & OffsetRow
 export interface GroupDescription {
   readonly generation: number
   readonly strategy: Strategy
-  /** null while there are members. */
+  /** Null while the group has members. */
   readonly emptySinceMs: number | null
   readonly members: readonly (Beat & {
     readonly member: Bytes
@@ -103,9 +106,8 @@ export class Groups {
   // --- Membership -----------------------------------------------------------------------------------------------------
 
   /**
-   * Makes `member` one of the group's, which is made where there is none. One that is a member already begins anew: it
-   * has what the answer says and nothing else, and what was sent under its name before is old.
-   * Throws GROUP_STRATEGY, GROUP_FULL.
+   * Adds a member, creating the group if necessary. An existing member starts over: it owns only what the response
+   * lists, and its earlier requests become stale. Throws GROUP_STRATEGY, GROUP_FULL.
    */
   join(group: Bytes, { member, timeoutMs, strategy, reads }: Joining): Membership {
     const [name, id] = [toLatin1(group), toLatin1(member)]
@@ -140,8 +142,8 @@ export class Groups {
   }
 
   /**
-   * The member is alive and has carried out what `generation` revoked.
-   * Throws NO_SUCH_GROUP, NO_SUCH_MEMBER, STALE_GENERATION.
+   * Records that the member is alive and has released everything revoked up to `generation`. Throws NO_SUCH_GROUP,
+   * NO_SUCH_MEMBER, STALE_GENERATION.
    */
   heartbeat(group: Bytes, member: Bytes, generation: number): Membership {
     const [name, id] = [toLatin1(group), toLatin1(member)]
@@ -159,8 +161,8 @@ export class Groups {
   }
 
   /**
-   * What the member had is free at once. null: somebody else takes it out, whatever its generation. False: there is no
-   * such member. Throws STALE_GENERATION.
+   * Removes a member and frees its partitions immediately. A null `generation` evicts it unconditionally. Returns false
+   * if there is no such member. Throws STALE_GENERATION.
    */
   leave(group: Bytes, member: Bytes, generation: number | null): boolean {
     const [name, id] = [toLatin1(group), toLatin1(member)]
@@ -174,8 +176,8 @@ export class Groups {
   // --- Offsets --------------------------------------------------------------------------------------------------------
 
   /**
-   * All of them or none. One that is below what is committed already changes nothing: it came late.
-   * Throws NO_SUCH_GROUP, NO_SUCH_MEMBER, STALE_GENERATION, GROUP_FULL.
+   * Commits offsets atomically. An offset below the committed one arrived late and is ignored. Throws NO_SUCH_GROUP,
+   * NO_SUCH_MEMBER, STALE_GENERATION, GROUP_FULL.
    */
   commit(
     group: Bytes,
@@ -199,9 +201,9 @@ export class Groups {
   }
 
   /**
-   * Sets offsets to whatever is said, back or forth. Refused while a member has one of the partitions: it would commit
-   * where it stands. Forced: such members are taken out first, and begin at the new offsets when they join again.
-   * Throws GROUP_ACTIVE, GROUP_FULL.
+   * Moves offsets forward or backward. It is rejected while a member owns one of the partitions, because that member
+   * would commit its own position again. With `isForced`, such members are evicted first and resume at the new offsets
+   * when they rejoin. Throws GROUP_ACTIVE, GROUP_FULL.
    */
   reset(group: Bytes, offsets: readonly NewOffset[], isForced: boolean): void {
     const name = toLatin1(group)
@@ -212,7 +214,7 @@ export class Groups {
       if ([...holds.keys()].some(key => wanted.has(key))) holders.push(id)
     if (holders.length > 0 && !isForced) refuseActive(group, holders.length)
     if (holders.length > 0) this.remove(name, row, holders)
-    // Within a generation offsets only grow.
+    // Offsets never decrease within a generation, so start a new one.
     row.generation++
     for (const { stream, partition, offset } of offsets) {
       if (offset !== null) this.store.putOffset(row, { stream, partition, offset })
@@ -222,7 +224,7 @@ export class Groups {
     this.store.save(name, row)
   }
 
-  /** By stream and partition; of one stream where it is given. None of a group that is not there. */
+  /** Lists committed offsets by stream and partition, optionally for one stream. A missing group has none. */
   offsets(group: Bytes, stream: number | null): CommittedOffset[] {
     const row = this.store.load(toLatin1(group))
     return row === undefined ? [] : this.store.offsets(row, stream)
@@ -230,7 +232,7 @@ export class Groups {
 
   // --- Groups ---------------------------------------------------------------------------------------------------------
 
-  /** undefined: no such group. */
+  /** Returns undefined if the group does not exist. */
   describe(group: Bytes): GroupDescription | undefined {
     const name = toLatin1(group)
     const row = this.store.load(name)
@@ -254,7 +256,7 @@ export class Groups {
     }
   }
 
-  /** By name; where a stream is given those that read it or have an offset of it. */
+  /** Lists groups by name. With `stream`, lists only those that read it or have offsets for it. */
   list(stream: number | null): GroupSummary[] {
     const found: GroupSummary[] = []
     for (const [name, row] of this.store.all()) {
@@ -265,7 +267,7 @@ export class Groups {
     return found
   }
 
-  /** False: there is none. Throws GROUP_ACTIVE while it has members, unless forced. */
+  /** Returns false if the group does not exist. Throws GROUP_ACTIVE if it has members, unless forced. */
   delete(group: Bytes, isForced: boolean): boolean {
     const name = toLatin1(group)
     const row = this.store.load(name)
@@ -276,10 +278,11 @@ export class Groups {
   }
 
   /**
-   * Takes out members whose time is over, or a group that has been empty for long. Answers how many rows it touched.
+   * Evicts members that timed out, or deletes a group that has been empty for too long. Returns the number of rows
+   * touched.
    *
-   * A sweep that comes late itself could not come in time: the shard had no leader, and nobody's heartbeats were taken
-   * either. Members then get time for a heartbeat, once; so an election doesn't take every group apart.
+   * A late sweep suggests that the shard had no leader, so heartbeats could not be applied either. Members then get one
+   * grace period, which keeps an election from dissolving every group.
    */
   sweep(name: string, dueMs: number): number {
     const row = this.store.load(name)
@@ -335,14 +338,14 @@ export class Groups {
     return { row, found }
   }
 
-  /** Who has to give something up for it has until the sweep comes. */
+  /** Rebalances, and schedules a sweep at the deadline for any new revocations. */
   private rebalance(name: string, row: GroupRow, members: Members): void {
     const { store } = this
     if (rebalance(row, members, store.nowMs))
       store.file(name, row, Math.min(row.filedMs, store.nowMs + limits.groupRevokeMs))
   }
 
-  /** Takes members out, and shares what they had among the others. */
+  /** Removes members and reassigns their partitions. */
   private remove(name: string, row: GroupRow, ids: readonly string[]): void {
     const members = this.store.loadMembers(name)
     for (const id of ids) {

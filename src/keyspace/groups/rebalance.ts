@@ -3,8 +3,8 @@ import { assign } from './assignment.ts'
 import { type GroupRow, type MemberRow, type Members, partitionKey, refuseFull } from './rows.ts'
 
 /**
- * A new generation: who is to have what, and what has to be given up for it. Answers whether anybody has to who had not. Throws
- * GROUP_FULL.
+ * Starts a new generation: computes the target assignment and the revocations that it needs. Returns true if a member
+ * without a pending revocation now has one. Throws GROUP_FULL.
  */
 export function rebalance(row: GroupRow, members: Members, nowMs: number): boolean {
   const ids = [...members.keys()].sort()
@@ -22,7 +22,7 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
   const places = new Map(partitions.map((partition, place) => [partitionKey(partition), place]))
   const before = new Array<number>(total).fill(-1)
   for (const [place, id] of ids.entries()) {
-    // Its present owner comes before a future one: what stays where it is need not be given up.
+    // The current owner takes precedence over a waiting one, because a partition that stays needs no revocation.
     for (const key of members.get(id)!.holds.keys()) if (places.has(key)) before[places.get(key)!] = place
     for (const key of members.get(id)!.awaits.keys())
       if (before[places.get(key) ?? -1] === -1) before[places.get(key)!] = place
@@ -68,7 +68,7 @@ export function isGivingUp({ holds }: MemberRow, generation: number): boolean {
   return false
 }
 
-/** What the member has given up by its generation goes to those who await it. */
+/** Passes the partitions whose revocation the member has acknowledged to the members waiting for them. */
 export function release(row: GroupRow, members: Members, from: MemberRow): void {
   for (const [key, { stream, partition, to }] of from.holds) {
     if (to === null || to > from.generation) continue

@@ -7,23 +7,23 @@ import { numberKey, prefixes, readNumberKey } from '../rows/rows.ts'
 import { type Strategy, strategies } from './assignment.ts'
 
 /**
- * A consumer group as rows; what they mean stands in groups.ts.
+ * The row encoding of consumer groups. See groups.ts for the protocol.
  *
  * ```
  *  'o' 'g' name                      life(12), strategy(1), flags(1: bit 0 grace, bit 1 empty since follows), generation,
  *                                    filed ms, members, offsets, [empty since ms],
- *                                    streams: their number, each: difference to the last id, partitions
- *  'o' 'm' name 0 member             generation, joined ms, revoked ms (0 = nothing is),
- *                                    reads:   number of streams, each as above
- *                                    holds:   number, each: stream, partition, from, to (0 = open)
- *                                    awaits:  number, each: stream, partition
- *  'o' 'b' name 0 member             last heartbeat ms, timeout ms: apart, since most heartbeats change nothing else
+ *                                    streams: count, then each: ID delta, partitions
+ *  'o' 'm' name 0 member             generation, joined ms, revoked ms (0 = no revocation),
+ *                                    reads:   count, then each stream as above
+ *                                    holds:   count, then each: stream, partition, from, to (0 = open)
+ *                                    awaits:  count, then each: stream, partition
+ *  'o' 'b' name 0 member             last heartbeat ms, timeout ms (separate: most heartbeats change nothing else)
  *  'f' life(12) stream(8) partition(8)   offset, generation, committed ms
- *  'e' filed(8) 'o' name             when the sweep looks at the group
+ *  'e' filed(8) 'o' name             when the sweep checks the group
  * ```
- * Numbers without a width are varints; lists are in the order of (stream, partition). A name has no control characters, so
- * the 0 ends it. Offsets belong to one lifetime of the group, as elements do to one of a collection: a group that goes leaves
- * one row of garbage.
+ * Numbers without a width are varints, and lists are sorted by (stream, partition). A name has no control characters,
+ * so 0 terminates it. Offsets belong to one incarnation of the group (`life`), like the elements of a collection, so
+ * deleting a group leaves a single garbage row.
  */
 export const groupKeys = {
   group: (name: string) => `${prefixes.group}g${name}`,
@@ -34,9 +34,9 @@ export const groupKeys = {
 } as const
 
 export interface Subscription {
-  /** Of the catalogue, never reused. */
+  /** The stream's ID in the catalog, which is never reused. */
   readonly stream: number
-  /** How many the stream has, as the member knows it. */
+  /** The stream's partition count, as the member reported it. */
   readonly partitions: number
 }
 
@@ -45,7 +45,7 @@ export interface Partition {
   readonly partition: number
 }
 
-/** A member has the partition in the generations from ≤ g < to; null: until further notice. */
+/** A member owns the partition in the generations from ≤ g < to. `to` is null until the partition is revoked. */
 export interface Holding extends Partition {
   from: number
   to: number | null
@@ -55,33 +55,33 @@ export interface GroupRow {
   readonly life: string
   strategy: Strategy
   generation: number
-  /** Where the group stands in the due index. */
+  /** The time of the group's entry in the due index. */
   filedMs: number
-  /** The sweep came late and gave the members time for a heartbeat. */
+  /** A late sweep has given the members a grace period. */
   isGraced: boolean
   members: number
   /** Partitions with a committed offset. */
   offsets: number
-  /** null while there are members. */
+  /** Null while the group has members. */
   emptySinceMs: number | null
-  /** What the members read, all together, by stream. */
+  /** The union of the members' subscriptions, sorted by stream. */
   streams: readonly Subscription[]
 }
 
 export interface MemberRow {
-  /** The last one whose revocations it has carried out. */
+  /** The latest generation that the member has acknowledged. */
   generation: number
   joinedMs: number
-  /** Since when it has something to give up; null = it has not. */
+  /** When its pending revocation started, or null if it has none. */
   revokedMs: number | null
   reads: readonly Subscription[]
-  /** By `partitionKey`. */
+  /** Keyed by `partitionKey`. */
   readonly holds: Map<string, Holding>
-  /** What others have to give up first. */
+  /** Partitions that it receives once their current owners release them. */
   readonly awaits: Map<string, Partition>
 }
 
-/** By id. */
+/** Keyed by member ID. */
 export type Members = Map<string, MemberRow>
 
 export interface Beat {
@@ -91,7 +91,7 @@ export interface Beat {
 
 export interface OffsetRow {
   readonly offset: number
-  /** The group's at the commit. */
+  /** The group's generation at the time of the commit. */
   readonly generation: number
   readonly committedMs: number
 }
@@ -206,7 +206,7 @@ export function decodeOffset(bytes: Bytes): OffsetRow {
   return row
 }
 
-/** What is filed under `partitionKey`, by stream and partition. */
+/** Returns the values of a map keyed by `partitionKey`, sorted by stream and partition. */
 export function inOrder<Kind>(filed: ReadonlyMap<string, Kind>): Kind[] {
   return [...filed].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, value]) => value)
 }

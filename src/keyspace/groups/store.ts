@@ -34,7 +34,7 @@ import {
   refuseFull,
 } from './rows.ts'
 
-/** Reads and writes the rows of consumer groups. Names are a char a byte. */
+/** Reads and writes the rows of consumer groups. Names are latin1 strings. */
 export class GroupStore {
   private readonly keys: Keys
 
@@ -74,7 +74,7 @@ export class GroupStore {
     return row
   }
 
-  /** Answers how many rows went. */
+  /** Deletes the group and returns the number of rows removed. */
   drop(name: string, row: GroupRow): number {
     const { rows } = this.keys
     const going = [groupKeys.group(name), dueKey(row.filedMs, 'group', name)]
@@ -93,7 +93,7 @@ export class GroupStore {
     this.file(name, row, this.nowMs + limits.groupEmptyMs)
   }
 
-  /** The sweep looks at the group then: never later than somebody's time is over. */
+  /** Schedules the group's next sweep, which must not be later than any member's deadline. */
   file(name: string, row: GroupRow, dueMs: number): void {
     if (row.filedMs !== 0) this.keys.rows.delete(dueKey(row.filedMs, 'group', name))
     row.filedMs = dueMs
@@ -104,7 +104,7 @@ export class GroupStore {
     this.keys.rows.put(groupKeys.group(name), encodeGroup(row))
   }
 
-  /** With their names, in order. */
+  /** Yields all groups in name order. */
   *all(): Iterable<readonly [name: string, row: GroupRow]> {
     const { groups } = groupKeys
     for (const [key, bytes] of this.keys.rows.range(groups, endOf(groups)))
@@ -121,7 +121,7 @@ export class GroupStore {
     this.keys.rows.delete(groupKeys.beats(name) + id)
   }
 
-  /** By id, in order. */
+  /** Returns the members in ID order. */
   loadMembers(name: string): Members {
     const prefix = groupKeys.members(name)
     const members: Members = new Map()
@@ -171,7 +171,7 @@ export class GroupStore {
     row.offsets--
   }
 
-  /** By stream and partition; of one stream where it is given. */
+  /** Lists committed offsets by stream and partition, optionally for one stream. */
   offsets(row: GroupRow, stream: number | null): (Partition & OffsetRow)[] {
     const life = groupKeys.offsets(row.life)
     const prefix = stream === null ? life : life + numberKey(stream)

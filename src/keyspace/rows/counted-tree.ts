@@ -4,9 +4,9 @@ import type { RowStore } from './row-store.ts'
 import { numberKey, prefixes, readNumber, writeNumber } from './rows.ts'
 
 /**
- * The order of a sorted set: a B+ tree that counts, each node a row. Entries stand in the leaves, by score and then by
- * the bytes of the member; an inner node knows for each child how many entries are under it. So a rank is found, and a
- * range is begun at a rank, by one way down, as inserting and removing are: O(log n) rows read, and written.
+ * The order of a sorted set: a counted B+ tree with one row per node. Leaves hold the entries, ordered by score and
+ * then by member bytes. An inner node stores the number of entries under each child. Computing a rank, seeking to a
+ * rank, inserting and removing each take one descent: O(log n) rows.
  *
  * ```
  *                       ┌──────────────────────────────────┐
@@ -21,21 +21,21 @@ import { numberKey, prefixes, readNumber, writeNumber } from './rows.ts'
  *  leaf    0 (1)  entries (2)   then each: score (8, a double)  length (2) member
  *  inner   1 (1)  children (2)  then each: node (8) entries (8)  score (8) length (2) member
  * ```
- * Numbers are big-endian. A node over 1,800 bytes is split (LMDB keeps rows up to about 2,000 bytes inside its pages);
- * one that falls under a quarter of that is merged with a neighbour where both fit into one, and goes when it is empty.
- * A member has at most 512 bytes, so a node holds three entries or children at the least and about 50 as a rule: a
- * million members are four levels. Appends in order (times as scores) leave full nodes behind.
+ * Numbers are big-endian. A node over 1,800 bytes is split, because LMDB stores rows of up to about 2,000 bytes inline.
+ * A node under a quarter of that size is merged with a neighbor if both fit in one, and an empty node is deleted. A
+ * member's row name is limited (element-names.ts), so a node fits at least three items and typically about 50: a
+ * million members need four levels. In-order appends, such as timestamps as scores, leave full nodes behind.
  *
- * The bound of a first child is never looked at: whatever is smaller than all others goes there. The rows are a function
- * of the calls alone, so replicas agree on them.
+ * The bound of a first child is ignored, because it receives everything smaller than its siblings. The rows depend only
+ * on the sequence of calls, so replicas agree on them.
  *
- * Refused: a row an entry with counts over ranges of them (a rank or an insert takes several ordered look-ups instead of
- * plain gets, and reading backwards needs a cursor that RowStore has not); a skip list with heights drawn from the
- * member's hash (a client that chooses the members would choose the heights).
+ * Rejected alternatives:
+ * - One row per entry plus range counts. A rank or insert would need several range seeks instead of point reads, and
+ *   RowStore has no reverse cursor.
+ * - A skip list with heights derived from the member's hash. A client could choose members to control the heights.
  *
- * A tree is made for one command: it reads a node once, changes it in memory and writes it by `flush`. Nodes stay the
- * bytes that they are: to decode and encode those of one way down took 45 µs at 300,000 members, to look and copy takes
- * 14.
+ * A CountedTree instance serves one command. It reads each node once, modifies it in memory and writes it in `flush`.
+ * Nodes stay encoded: at 300,000 members, decoding and encoding one descent took 45 µs, against 14 µs on the raw bytes.
  */
 export interface Entry {
   readonly score: number
@@ -43,13 +43,13 @@ export interface Entry {
   readonly member: string
 }
 
-/** A point between entries: before the entry that is equal to it. A member of null is past all of that score. */
+/** A bound just before the entry equal to it. A null member sorts after every member with that score. */
 export interface Place {
   readonly score: number
   readonly member: string | null
 }
 
-/** What the header of a sorted set keeps of its tree; the tree changes it. */
+/** The tree's fields in a sorted set's header. The tree updates them. */
 export interface TreeRoot {
   readonly generation: string
   root: number
@@ -59,15 +59,17 @@ export interface TreeRoot {
 interface Node {
   bytes: Uint8Array
   view: DataView
-  /** The bytes are this tree's own and not written yet; others are a row's and must not change. */
+  /**
+   * True if `bytes` is a private copy that has not been flushed. Otherwise it belongs to the store and must not change.
+   */
   isChanged: boolean
 }
 
-/** What an inner node is to have for a new child. */
+/** A new child to add to an inner node. */
 interface Child {
   readonly node: number
   readonly entries: number
-  /** Score, length and member of its lower bound, as in a node. */
+  /** The lower bound, encoded as in a node: score, length and member. */
   readonly bound: Uint8Array
 }
 
@@ -91,7 +93,7 @@ export class CountedTree {
     this.prefix = prefixes.node + header.generation
   }
 
-  /** The entry is not there yet. */
+  /** The entry must not be in the tree. */
   insert(entry: Entry): void {
     const { header } = this
     if (header.root === 0) header.root = this.make(Uint8Array.of(0, 0, 0))
@@ -106,7 +108,7 @@ export class CountedTree {
     header.root = root
   }
 
-  /** The entry is there. */
+  /** The entry must be in the tree. */
   remove(entry: Entry): void {
     const { header } = this
     this.removeUnder(header.root, entry)
@@ -121,13 +123,13 @@ export class CountedTree {
     header.root = 0
   }
 
-  /** How many entries stand before a place: a rank, where an entry stands there. */
+  /** Counts the entries before a bound. For an existing entry, this is its rank. */
   countBefore(place: Place): number {
     if (this.header.root === 0) return 0
     let before = 0
     let node = this.node(this.header.root)
     while (!isLeaf(node)) {
-      // The last child that has entries before the place; those after it have none.
+      // Descend into the last child that can have entries before the bound.
       const down = childFor(node, place, false)
       before += down.before
       node = this.node(readNumber(node.bytes, down.at))
@@ -135,14 +137,14 @@ export class CountedTree {
     return before + entryFor(node, place).index
   }
 
-  /** Entries from rank `from` (0 is the lowest) to rank `to`, half-open, in order. */
+  /** Returns the entries with ranks in [from, to), lowest first. */
   slice(from: number, to: number): Entry[] {
     const found: Entry[] = []
     if (this.header.root !== 0 && from < to) this.collect(this.node(this.header.root), from, to, found)
     return found
   }
 
-  /** Writes what changed. */
+  /** Writes the changed nodes. */
   flush(): void {
     for (const [number, node] of this.nodes) {
       if (!node.isChanged) continue
@@ -171,9 +173,7 @@ export class CountedTree {
     }
   }
 
-  /**
-   * Answers the node's new right neighbour where it was split. `isLast`: no entry of the tree stands right of the node.
-   */
+  /** Returns the new right sibling if the node was split. `isLast` is true for the rightmost node of its level. */
   private insertUnder(number: number, entry: Entry, isLast: boolean): Child | null {
     const node = this.node(number)
     let isAppended: boolean
@@ -192,7 +192,7 @@ export class CountedTree {
     return node.bytes.length <= nodeBytesMax ? null : this.split(node, isLast && isAppended)
   }
 
-  /** In the middle; where the tree was appended to, before the last item. */
+  /** Splits in the middle or, after an append to the tree, before the last item. */
   private split(node: Node, isAppended: boolean): Child {
     const { bytes } = node
     const count = countOf(node)
@@ -240,7 +240,7 @@ export class CountedTree {
       if (!this.merge(node, index - 1)) this.merge(node, index)
   }
 
-  /** Makes one node of the child at `index` and the one after it, if there are two and both fit into one. */
+  /** Merges the child at `index` with the next one, if both exist and fit in one node. */
   private merge(parent: Node, index: number): boolean {
     if (index < 0 || index + 1 >= countOf(parent)) return false
     let leftAt = headBytes
@@ -252,7 +252,7 @@ export class CountedTree {
     const right = this.node(rightNumber)
     let moved = right.bytes.subarray(headBytes)
     if (!isLeaf(right)) {
-      // A first child's bound is not kept true; where it stands now it counts, and its parent's is the one that holds.
+      // A first child's bound is not maintained. It matters after the merge, so take the parent's bound instead.
       const first = moved.subarray(0, childHeadBytes)
       const bound = parent.bytes.subarray(rightAt + childHeadBytes, rightEnd)
       const others = right.bytes.subarray(keyEnd(right, headBytes + childHeadBytes))
@@ -294,10 +294,10 @@ const nothing = new Uint8Array(0)
 const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 const isLeaf = (node: Node) => node.bytes[0] === 0
 const countOf = (node: Node) => node.view.getUint16(1)
-/** Where the key (score, length, member) that begins at `at` ends. */
+/** Returns the end offset of the key (score, length, member) at `at`. */
 const keyEnd = (node: Node, at: number) => at + keyHeadBytes + node.view.getUint16(at + 8)
 
-/** How the key at `at` stands to a place: below 0 before it, 0 at it. */
+/** Compares the key at `at` with a bound. The result is negative if the key sorts first. */
 function compareAt({ bytes, view }: Node, at: number, place: Place): number {
   const score = view.getFloat64(at)
   if (score !== place.score) return score < place.score ? -1 : 1
@@ -312,7 +312,7 @@ function compareAt({ bytes, view }: Node, at: number, place: Place): number {
   return length - member.length
 }
 
-/** Where in a leaf the first entry stands that is not before `place`; behind the last one where all are. */
+/** Finds the first entry of a leaf at or after the bound, or the end of the leaf if there is none. */
 function entryFor(leaf: Node, place: Place): { readonly at: number; readonly index: number } {
   const count = countOf(leaf)
   let at = headBytes
@@ -322,8 +322,8 @@ function entryFor(leaf: Node, place: Place): { readonly at: number; readonly ind
 }
 
 /**
- * The last child whose bound is before the place, or (`mayEqual`) at it; the first where there is none. `before`: entries
- * under the children before it.
+ * Finds the last child whose lower bound is less than the given one (or equal, with `mayEqual`), or else the first
+ * child. `before` is the number of entries under the preceding children.
  */
 function childFor(
   inner: Node,
@@ -393,7 +393,7 @@ function joined(...parts: readonly Uint8Array[]): Uint8Array {
   return bytes
 }
 
-/** Puts `inserted` in the place of `removedBytes` bytes at `at`; the node has so many items more. */
+/** Replaces `removedBytes` bytes at `at` with `inserted`, and adds `items` to the node's item count. */
 function splice(node: Node, at: number, removedBytes: number, inserted: Uint8Array, items: number): void {
   const { bytes } = node
   const count = countOf(node) + items
@@ -403,10 +403,10 @@ function splice(node: Node, at: number, removedBytes: number, inserted: Uint8Arr
   node.isChanged = true
 }
 
-/** To the child at `at`. */
+/** Adjusts the entry count of the child at `at`. */
 function addEntries(inner: Node, at: number, by: number): void {
   if (!inner.isChanged) {
-    // Not `slice`, which for a Buffer is a view: a row never changes in place.
+    // Copy, because rows are never modified in place. `slice` would return a view for a Buffer.
     inner.bytes = new Uint8Array(inner.bytes)
     inner.view = viewOf(inner.bytes)
     inner.isChanged = true

@@ -6,10 +6,10 @@ import { type Packed, unpack } from '../../lib/packed.ts'
 import { keepRecord, timestampOf } from '../streams/record.ts'
 import type { RecordStore, RowStore } from './row-store.ts'
 
-// The package is CommonJS with an `__esModule` mark: what Node imports as its default is the module, not its class.
+// The package is CommonJS with `__esModule`, so Node's default import is the module object rather than the class.
 const BTree = sortedBtree.default
 
-/** Rows in memory: the twin of a replica's state in tests and simulations. */
+/** An in-memory row store for tests and simulations. */
 export class MemoryRows implements RowStore {
   readonly records: RecordStore = new MemoryRecords()
   private readonly tree = new BTree<string, Bytes>(undefined, (a, b) => (a < b ? -1 : a > b ? 1 : 0))
@@ -45,7 +45,7 @@ interface MemoryLog {
   readonly records: Bytes[]
 }
 
-/** Records in memory; what is trimmed stays, as in a file that is not unlinked yet. */
+/** In-memory record logs. Trimmed records remain, as they do in a file that has not been unlinked yet. */
 export class MemoryRecords implements RecordStore {
   private readonly logs = new Map<string, MemoryLog>()
 
@@ -96,7 +96,7 @@ export class MemoryRecords implements RecordStore {
   }
 }
 
-/** The records [from, to) as far as `bytesMax` goes, the first in any case. */
+/** Returns the records in [from, to) that fit in `bytesMax`, and at least one. */
 export function withinBytes(records: readonly Bytes[], from: number, to: number, bytesMax: number): Bytes[] {
   const found: Bytes[] = []
   let bytes = 0

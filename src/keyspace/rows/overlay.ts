@@ -1,28 +1,28 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import type { RecordStore, RowStore } from './row-store.ts'
 
-/** Most entries write a few rows, and to look through those is faster than a Map. */
+/** Most entries write only a few rows, for which a linear search is faster than a Map. */
 const listedMax = 8
 
 /**
- * Writes that are not yet made, over rows that are: an entry's operations run against it, see each other's writes, and
- * are committed or discarded as one.
+ * A write buffer on top of a row store. The operations of an entry run against it, see each other's writes, and are
+ * committed or discarded together.
  */
 export class Overlay implements RowStore {
   private readonly base: RowStore
-  /** Rows that are written, in the order of their first write, and what each is to hold; null = deleted. */
+  /** Written row keys in order of first write. `values` holds their new values, with null for a deletion. */
   private keys: string[] = []
   private values: (Bytes | null)[] = []
   private count = 0
-  /** Where each row stands in them, once they are more than `listedMax`. */
+  /** Index into `keys`, built once there are more than `listedMax`. */
   private places: Map<string, number> | null = null
-  /** Since the mark, if there is one: how many rows were written before it, and what those held that were written again. */
+  /** State at the last `mark`: the number of buffered rows, and the earlier values of those overwritten since. */
   private undo: {
     readonly count: number
     readonly values: Map<number, Bytes | null>
     readonly recordWrites: number
   } | null = null
-  /** What is to be done to the logs of records, in order. */
+  /** Buffered operations on the record logs, in order. */
   private readonly recordWrites: ((records: RecordStore) => void)[] = []
   /**
    * By namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
@@ -30,7 +30,7 @@ export class Overlay implements RowStore {
    * Invariant: every put into the base goes through `commit`, which shortens the gap that it falls into.
    */
   private readonly gaps = new Array<{ readonly from: string; to: string } | null>(256).fill(null)
-  /** An entry that writes records reads none, so reads go to the logs as they are. */
+  /** Reads bypass the buffer, because an entry that writes records never reads any. */
   readonly records: RecordStore
 
   constructor(base: RowStore) {
@@ -80,12 +80,12 @@ export class Overlay implements RowStore {
     this.values[at] = value
   }
 
-  /** What is written from here on can be taken back by itself. */
+  /** Sets a savepoint for `discardToMark`. */
   mark(): void {
     this.undo = { count: this.count, values: new Map(), recordWrites: this.recordWrites.length }
   }
 
-  /** Takes back what was written since `mark`. */
+  /** Rolls back the writes since `mark`. */
   discardToMark(): void {
     const { count, values, recordWrites } = this.undo!
     for (const [at, value] of values) this.values[at] = value
@@ -101,7 +101,7 @@ export class Overlay implements RowStore {
     return touched.length === 0 ? below : this.merged(below, touched.sort())
   }
 
-  /** Must be called when the base was changed in another way than by `commit`. */
+  /** Must be called when the base was changed other than through `commit`. */
   forgetGaps(): void {
     this.gaps.fill(null)
   }
@@ -119,7 +119,7 @@ export class Overlay implements RowStore {
     }
   }
 
-  /** Two ordered runs in one: at equal keys the written row hides the one below. */
+  /** Merges two sorted sequences. For equal keys, the buffered row hides the base row. */
   private *merged(
     below: Iterable<readonly [string, Bytes]>,
     touched: string[],
@@ -138,8 +138,8 @@ export class Overlay implements RowStore {
   }
 
   /**
-   * Makes the writes. Tells `before` of each row once, in the order of the first write, and of what it is to hold (null: it
-   * is deleted), while the rows below still have it as it was.
+   * Applies the writes to the base. Calls `before` once per row, in order of first write, with the new value (null for
+   * a deletion) while the base still holds the old one.
    */
   commit(before: (key: string, value: Bytes | null) => void = nobody): void {
     for (let at = 0; at < this.count; at++) {
@@ -165,7 +165,7 @@ export class Overlay implements RowStore {
 
   private truncate(count: number): void {
     if (this.places === null) {
-      // Their room is for the next entry. What they held may be long: it is not kept.
+      // Reuse the arrays for the next entry, but release the values, which may be large.
       for (let at = count; at < this.count; at++) this.values[at] = null
     } else {
       this.keys = this.keys.slice(0, count)

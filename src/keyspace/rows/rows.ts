@@ -4,31 +4,31 @@ import { type Bytes, tailOf } from '../../lib/bytes.ts'
 import type { RowStore } from './row-store.ts'
 
 /**
- * The rows of a shard: how keys, elements, expiry and the rest become ordered row keys and row values. Everything a
- * replica knows is one of these; the first char of a row key is its namespace. Numbers in row keys are eight bytes,
- * big-endian, so that the order of rows is the order of numbers.
+ * The row encoding of a shard: how keys, elements, expiries and all other replicated state map to ordered rows. The
+ * first character of a row key is its namespace. Numbers in row keys are eight bytes, big-endian, so that they sort
+ * numerically.
  *
  * ```
  *  row key                         value
- *  'a' 'b' 'q' …                   things with a position, see places.ts
+ *  'a' 'b' 'q' …                   geo objects, see geo/objects.ts
  *  'c' clock                       log clock ms(8) revision(8)
- *  'c' keys | sessions | groups    how many there are (8)
- *  'c' groupGeneration             the highest generation of a consumer group that is gone (8)
- *  'c' fences                      which fences are known, see fences.ts
- *  'c' raised                      how far revisions are ahead of Raft's indexes (8), see keys.ts
- *  'c' streams                     which streams are gone, see partitions.ts
+ *  'c' keys | sessions | groups    count(8)
+ *  'c' groupGeneration             the highest generation of any deleted consumer group (8)
+ *  'c' fences                      version of the fences, see geo/fences.ts
+ *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
+ *  'c' streams                     deleted streams, see streams/partitions.ts
  *  'e' due(8) 'f' key              –   the hash's earliest field expiry, or earlier
  *  'e' due(8) 'k' key              –   the key's expiry
- *  'e' due(8) 'o' group            –   see group-rows.ts
+ *  'e' due(8) 'o' group            –   see groups/rows.ts
  *  'e' due(8) 's' session(16)      –   see sessions.ts
- *  'e' due(8) 't' thing            –   see places.ts
+ *  'e' due(8) 't' object           –   see geo/objects.ts
  *  'e' due(8) 'w' key              –   see absences.ts
- *  'f' generation(12) element      of a hash: flags(1) [expiry ms(8)] [name bytes(4) name] value
- *                                  of a set: [name]   of a sorted set: score(8, a double) [name]
- *                                  (a long element's whole name, see element-names.ts)
- *                                  of a consumer group: a committed offset
- *  'g' generation(12)              –   a collection that is gone: all its rows are swept
- *                                  a key: of that list only the rows outside head … tail, which a trim left
+ *  'f' generation(12) element      hash: flags(1) [expiry ms(8)] [name bytes(4) name] value
+ *                                  set: [name]   sorted set: score(8, a double) [name]
+ *                                  (name is the full name of a long element, see element-names.ts)
+ *                                  consumer group: a committed offset
+ *  'g' generation(12)              –   a deleted collection: sweep all of its rows
+ *                                  key: a trimmed list: sweep only the rows outside head … tail
  *  'h' …                           fences, see fences.ts
  *  'k' key                         header: type(1) flags(1) revision(8) [expiry ms(8)], then by type
  *                                    string: the value
@@ -37,9 +37,9 @@ import type { RowStore } from './row-store.ts'
  *                                    set:    generation(12) members(4)
  *                                    zset:   generation(12) members(4) root(8) next node(8)
  *  'l' generation(12) position(8)  an element of a list
- *  'm' …                           the meta shard's register
+ *  'm' …                           cluster metadata, in the meta shard
  *  'n' generation(12) node(8)      a node of a sorted set's tree, see counted-tree.ts
- *  'o' …                           consumer groups, see group-rows.ts
+ *  'o' …                           consumer groups, see groups/rows.ts
  *  'p' stream(8) partition(8)      start(8) end(8) timestamp ms(8) …, see partitions.ts
  *  'r' …                           receipts of single-use writes, see receipts.ts
  *  's' …                           sessions, see sessions.ts
@@ -47,13 +47,13 @@ import type { RowStore } from './row-store.ts'
  *  'x' generation(12) due(8) field –   a field's own expiry, in order within its hash
  * ```
  *
- * A *generation* names one life of a collection: the Raft index at which it was born and a counter within that entry.
- * Elements refer to it and not to the key, so a collection of any size is deleted by its header and one garbage row and
- * renamed by its header alone, a new one of the same name shares nothing with the old one, and an element's row does not
- * repeat its key (kvrocks' versions and TiKV's delete-range serve the same end).
+ * A *generation* identifies one incarnation of a collection: the revision that created it and a counter within that
+ * entry. Element rows refer to the generation instead of the key, like versions in Kvrocks. As a result, deleting a
+ * collection of any size takes its header and one garbage row, renaming it moves only the header, a new collection with
+ * the same name shares no rows with the old one, and element rows do not repeat the key.
  *
- * Only a hash's earliest field expiry stands in the shared index 'e'; the others wait in 'x' (Redis 7.4 does the same),
- * so that deleting a hash leaves no more than one row there to delete.
+ * As in Redis 7.4, only a hash's earliest field expiry is in the shared due index 'e'; the others are in 'x'. Deleting
+ * a hash therefore removes at most one field expiry from the shared index.
  */
 export const prefixes = {
   absence: 'w',
@@ -90,7 +90,7 @@ export const systemRows = {
   fences: prefixes.clock + 'fences',
 } as const
 
-/** The types of values, by the byte in the header. 6 is kept for streams. */
+/** The type byte of a header. 6 is reserved for streams. */
 export const typeBytes = { string: 1, hash: 2, list: 3, set: 4, zset: 5, stream: 6 } as const
 
 export const emptyRow: Bytes = new Uint8Array(0)
@@ -130,7 +130,7 @@ export function readUint32(bytes: Bytes, position: number): number {
 
 /** A safe integer ≥ 0 in eight bytes, big-endian. */
 export function writeNumber(bytes: Uint8Array, position: number, value: number): void {
-  // Written by the million: no message is made before it is needed.
+  // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
   if (!(Number.isSafeInteger(value) && value >= 0)) throw new BrokenInvariant(`${value} in a row`)
   writeUint32(bytes, position, Math.floor(value / 2 ** 32))
   writeUint32(bytes, position + 4, value >>> 0)
@@ -140,7 +140,7 @@ export function readNumber(bytes: Bytes, position: number): number {
   return readUint32(bytes, position) * 2 ** 32 + readUint32(bytes, position + 4)
 }
 
-/** A system row that counts something; none is 0. */
+/** Reads a counter row. A missing row counts as 0. */
 export function readCount(rows: RowStore, key: string): number {
   const bytes = rows.get(key)
   return bytes === undefined ? 0 : readNumber(bytes, 0)
@@ -162,7 +162,7 @@ export function dueKey(dueMs: number, kind: DueKind, name: string): string {
   return prefixes.due + numberKey(dueMs) + dueChars[kind] + name
 }
 
-/** The range of what is due at `nowMs` or before. */
+/** Returns the key range of everything due at or before `nowMs`. */
 export function dueRange(nowMs: number): readonly [from: string, to: string] {
   return [prefixes.due, prefixes.due + numberKey(nowMs + 1)]
 }
@@ -173,7 +173,7 @@ export function parseDueKey(row: string): { dueMs: number; kind: DueKind; name: 
   return { dueMs: readNumberKey(row, 1), kind, name: row.slice(10) }
 }
 
-/** The smallest row key that is greater than all that begin with `prefix`: a latin1 string again, as stores want it. */
+/** Returns the smallest latin1 key that is greater than every key with this prefix. */
 export function endOf(prefix: string): string {
   let length = prefix.length
   while (prefix.charCodeAt(length - 1) === 0xff) length--
@@ -185,9 +185,9 @@ export function endOf(prefix: string): string {
 export type Header = StringHeader | HashHeader | ListHeader | SetHeader | SortedSetHeader
 
 interface CommonHeader {
-  /** Raft index of the entry that changed the key last. */
+  /** Revision of the entry that last changed the key. */
   revision: number
-  /** Absolute, ms since 1970 by the log clock; null = never. */
+  /** Expiry in ms since 1970 by the log clock, or null for none. */
   expiresAtMs: number | null
 }
 
@@ -197,23 +197,23 @@ export interface StringHeader extends CommonHeader {
 }
 
 interface CollectionHeader extends CommonHeader {
-  /** 12 chars: names this life of the collection. */
+  /** Twelve characters that identify this incarnation of the collection. */
   readonly generation: string
 }
 
 export interface HashHeader extends CollectionHeader {
   readonly type: 'hash'
-  /** Number of 'f' rows, expired ones that were not swept among them. */
+  /** Number of 'f' rows, including expired fields not yet swept. */
   fields: number
   /** Number of 'x' rows: fields with an expiry of their own. */
   expiringFields: number
-  /** Where the hash's 'f' row stands in the due index: at or before its earliest field expiry. 0 = none. */
+  /** Time of the hash's 'f' entry in the due index, at or before its earliest field expiry; 0 if it has none. */
   fieldsDueMs: number
 }
 
 export interface ListHeader extends CollectionHeader {
   readonly type: 'list'
-  /** Positions of the elements, half-open; both begin in the middle of the safe integers. */
+  /** The half-open range of element positions. Both start in the middle of the safe integers. */
   head: number
   tail: number
 }
@@ -226,19 +226,19 @@ export interface SetHeader extends CollectionHeader {
 export interface SortedSetHeader extends CollectionHeader {
   readonly type: 'zset'
   members: number
-  /** Node at the top of the tree; 0 = none. */
+  /** The tree's root node, or 0 if it is empty. */
   root: number
-  /** Nodes are numbered from 1, each number is used once. */
+  /** Node numbers start at 1 and are never reused. */
   nextNode: number
 }
 
 const flagExpires = 1
 const fixedBytes = 10
 const generationBytes = 12
-/** What follows the generation. */
+/** Size of the header fields after the generation. */
 const bodyBytes = { hash: 4 + 4 + 8, list: 8 + 8, set: 4, zset: 4 + 8 + 8 } as const
 
-/** `arena`: where to take the bytes from. */
+/** Allocates from `arena` if one is given. */
 export function encodeHeader(header: Header, arena: Arena | null = null): Bytes {
   const length = header.type === 'string' ? header.value.length : generationBytes + bodyBytes[header.type]
   const start = fixedBytes + (header.expiresAtMs === null ? 0 : 8)
@@ -274,7 +274,10 @@ export function encodeHeader(header: Header, arena: Arena | null = null): Bytes 
   }
 }
 
-/** Without `hasValue` that of a string is empty: to one who replaces it, a view of it would cost more than all the rest. */
+/**
+ * Without `hasValue`, a string's value is left empty. Creating the view is the main cost for a caller that overwrites
+ * it.
+ */
 export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   const expires = (bytes[1]! & flagExpires) !== 0
   const start = fixedBytes + (expires ? 8 : 0)
@@ -313,7 +316,7 @@ export function decodeHeader(bytes: Bytes, hasValue = true): Header {
   }
 }
 
-// What a header's row says, without all of it being read.
+// The following functions read one field without decoding the whole header.
 
 const types = Object.fromEntries(Object.entries(typeBytes).map(([type, byte]) => [byte, type]))
 
@@ -329,19 +332,19 @@ export function expiryOfHeader(bytes: Bytes): number | null {
   return (bytes[1]! & flagExpires) === 0 ? null : readNumber(bytes, fixedBytes)
 }
 
-/** Of a string. A view. */
+/** Returns a view of a string header's value. */
 export function valueOfHeader(bytes: Bytes): Bytes {
   return bytes.subarray((bytes[1]! & flagExpires) === 0 ? fixedBytes : fixedBytes + 8)
 }
 
-/** `birth` counts the collections born in the entry at `index`. */
+/** `birth` numbers the collections created by the entry at `index`. */
 export function generationOf(index: number, birth: number): string {
   return numberKey(index) + uint32Key(birth)
 }
 
 // --- Scores -----------------------------------------------------------------------------------------------------------
 
-/** `name` is that of a long member. */
+/** `name` is the full name of a long member. */
 export function encodeScore(score: number, name: Bytes = emptyRow): Bytes {
   const bytes = new Uint8Array(8 + name.length)
   new DataView(bytes.buffer).setFloat64(0, score)
@@ -358,7 +361,7 @@ export function decodeScore(bytes: Bytes): number {
 const flagNamed = 2
 
 export interface FieldRow {
-  /** A long one's whole name (element-names.ts); of others the row's key has it. */
+  /** The full name, if it is too long for the row key (element-names.ts). */
   readonly name?: Bytes
   readonly value: Bytes
   readonly expiresAtMs: number | null

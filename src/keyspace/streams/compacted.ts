@@ -6,20 +6,20 @@ import { emptyRow, endOf, numberKey, prefixes, readNumber, readNumberKey, writeN
 import { RecordPositions, timestampOf } from './record.ts'
 
 /**
- * The beginning of a partition that was compacted: of each key the record that came last, in rows; its log begins behind them.
- * The rows are those of a collection, so that one garbage row takes all of them away (rows.ts):
+ * The compacted prefix of a partition: the latest record of each key, stored in rows. The partition's log starts after
+ * it. The rows are laid out like a collection's, so that one garbage row deletes them all (rows/rows.ts):
  *
  * ```
- *  'l' generation(12) offset(8)              a kept record
- *  'f' generation(12) key                    offset(8): where the key's record is; long keys as in element-names.ts
- *  'x' generation(12) timestamp(8) offset(8) –   a record without value: it deletes its key, and goes itself after a while
+ *  'l' generation(12) offset(8)              a stored record
+ *  'f' generation(12) key                    offset(8) of the key's record; long keys as in rows/element-names.ts
+ *  'x' generation(12) timestamp(8) offset(8) –   a tombstone (a record without a value), removed after a delay
  * ```
  *
- * Invariant: a record with a key is here only while 'f' names it. One without a key is superseded by none.
+ * Invariant: a keyed record is stored only while an 'f' row points to it. A record without a key is never superseded.
  */
 export interface CompactedPart {
   readonly generation: string
-  /** The offset at which the log begins. */
+  /** The offset at which the log starts. */
   readonly to: number
   readonly records: number
   readonly bytes: number
@@ -43,13 +43,13 @@ export class CompactedRows {
     this.bytes = bytes
   }
 
-  /** As it is after what was done to it. */
+  /** Returns the updated summary, with the log starting at `to`. */
   partTo(to: number): CompactedPart {
     const { generation, records, bytes } = this
     return { generation, to, records, bytes }
   }
 
-  /** Behind all that is here. An earlier record of its key goes. */
+  /** Adds a record after all existing ones, and removes the previous record with the same key. */
   add(offset: number, kept: Bytes): void {
     const { rows, generation } = this
     const at = positions.of(kept)
@@ -69,25 +69,25 @@ export class CompactedRows {
   }
 
   /**
-   * Removes records before `start`, and deletions of before `deletedBeforeMs`; of each about `rowsMax` at most. The partition's
-   * last record stays: a reader below `end` finds something.
+   * Removes records before `start` and tombstones older than `deletedBeforeMs`, up to `rowsMax` of each. A tombstone
+   * that is the partition's last record stays, so that a read below `end` always returns a record.
    */
   sweep(start: number, deletedBeforeMs: number, end: number, rowsMax: number): void {
     const { rows } = this
     for (const offset of this.trimmed(start, rowsMax)) this.remove(offset)
     for (const { row, offset } of this.deletions(deletedBeforeMs, end, rowsMax)) {
       rows.delete(row)
-      // A later record of the key may have taken it away.
+      // A later record with the same key may have removed it already.
       if (rows.get(this.recordRow(offset)) !== undefined) this.remove(offset)
     }
   }
 
-  /** Whether a sweep would find anything. */
+  /** Returns true if `sweep` has work to do. */
   isDue(start: number, deletedBeforeMs: number, end: number): boolean {
     return this.trimmed(start, 1).length + this.deletions(deletedBeforeMs, end, 1).length > 0
   }
 
-  /** From an offset on, the first in any case; none where there are none. */
+  /** Reads records at or after an offset. The first one is returned even if it exceeds `bytesMax`. */
   read(from: number, countMax: number, bytesMax: number): FoundRecords {
     const found: FoundRecords = { offsets: [], records: [] }
     let bytes = 0
@@ -100,7 +100,7 @@ export class CompactedRows {
     return found
   }
 
-  /** The first offset whose record is of that time or later; null: all are earlier. */
+  /** Returns the first offset with a timestamp at or after `timestampMs`, or null if there is none. */
   seek(timestampMs: number, from: number, to: number): number | null {
     const next = (offset: number) => this.rows.range(this.recordRow(offset), this.end)
     const found = firstWhere(from, to, offset => {
@@ -111,7 +111,7 @@ export class CompactedRows {
     return null
   }
 
-  /** Where to begin so that about `bytes` go, of `rowsMax` records at most. */
+  /** Returns the start offset that would drop about `bytes`, but at most `rowsMax` records. */
   startWithout(bytes: number, from: number, to: number, rowsMax: number): number {
     let left = bytes
     let rows = 0
@@ -174,10 +174,10 @@ export class CompactedRows {
   }
 }
 
-/** One for all: they are read one after another. */
+/** Shared, because records are parsed one at a time. */
 const positions = new RecordPositions()
 
-/** Of these records, in the order of their offsets, the last of each key, and those without. */
+/** Returns the latest record of each key and all records without a key, in offset order. */
 export function lastOfKeys(first: number, records: readonly Bytes[]): FoundRecords {
   const last = new Map<string, number>()
   const names = records.map(kept => {

@@ -20,26 +20,26 @@ import { type CompactedPart, CompactedRows, lastOfKeys } from './compacted.ts'
 import { keepRecord, recordStamp } from './record.ts'
 
 /**
- * Partitions of streams: a row each, and a log of records beside the rows (row-store.ts). The row is the truth of where
- * the log starts and ends, on every replica alike.
+ * Stream partitions. Each has one row and a record log (rows/row-store.ts). The row is the authority on where the log
+ * starts and ends, and is identical on all replicas.
  *
  * ```
  *  'p' stream id(8) partition(8)  →  form(1) start(7) end(8) timestamp ms(8) chain(4) birth(8) [compacted] routing key
- *                                    compacted, where form is 1: generation(12) to(8) records(8) bytes(8)
- *  'c' streams                    →  next(8), and below it each id that is not gone(8), rising
+ *                                    compacted, if form is 1: generation(12) to(8) records(8) bytes(8)
+ *  'c' streams                    →  next(8), then each live stream ID below it(8), ascending
  * ```
  *
- * Offsets are dense from 0 and never given twice: `end` never goes back. Compaction takes superseded records out from between
- * others, and moves what is left into rows (compacted.ts): only there are gaps. Timestamps never go back either, so a log
- * finds a time by bisection. The *chain* is a checksum over the checksums of all records ever appended: replicas whose
- * records differ have different rows, which `verify` compares. Everything refers to the stream's id, which is never used
- * again, so a stream that is made anew under its old name starts empty. *Birth* is the Raft index of the partition's first
- * entry: it names the log.
+ * Offsets are dense from 0 and never reused, because `end` never decreases. Compaction removes superseded records and
+ * moves the rest into rows (compacted.ts); only that part has gaps. Timestamps never decrease either, so a time is
+ * found by binary search. The *chain* is a running checksum over the checksums of all appended records: replicas with
+ * different records have different rows, which `verify` detects. Everything is keyed by stream ID, which is never
+ * reused, so a stream recreated under the same name starts empty. *Birth* is the revision that created the partition's
+ * log, and names it.
  *
- * What is gone stays gone: an append that comes late for a stream that was dropped is refused, or its record would be
- * acknowledged and then dropped. The shard keeps which ids are gone, as the catalogue has it: ids are given out one
- * after another and never again, so all below *next* are gone but for those that the row lists. That is exact, and
- * bounded by the streams that there are (`streamsMax` in the catalogue), however many came and went.
+ * Deletion is permanent. A late append to a deleted stream must be rejected, or its record would be acknowledged and
+ * then dropped. The shard therefore tracks deleted IDs. The catalog assigns IDs sequentially, so every ID below *next*
+ * is deleted unless the row lists it. This is exact, and its size is bounded by the number of live streams
+ * (`streamsMax`).
  */
 export interface PartitionId {
   readonly stream: number
@@ -50,54 +50,54 @@ export interface Partition {
   readonly start: number
   /** The offset that the next record will get. */
   readonly end: number
-  /** Of the last record, ms since 1970; 0 before the first. */
+  /** Timestamp of the last record in ms since 1970, or 0 if there has been none. */
   readonly timestampMs: number
   readonly chain: number
   readonly birth: number
-  /** null: it never was, or all that was is gone. */
+  /** Null if the partition was never compacted or its compacted part has been trimmed away. */
   readonly compacted: CompactedPart | null
-  /** Whose slot it lives in: what a command for it names as its key. */
+  /** The routing key, which determines the partition's slot. Commands on the partition use it as their key. */
   readonly key: Bytes
 }
 
-/** Before it records are in rows, from it on in the log. */
+/** Records before this offset are in rows, and the rest are in the log. */
 export function logStart({ start, compacted }: Pick<Partition, 'start' | 'compacted'>): number {
   return compacted === null ? start : compacted.to
 }
 
-/** All streams below `next` but for `alive`. */
+/** The deleted streams: all IDs below `next` except those in `alive`. */
 export interface GoneStreams {
   readonly next: number
-  /** Rising. */
+  /** Ascending. */
   readonly alive: readonly number[]
 }
 
 export interface Records {
   readonly start: number
   readonly end: number
-  /** Kept records (record.ts) from the offset that was asked for on. */
+  /** Stored records (record.ts), starting at the requested offset. */
   readonly records: readonly Bytes[]
-  /** Theirs; null: one after another from the one that was asked for on. */
+  /** The records' offsets, or null if they are consecutive from the requested offset. */
   readonly offsets: readonly number[] | null
 }
 
-/** Those that were trimmed and not yet removed are in it. */
+/** Counts the records, including trimmed ones that have not been removed yet. */
 export function recordCount(partition: Partition): number {
   return partition.end - logStart(partition) + (partition.compacted?.records ?? 0)
 }
 
-/** What the next step of a compaction would do. */
+/** The plan for the next compaction step. */
 export interface CompactionStep {
-  /** Of the log these go, [from, to), but for `records`. */
+  /** The range [from, to) leaves the log, and only `records` are retained. */
   readonly from: number
   readonly to: number
   readonly offsets: readonly number[]
   readonly records: readonly Bytes[]
-  /** Something is to be removed from what was compacted before. */
+  /** The previously compacted part has records to remove. */
   readonly isSweepDue: boolean
 }
 
-/** One that is copied with its offset and time. */
+/** A record that is copied with its offset and timestamp. */
 export interface PlacedRecord {
   readonly offset: number
   readonly timestampMs: number
@@ -106,10 +106,10 @@ export interface PlacedRecord {
 
 const fixedBytes = 36
 const compactedBytes = 36
-/** Of one step of a compaction: what an entry takes. */
+/** Limits of one compaction step, which must fit in one entry. */
 const stepLimits = { records: 1_000, bytes: 1024 * 1024 }
 /**
- * An end must stay a safe integer: this leaves room for as many appends again. Refused here, where every replica does.
+ * `end` must remain a safe integer, and this leaves room for as many appends again. Checked on apply, by every replica.
  */
 const copyOffsetMax = 2 ** 52
 
@@ -120,13 +120,13 @@ export class Partitions {
     this.keys = keys
   }
 
-  /** null: nothing was ever appended to it here. */
+  /** Returns null if nothing has been appended to the partition in this shard. */
   find(id: PartitionId): Partition | null {
     const bytes = this.keys.rows.get(rowOf(id))
     return bytes === undefined ? null : decodePartition(bytes)
   }
 
-  /** Appends all of `records` (record.ts) and answers the offset of the first. Throws NO_SUCH_STREAM. */
+  /** Appends all `records` (record.ts) and returns the offset of the first. Throws NO_SUCH_STREAM. */
   append(id: PartitionId, key: Bytes, records: readonly Packed[]): number {
     const { term, logNowMs } = this.keys
     const found = this.find(id) ?? this.born(id, key)
@@ -142,10 +142,9 @@ export class Partitions {
   }
 
   /**
-   * Appends records of another cluster's partition where they lie there, with the times that they have there, and
-   * answers the partition's end. What is to lie elsewhere than at the end is refused, so a copy that is made again, or
-   * by two at once, is made once. A partition that holds nothing begins where the copy does. Throws
-   * OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM.
+   * Appends records from another cluster with their original offsets and timestamps, and returns the new end. `at` must
+   * be the current end, so a repeated or concurrent copy is applied only once. An empty partition skips ahead to `at`.
+   * Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM.
    */
   copy(
     id: PartitionId,
@@ -159,7 +158,7 @@ export class Partitions {
     let found = this.find(id) ?? this.born(id, key)
     if (at !== found.end) {
       if (at < found.end || found.start !== found.end) throw outOfRange(id, at, found.start, found.end)
-      // A log has no gap: another one begins at `at`.
+      // A log cannot have gaps, so start a new one at `at`.
       rows.records.drop(partitionLog(id, found.birth))
       found = { ...found, start: at, end: at, birth: revision }
     }
@@ -167,7 +166,7 @@ export class Partitions {
     const log = partitionLog(id, found.birth)
     const packed = records.map(record => pack([record]))
     for (let i = 0; i < records.length; i++) {
-      // Times never go back, nor ahead of this shard's clock: a record that comes next here has that one.
+      // Timestamps must not decrease or pass the log clock, which stamps the next ordinary append.
       timestampMs = Math.max(timestampMs, Math.min(timesMs[i]!, logNowMs))
       rows.records.append(log, at + i, [packed[i]!], recordStamp(timestampMs, term))
     }
@@ -177,10 +176,10 @@ export class Partitions {
   }
 
   /**
-   * Safe: the partition of a stream that is gone has no row (`drop` removes it in the entry that notes the id, and only
-   * here one is made), so the reader of a row need not look. The note is a row too: a snapshot, a restart or another
-   * leader brings it along, and it never gives an id back. A repeated append whose first try came before the drop never
-   * gets here: its session has the answer.
+   * Creates a partition unless its stream is deleted. This is the only check needed: `drop` removes a stream's
+   * partition rows in the entry that records the deletion, and only this method creates them. The deletion is itself a
+   * row, so it survives snapshots, restarts and leader changes, and it is never undone. A retry of an append that was
+   * applied before the deletion does not get here, because its session has the reply.
    */
   private born(id: PartitionId, key: Bytes): Partition {
     if (isGone(this.gone(), id.stream))
@@ -188,7 +187,7 @@ export class Partitions {
     return { ...empty, birth: this.keys.revision, key }
   }
 
-  /** Records from `from` on, none at the end. Throws OFFSET_OUT_OF_RANGE, CORRUPT. */
+  /** Reads records starting at `from`, or none if `from` is the end. Throws OFFSET_OUT_OF_RANGE, CORRUPT. */
   read(id: PartitionId, from: number, countMax: number, bytesMax: number): Records {
     const found = this.find(id) ?? empty
     const { start, end, compacted } = found
@@ -204,7 +203,7 @@ export class Partitions {
     return { start, end, records, offsets: first === from ? null : records.map((_, i) => first + i) }
   }
 
-  /** The first offset whose record is of `timestampMs` or later; the end when there is none. Throws CORRUPT. */
+  /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. Throws CORRUPT. */
   seek(id: PartitionId, timestampMs: number): number {
     const found = this.find(id) ?? empty
     const { start, end, timestampMs: lastMs, compacted } = found
@@ -217,12 +216,12 @@ export class Partitions {
   }
 
   private seekInLog(id: PartitionId, found: Partition, timestampMs: number): number {
-    // Behind what was compacted there may be no log yet.
+    // There may be no log after the compacted part yet.
     if (logStart(found) === found.end) return found.end
     return this.keys.rows.records.seek(partitionLog(id, found.birth), timestampMs)
   }
 
-  /** Records before `start` are gone; a start that has passed already changes nothing. Throws OFFSET_OUT_OF_RANGE. */
+  /** Discards the records before `start`. Does nothing if they are already gone. Throws OFFSET_OUT_OF_RANGE. */
   trim(id: PartitionId, start: number): number {
     const found = this.find(id) ?? empty
     if (start > found.end) throw outOfRange(id, start, found.start, found.end)
@@ -235,7 +234,7 @@ export class Partitions {
       compacted = null
     } else if (compacted !== null) {
       const kept = new CompactedRows(rows, compacted)
-      // What is left of them goes with the next steps of the compaction.
+      // Later compaction steps remove whatever exceeds this budget.
       kept.sweep(start, 0, found.end, limits.sweepRowsMax)
       compacted = kept.partTo(compacted.to)
     }
@@ -250,8 +249,8 @@ export class Partitions {
   // --- Compaction -----------------------------------------------------------------------------------------------------
 
   /**
-   * Of the records before `beforeMs` that are in the log the first few, and which of them `compact` is to keep. Read by the
-   * leader alone: a replica that could not read its log would go another way than the others.
+   * Reads the first log records older than `beforeMs` and decides which of them `compact` retains. Only the leader runs
+   * this, outside of apply, because a replica that failed to read its log would otherwise diverge.
    */
   nextStep(id: PartitionId, beforeMs: number, deletedBeforeMs: number): CompactionStep {
     const found = this.find(id) ?? empty
@@ -267,8 +266,9 @@ export class Partitions {
   }
 
   /**
-   * The records [from, to) leave the log, and `kept` of them stay, as rows; superseded ones of before go. Where the log begins
-   * elsewhere by now, another proposal was faster, and nothing changes. Answers where the log begins.
+   * Removes [from, to) from the log, stores the retained records as rows, and deletes the rows that they supersede.
+   * Does nothing if the log no longer starts at `from`, which means that another proposal won. Returns the start of the
+   * log.
    */
   compact(
     id: PartitionId,
@@ -294,8 +294,9 @@ export class Partitions {
   }
 
   /**
-   * As `copy`, of a partition that was compacted: `records` are all that there is from `at` to the last of them. They go where
-   * gaps may be, so the log must be empty. Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM, NOT_COMPACTED.
+   * Like `copy`, for a compacted source: `records` are all that remain from `at` up to the last of them. They go into
+   * the compacted part, which allows gaps, so the log must be empty. Throws OFFSET_OUT_OF_RANGE, NO_SUCH_STREAM,
+   * NOT_COMPACTED.
    */
   place(id: PartitionId, key: Bytes, at: number, records: readonly PlacedRecord[]): number {
     const { term, logNowMs, revision, rows } = this.keys
@@ -314,7 +315,7 @@ export class Partitions {
       kept.add(offset, keepRecord(record, recordStamp(timestampMs, term)))
     }
     const end = records.at(-1)!.offset + 1
-    // A log has no gap: another one begins at the new end.
+    // A log cannot have gaps, so start a new one at the new end.
     rows.records.drop(partitionLog(id, found.birth))
     const chain = chained(
       found.chain,
@@ -324,11 +325,11 @@ export class Partitions {
     return end
   }
 
-  // --- All of them ----------------------------------------------------------------------------------------------------
+  // --- Deletion and retention ----------------------------------------------------------------------------------------
 
   /**
-   * All streams below `next` are gone but for `alive`, as somebody has read in the catalogue, who may have looked before
-   * others did: what is gone by either is gone. Their partitions here go with all records; answers how many went.
+   * Marks all streams below `next` as deleted, except `alive`. The caller's view of the catalog may be stale, so it is
+   * merged with the known deletions. Drops the partitions of deleted streams and returns how many.
    */
   drop(next: number, alive: readonly number[]): number {
     const known = this.gone()
@@ -351,13 +352,13 @@ export class Partitions {
     return isGone(this.gone(), stream)
   }
 
-  /** Which streams this shard knows to be gone. */
+  /** Returns the streams that this shard knows to be deleted. */
   gone(): GoneStreams {
     const bytes = this.keys.rows.get(systemRows.streams)
     return bytes === undefined ? { next: 1, alive: [] } : decodeGone(bytes)
   }
 
-  /** About what it takes on this node's disk. */
+  /** Approximate size of the partition on this node's disk. */
   bytesOf(id: PartitionId): number {
     const found = this.find(id)
     if (found === null) return 0
@@ -365,8 +366,8 @@ export class Partitions {
   }
 
   /**
-   * Where retention would cut on this node: whole files beyond `bytesMax`, and records before `expiredBeforeMs`. null:
-   * not asked for.
+   * Returns the offset to which retention would trim on this node: whole files beyond `bytesMax`, and records before
+   * `expiredBeforeMs`. A null limit does not apply.
    */
   cutFor(id: PartitionId, bytesMax: number | null, expiredBeforeMs: number | null): number {
     const found = this.find(id)
@@ -386,7 +387,7 @@ export class Partitions {
     return new CompactedRows(rows, compacted).startWithout(excess, start, compacted.to, limits.rowsVisitedMax)
   }
 
-  /** All partitions of this shard, in the order of their ids. */
+  /** Yields all partitions of this shard in ID order. */
   *all(): Generator<PartitionId & Partition> {
     for (const [row, bytes] of this.keys.rows.range(prefixes.partition, endOf(prefixes.partition)))
       yield { ...partitionIdOf(row), ...decodePartition(bytes) }
@@ -402,7 +403,7 @@ export class Partitions {
     writeUint32(bytes, 24, chain)
     writeNumber(bytes, 28, birth)
     if (compacted !== null) {
-      // A safe integer leaves it 0.
+      // The top byte of `start`, a safe integer, is always 0, so it can hold the form.
       bytes[0] = 1
       bytes.set(fromLatin1(compacted.generation), fixedBytes)
       writeNumber(bytes, fixedBytes + 12, compacted.to)
@@ -432,12 +433,12 @@ function rowOf({ stream, partition }: PartitionId): string {
   return prefixes.partition + numberKey(stream) + numberKey(partition)
 }
 
-/** The partition that a row of this namespace is of. */
+/** Decodes the key of a partition row. */
 export function partitionIdOf(row: string): PartitionId {
   return { stream: readNumberKey(row, 1), partition: readNumberKey(row, 9) }
 }
 
-/** The name of its log: two directories of the replica's. */
+/** Returns the name of the partition's log, a two-level path in the replica's directory. */
 export function partitionLog({ stream, partition }: PartitionId, birth: number): string {
   return `${stream}/${partition}-${birth}`
 }
@@ -477,7 +478,7 @@ function decodeGone(bytes: Bytes): GoneStreams {
   return { next: readNumber(bytes, 0), alive }
 }
 
-/** Records begin with their checksums: the chain goes over those, not over all bytes again. */
+/** Each record starts with its checksum, so the chain covers only those instead of all bytes. */
 function chained(chain: number, records: readonly Packed[]): number {
   let next = chain
   for (const { bytes, count } of records) {

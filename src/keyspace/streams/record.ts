@@ -6,8 +6,8 @@ import { type Packed, unpack } from '../../lib/packed.ts'
 import { varintBytes, writeVarint } from '../../lib/varint.ts'
 
 /**
- * A record of a stream as bytes. The node that a producer talks to encodes it once; entry, journal, followers and readers
- * carry the same bytes, and their checksum goes with them to the reader.
+ * The encoding of a stream record. The node that receives a record from the producer encodes it once. The entry, the
+ * journal, followers and readers all carry the same bytes, so the checksum protects them end to end.
  *
  * ```
  *  record  CRC-32 of the rest (4, little-endian)
@@ -18,13 +18,14 @@ import { varintBytes, writeVarint } from '../../lib/varint.ts'
  *  kept    stamp · record
  * ```
  *
- * `kept` is what lies in the segment log and what a read answers; the offset is the record's place in the log.
+ * `kept` is the stored form, which the segment log holds and reads return. The offset is implied by the position in the
+ * log.
  */
 export interface RecordBody {
   readonly value: Bytes
   readonly key: Bytes | null
   readonly headers: readonly RecordHeader[]
-  /** Whatever the producer means by it; 0 by default. */
+  /** An application-defined type, 0 by default. */
   readonly type: number
 }
 
@@ -34,21 +35,21 @@ export interface RecordHeader {
 }
 
 export interface KeptRecord extends RecordBody {
-  /** By the shard's log clock; never less than that of the record before it. */
+  /** The shard's log clock at the append. Never less than the previous record's timestamp. */
   readonly timestampMs: number
-  /** Raft term of the entry that brought it. */
+  /** Raft term of the entry that appended it. */
   readonly term: number
 }
 
 const flagKey = 1
-/** What a record begins with: the checksum of the rest of it. */
+/** Size of the checksum at the start of a record. */
 export const sumBytes = 4
 
 export function encodeRecord(record: RecordBody): Bytes {
   return unpack(encodeRecords([record]).bytes)[0]!
 }
 
-/** All of a batch, packed: an allocation a batch. */
+/** Encodes a batch in packed form, into a single buffer. */
 export function encodeRecords(records: readonly RecordBody[]): Packed {
   const count = records.length
   const names = new Array<readonly Bytes[]>(count)
@@ -81,7 +82,7 @@ function recordBytes({ value, key, headers, type }: RecordBody, names: readonly 
   return bytes
 }
 
-/** All but the checksum, which goes to `at`; answers the end. */
+/** Writes the record at `at`, leaving space for the checksum, and returns the end offset. */
 function writeRecord(out: Uint8Array, at: number, record: RecordBody, names: readonly Bytes[]): number {
   const { value, key, headers, type } = record
   let next = writeVarint(out, at + sumBytes, type)
@@ -102,13 +103,13 @@ function writeSized(out: Uint8Array, at: number, bytes: Bytes): number {
   return next + bytes.length
 }
 
-/** Throws CORRUPT where the bytes are not a whole record. Byte strings are views. */
+/** Byte strings in the result are views. Throws CORRUPT if the bytes are not a valid record. */
 export function decodeRecord(bytes: Bytes): RecordBody {
   checkRecord(bytes)
   return parsed(bytes.subarray(sumBytes), readBody)
 }
 
-/** Throws CORRUPT as `decodeRecord` does, and makes nothing of the bytes. */
+/** Performs the checks of `decodeRecord` without building a result. Throws CORRUPT. */
 export function validateRecord(bytes: Bytes): void {
   checkRecord(bytes)
   parsed(bytes, reader => {
@@ -121,13 +122,13 @@ export function validateRecord(bytes: Bytes): void {
   })
 }
 
-/** Throws CORRUPT where the checksum is not that of the bytes. */
+/** Throws CORRUPT on a checksum mismatch. */
 function checkRecord(bytes: Bytes): void {
   if (bytes.length < sumBytes || sumAt(bytes, 0) !== crc32(bytes.subarray(sumBytes)))
     throw new RoundhouseError('CORRUPT', { where: 'a record', what: 'its checksum' })
 }
 
-/** What a kept record begins with. */
+/** Encodes the prefix of a stored record. */
 export function recordStamp(timestampMs: number, term: number): Bytes {
   const stamp = new Uint8Array(varintBytes(timestampMs) + varintBytes(term))
   writeVarint(stamp, writeVarint(stamp, 0, timestampMs), term)
@@ -152,14 +153,14 @@ export function decodeKept(bytes: Bytes): KeptRecord {
 }
 
 /**
- * Byte positions of the parts of a kept record, to pass on many records without decoding them. The checksum is not
+ * Byte offsets of the parts of a stored record, for forwarding many records without decoding them. The checksum is not
  * verified.
  */
 export class RecordPositions {
   timestampMs = 0
   term = 0
   type = 0
-  /** Positions of its first bytes; of an absent key -1. */
+  /** Offsets within the record. `key` is -1 if there is no key. */
   crc = 0
   key = -1
   keyEnd = 0
@@ -168,7 +169,7 @@ export class RecordPositions {
   value = 0
   valueEnd = 0
 
-  /** Those of `kept`, until the next call. Throws CORRUPT for what is no kept record. */
+  /** Parses a stored record. The result is valid until the next call. Throws CORRUPT. */
   of(kept: Bytes): this {
     return parsed(kept, reader => {
       this.timestampMs = reader.varint()
@@ -192,12 +193,12 @@ export class RecordPositions {
   }
 }
 
-/** Only the time of a kept record. */
+/** Reads only the timestamp of a stored record. */
 export function timestampOf(kept: Bytes): number {
   return parsed(kept, reader => reader.varint())
 }
 
-/** That of the record that begins at `at`. */
+/** Reads the checksum of the record that starts at `at`. */
 export function sumAt(bytes: Bytes, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
 }

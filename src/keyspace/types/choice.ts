@@ -3,17 +3,17 @@ import type { Random } from '../../lib/prng.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import { endOf } from '../rows/rows.ts'
 
-/** Rows that a random choice visits before it takes what it has. */
+/** The most rows that one random descent visits. */
 const probesMax = 500
-/** Rows behind the place that was found, of which one is taken. */
+/** The number of rows after a random position from which one is picked. */
 const neighboursMax = 64
-/** A collection of so many elements is read whole, and each has the same chance. */
+/** A collection up to this size is read in full, so that the choice is uniform. */
 const fairMax = 1_000
 
 /**
- * A place among the rows below `start`, found byte by byte: each is taken from those that names go on with there. Every
- * row can be met, one with few neighbours more often. (A fair choice needs a count over all names, which every write
- * would pay for.)
+ * Picks a random position among the rows with the prefix `start`. It descends byte by byte, choosing among the bytes
+ * that occur at each depth. Every row is reachable, but rows with few neighbors are more likely. A uniform choice would
+ * need an index of counts, which would slow down every write.
  */
 export function randomPlace(rows: RowStore, start: string, random: Random): string {
   let probes = 0
@@ -46,14 +46,14 @@ function firstRow(rows: RowStore, from: string, to: string): string | undefined 
 
 export interface Choice {
   readonly count: number
-  /** The same one may come again. */
+  /** The same element may be chosen more than once. */
   readonly mayRepeat: boolean
 }
 
 type Row = readonly [row: string, value: Bytes]
 
 /**
- * Random rows below `prefix`, of which there are `size`; without repeats no more than there are. `isLive` says which count.
+ * Chooses random live rows among the `size` rows under `prefix`. Without `mayRepeat`, each is returned at most once.
  */
 export function chooseRows(
   rows: RowStore,
@@ -73,7 +73,7 @@ export function chooseRows(
   }
   const chosen = new Map<string, Row>()
   const found: Row[] = []
-  // Some places come again and again, and behind some all is expired: what is missing after many tries is taken in order.
+  // Some positions repeat and some have only expired rows, so the tries are bounded. The rest is filled in key order.
   for (let tries = 0; found.length < count && tries < 8 * count; tries++) {
     const near = neighbours(rows, randomPlace(rows, prefix, random), prefix, isLive)
     if (near.length === 0) continue
@@ -90,7 +90,7 @@ export function chooseRows(
   return found
 }
 
-/** The live rows at and behind a place; none where the end is near. */
+/** Returns the first live rows at or after a position. The result may be empty near the end. */
 function neighbours(rows: RowStore, place: string, prefix: string, isLive: (value: Bytes) => boolean): Row[] {
   const found: Row[] = []
   for (const row of rows.range(place, endOf(prefix))) {
@@ -100,7 +100,7 @@ function neighbours(rows: RowStore, place: string, prefix: string, isLive: (valu
   return found
 }
 
-/** `count` of them, in random order (Fisher and Yates, begun from the front and left early). */
+/** Returns `count` random items in random order (a partial Fisher-Yates shuffle, in place). */
 export function shuffled<Item>(items: Item[], count: number, random: Random): Item[] {
   const taken = Math.min(count, items.length)
   for (let i = 0; i < taken; i++) {

@@ -17,11 +17,11 @@ import {
 import { type Choice, chooseRows } from './choice.ts'
 
 /**
- * Hashes: fields with perhaps an expiry of their own, a row each (rows.ts). What is expired is missing for everybody,
- * swept or not.
+ * Hashes. Each field is a row (rows/rows.ts) and may have its own expiry. An expired field is invisible even before it
+ * is swept.
  *
- * Invariants: `fields` and `expiringFields` count the hash's 'f' and 'x' rows; a hash's 'f' due row stands at or before
- * its earliest 'x' row.
+ * Invariants: `fields` and `expiringFields` count the hash's 'f' and 'x' rows. The hash's 'f' entry in the due index is
+ * no later than its earliest 'x' row.
  */
 export class Hashes {
   private readonly keys: Keys
@@ -30,7 +30,7 @@ export class Hashes {
     this.keys = keys
   }
 
-  /** The fields' values in the order asked for. Throws WRONG_TYPE. */
+  /** Returns the values of `fields`, in the same order. Throws WRONG_TYPE. */
   get(key: Bytes, fields: readonly Bytes[]): (Bytes | undefined)[] {
     const header = this.keys.findTyped(toLatin1(key), 'hash')
     return fields.map(field => {
@@ -40,8 +40,8 @@ export class Hashes {
   }
 
   /**
-   * Sets fields, each with the expiry `expiresAtMs`, without one (null), or with the one it had; the key's own expiry
-   * stays. Answers how many were not there before. Throws WRONG_TYPE.
+   * Sets fields and returns how many are new. Each field gets the given expiry, none (null), or keeps its own ('keep').
+   * The key's expiry is unchanged. Throws WRONG_TYPE.
    */
   put(
     key: Bytes,
@@ -70,7 +70,7 @@ export class Hashes {
     return created
   }
 
-  /** Answers how many were there; the last one takes the key with it. Throws WRONG_TYPE. */
+  /** Returns the number of fields deleted. Deleting the last field deletes the key. Throws WRONG_TYPE. */
   delete(key: Bytes, fields: readonly Bytes[]): number {
     const name = toLatin1(key)
     const header = this.keys.findTyped(name, 'hash')
@@ -79,7 +79,7 @@ export class Hashes {
     for (const field of fields) {
       const fieldName = rowNameOfBytes(field)
       const row = this.load(header, fieldName)
-      // An expired one is left to the sweep: for the caller it is not there.
+      // An expired field counts as missing and is left to the sweep.
       if (row === undefined || this.keys.isExpired(row.expiresAtMs)) continue
       this.drop(header, fieldName, row.expiresAtMs)
       deleted++
@@ -88,7 +88,7 @@ export class Hashes {
     return deleted
   }
 
-  /** False: no such key. Throws WRONG_TYPE. */
+  /** Returns false if the key is missing. Throws WRONG_TYPE. */
   deleteAll(key: Bytes): boolean {
     const name = toLatin1(key)
     const header = this.keys.findTyped(name, 'hash')
@@ -97,7 +97,7 @@ export class Hashes {
     return true
   }
 
-  /** Live fields in the order of their bytes; nothing when the key is missing. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+  /** Yields the live fields in byte order, or nothing if the key is missing. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
   *all(key: Bytes): Generator<readonly [field: Bytes, value: Bytes]> {
     const header = this.keys.findTyped(toLatin1(key), 'hash')
     if (header === undefined) return
@@ -133,7 +133,7 @@ export class Hashes {
     const header = keys.findTyped(toLatin1(key), 'hash')
     if (header === undefined) return 0
     if (header.fieldsDueMs === 0 || header.fieldsDueMs > keys.nowMs) return header.fields
-    // What the sweep has not taken yet is counted off, one by one.
+    // Subtract the expired fields that have not been swept yet.
     let expired = 0
     const prefix = prefixes.fieldDue + header.generation
     for (const [row] of keys.rows.range(prefix, prefix + numberKey(keys.nowMs + 1))) {
@@ -147,7 +147,7 @@ export class Hashes {
     return header.fields - expired
   }
 
-  /** Removes at most `rowsMax` expired fields of the hash whose due row was met. Answers how many rows it visited. */
+  /** Removes up to `rowsMax` expired fields of a hash that is due. Returns the number of rows visited. */
   sweep(name: string, header: HashHeader, rowsMax: number): number {
     const { keys } = this
     const prefix = prefixes.fieldDue + header.generation
@@ -157,13 +157,13 @@ export class Hashes {
       if (due.length >= rowsMax) break
     }
     for (const row of due) this.drop(header, row.slice(prefix.length + 8), readNumberKey(row, prefix.length))
-    // A full budget may have left due ones behind: the hash stays filed where it is and is met again.
+    // If the budget ran out, expired fields may remain. The due row then stays, so the next sweep continues.
     if (due.length < rowsMax) this.refile(name, header)
     keys.settle(name, header, header.revision)
     return due.length + 1
   }
 
-  /** Live fields of `from` become those of a new hash `to`, expiries and all. */
+  /** Copies the live fields of `from`, with their expiries, into a new hash named `to`. */
   copy(from: HashHeader, to: string): HashHeader {
     const prefix = prefixes.field + from.generation
     const fields: [field: string, row: FieldRow][] = []
@@ -207,7 +207,7 @@ export class Hashes {
     this.moveDue(name, header, expiresAtMs)
   }
 
-  /** The hash's own due row stays, too early perhaps: the sweep that meets it files it anew. */
+  /** Leaves the hash's own due row, which may now be too early. The sweep reschedules it. */
   private unfile(header: HashHeader, field: string, expiresAtMs: number): void {
     this.keys.rows.delete(prefixes.fieldDue + header.generation + numberKey(expiresAtMs) + field)
     header.expiringFields--

@@ -5,26 +5,27 @@ import { limits } from '../limits.ts'
 import { type ListHeader, numberKey, prefixes } from '../rows/rows.ts'
 
 /**
- * Lists: an element a row, at a position that is its number from the middle of the safe integers. The header knows the
- * first and the one after the last, and all between are there:
+ * Lists. Each element is a row keyed by its position, and positions start in the middle of the safe integers. The
+ * header stores the half-open range [head, tail), which has no gaps:
  *
  * ```
  *   header  head 2^52 - 2                                          tail 2^52 + 2
  *              ▼                                                      ▼
  *   rows      l…(2^52-2) "a"   l…(2^52-1) "b"   l…(2^52) "c"   l…(2^52+1) "d"
  * ```
- * So both ends, an index and the length cost O(1), a range its length. A trim of many elements moves head and tail and
- * leaves the rows outside to the sweep (a garbage row with the key in it); a push there again writes over them.
- * Removing from the middle moves the elements before or behind, and is bounded as a visit of rows is.
+ * Access to either end, to an index and to the length is O(1), and a range costs its length. A large trim only moves
+ * head and tail and writes a garbage row with the key's name. The sweep deletes the rows outside the range later,
+ * unless a push has reused them. Removing from the middle shifts the elements on one side, and is limited by
+ * `rowsVisitedMax`.
  */
 const origin = 2 ** 52
 
 export type End = 'head' | 'tail'
 
-/** Rows that a trim deletes at once; what is more is left to the sweep. */
+/** The most rows that a trim deletes itself. A larger trim leaves them to the sweep. */
 const trimRowsMax = limits.sweepRowsMax
 
-/** `step` -1 begins at the tail; `countMax` and `visitedMax` of 0 are no bounds. */
+/** A `step` of -1 searches from the tail. A `countMax` or `visitedMax` of 0 means unlimited. */
 export interface ListSearch {
   readonly step: 1 | -1
   readonly skip: number
@@ -39,7 +40,7 @@ export class Lists {
     this.keys = keys
   }
 
-  /** Adds the values one after another at that end; answers the new length. Throws WRONG_TYPE. */
+  /** Pushes the values in order and returns the new length. Throws WRONG_TYPE. */
   push(key: Bytes, values: readonly Bytes[], end: End): number {
     const name = toLatin1(key)
     const header = this.keys.findOrCreate(name, 'list', newList)
@@ -51,8 +52,8 @@ export class Lists {
   }
 
   /**
-   * Takes up to `count` elements from that end, the outermost first; undefined = no such key. Throws WRONG_TYPE, and
-   * REPLY_TOO_LARGE for what could not be answered.
+   * Pops up to `count` elements, outermost first. Returns undefined if the key is missing. Throws WRONG_TYPE,
+   * REPLY_TOO_LARGE.
    */
   pop(key: Bytes, end: End, count: number): Bytes[] | undefined {
     const name = toLatin1(key)
@@ -75,13 +76,13 @@ export class Lists {
     return values
   }
 
-  /** 0 when the key is missing. Throws WRONG_TYPE. */
+  /** Returns 0 if the key is missing. Throws WRONG_TYPE. */
   count(key: Bytes): number {
     const header = this.keys.findTyped(toLatin1(key), 'list')
     return header === undefined ? 0 : header.tail - header.head
   }
 
-  /** `index` counts from the head, or from the tail down from -1. Throws WRONG_TYPE. */
+  /** A negative `index` counts from the tail, starting at -1. Throws WRONG_TYPE. */
   at(key: Bytes, index: number): Bytes | undefined {
     const header = this.keys.findTyped(toLatin1(key), 'list')
     const position = header && positionOf(header, index)
@@ -101,7 +102,7 @@ export class Lists {
   }
 
   /**
-   * Elements `start` to `stop`, both included, each from the head or (negative) from the tail. Throws WRONG_TYPE,
+   * Yields the elements `start` to `stop`, inclusive. Negative indexes count from the tail. Throws WRONG_TYPE,
    * REPLY_TOO_LARGE.
    */
   *range(key: Bytes, start: number, stop: number): Generator<Bytes> {
@@ -113,7 +114,10 @@ export class Lists {
     for (const [, value] of this.keys.rows.range(rowOf(header, from), rowOf(header, to))) yield value
   }
 
-  /** Keeps elements `start` to `stop`, both included; O(1) for what is dropped. Throws WRONG_TYPE. */
+  /**
+   * Keeps only the elements `start` to `stop`, inclusive. The cost is bounded however many are dropped. Throws
+   * WRONG_TYPE.
+   */
   trim(key: Bytes, start: number, stop: number): void {
     const name = toLatin1(key)
     const header = this.keys.findTyped(name, 'list')
@@ -137,9 +141,9 @@ export class Lists {
   }
 
   /**
-   * Removes elements equal to `value`: the first `count` from the head, the first -`count` from the tail, or (0) all;
-   * answers how many. It looks no further than it must, and what it looked at is moved together. Throws WRONG_TYPE, and
-   * INVALID_ARGUMENT where that would be more than one command may visit.
+   * Removes elements equal to `value` and returns how many: the first `count` from the head, the first -`count` from
+   * the tail, or all if `count` is 0. The search stops as early as possible, and only visited elements are shifted.
+   * Throws WRONG_TYPE, and INVALID_ARGUMENT if it would visit more than one command may.
    */
   removeEqual(key: Bytes, count: number, value: Bytes): number {
     const name = toLatin1(key)
@@ -169,7 +173,7 @@ export class Lists {
       } else kept.push(element)
     }
     if (removed === 0) return 0
-    // What stays of the elements up to the last removed moves against the others; the end that it leaves is the new one.
+    // Shift the surviving elements toward the unvisited part of the list, closing the gaps and freeing the end.
     for (let i = 0; i < moved; i++) {
       const row = rowOf(header, first + step * i)
       if (i < removed) rows.delete(row)
@@ -182,9 +186,9 @@ export class Lists {
   }
 
   /**
-   * Puts `value` beside the first element that equals `pivot`; answers the new length, -1 without such an element, 0
-   * without the key. What stands before the place moves towards the head. Throws WRONG_TYPE, and INVALID_ARGUMENT where
-   * that is more than one command may visit.
+   * Inserts `value` next to the first element equal to `pivot`, shifting the preceding elements toward the head.
+   * Returns the new length, -1 if the pivot is not found, or 0 if the key is missing. Throws WRONG_TYPE, and
+   * INVALID_ARGUMENT if it would visit more than one command may.
    */
   insertBeside(key: Bytes, pivot: Bytes, value: Bytes, side: 'before' | 'after'): number {
     const name = toLatin1(key)
@@ -204,7 +208,7 @@ export class Lists {
   }
 
   /**
-   * Indexes from the head of elements equal to `value`, in the order of the search. Throws WRONG_TYPE,
+   * Returns the indexes, counted from the head, of elements equal to `value`, in search order. Throws WRONG_TYPE,
    * INVALID_ARGUMENT.
    */
   positions(key: Bytes, value: Bytes, search: ListSearch): number[] {
@@ -232,7 +236,7 @@ export class Lists {
     return found
   }
 
-  /** The list holds these values and nothing else from now on; its expiry stays. Throws WRONG_TYPE. */
+  /** Replaces the list's elements and keeps its expiry. Throws WRONG_TYPE. */
   replace(key: Bytes, values: readonly Bytes[]): void {
     const name = toLatin1(key)
     const old = this.keys.findTyped(name, 'list')
@@ -241,7 +245,7 @@ export class Lists {
     if (old !== undefined) this.keys.store(name, this.keys.load(name)!, old.expiresAtMs)
   }
 
-  /** The elements of `from` become those of a new list. */
+  /** Copies the elements of `from` into a new list. */
   copy(from: ListHeader): ListHeader {
     const { rows } = this.keys
     const elements = this.keys.collect(rowOf(from, from.head), rowOf(from, from.tail))
@@ -264,7 +268,7 @@ function positionOf({ head, tail }: ListHeader, index: number): number | undefin
   return position >= head && position < tail ? position : undefined
 }
 
-/** Positions of the elements `start` to `stop`, half-open; empty where `from` is not below `to`. */
+/** Converts the indexes `start` to `stop` into a half-open range of positions, which is empty if `from >= to`. */
 function windowOf({ head, tail }: ListHeader, start: number, stop: number): { from: number; to: number } {
   const from = Math.max(head, start < 0 ? tail + start : head + start)
   const to = Math.min(tail, (stop < 0 ? tail + stop : head + stop) + 1)

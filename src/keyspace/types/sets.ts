@@ -4,10 +4,7 @@ import { isLongName, nameOf, rowNameOfBytes } from '../rows/element-names.ts'
 import { emptyRow, endOf, prefixes, type SetHeader } from '../rows/rows.ts'
 import { type Choice, chooseRows } from './choice.ts'
 
-/**
- * Sets: a member a row, its name alone; in the order of their bytes. Adding, removing and asking for one cost O(1)
- * rows.
- */
+/** Sets. Each member is a row, in byte order. Adding, removing and testing a member touch O(1) rows. */
 export class Sets {
   private readonly keys: Keys
 
@@ -15,7 +12,7 @@ export class Sets {
     this.keys = keys
   }
 
-  /** Answers how many were not there before. Throws WRONG_TYPE. */
+  /** Returns the number of new members. Throws WRONG_TYPE. */
   add(key: Bytes, members: readonly Bytes[]): number {
     const name = toLatin1(key)
     const header = this.keys.findOrCreate(name, 'set', newSet)
@@ -32,7 +29,7 @@ export class Sets {
     return header.members - before
   }
 
-  /** Answers how many were there; the last one takes the key with it. Throws WRONG_TYPE. */
+  /** Returns the number of members removed. Removing the last member deletes the key. Throws WRONG_TYPE. */
   remove(key: Bytes, members: readonly Bytes[]): number {
     const name = toLatin1(key)
     const header = this.keys.findTyped(name, 'set')
@@ -55,12 +52,12 @@ export class Sets {
     return this.keys.rows.get(prefixes.field + header.generation + rowNameOfBytes(member)) !== undefined
   }
 
-  /** 0 when the key is missing. Throws WRONG_TYPE. */
+  /** Returns 0 if the key is missing. Throws WRONG_TYPE. */
   count(key: Bytes): number {
     return this.keys.findTyped(toLatin1(key), 'set')?.members ?? 0
   }
 
-  /** All members in the order of their bytes. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+  /** Yields all members in byte order. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
   *all(key: Bytes): Generator<Bytes> {
     const header = this.keys.findTyped(toLatin1(key), 'set')
     if (header === undefined) return
@@ -81,17 +78,14 @@ export class Sets {
     )
   }
 
-  /**
-   * The key is a set of these members from now on, whatever it held; without one it is gone. Answers how many there
-   * are.
-   */
+  /** Overwrites the key, whatever its type, with these members, or deletes it if there are none. Returns the size. */
   replace(key: Bytes, members: Iterable<Bytes>): number {
     this.keys.clear(toLatin1(key))
     const all = [...members]
     return all.length === 0 ? 0 : this.add(key, all)
   }
 
-  /** The members of `from` become those of a new set. */
+  /** Copies the members of `from` into a new set. */
   copy(from: SetHeader): SetHeader {
     const { rows } = this.keys
     const prefix = prefixes.field + from.generation

@@ -6,26 +6,26 @@ import { isLongName, rowNameOfBytes } from '../rows/element-names.ts'
 import { decodeScore, encodeScore, endOf, prefixes, type SortedSetHeader } from '../rows/rows.ts'
 
 /**
- * Sorted sets, each twice: a row a member with its score ('f', so that a score costs one get), and a tree that has them
- * in order and counts ('n', see counted-tree.ts). Cost in rows, n members, a member m bytes:
+ * Sorted sets. Each member is stored twice: in an 'f' row with its score, so that a score lookup is one read, and in an
+ * order-statistic tree ('n' rows, rows/counted-tree.ts). Cost in rows, for n members of m bytes:
  *
  * ```
- *   ZSCORE        1                     ZADD, ZREM, ZINCRBY   1 + O(log n) a member; nodes are read and written once a command
+ *   ZSCORE        1                     ZADD, ZREM, ZINCRBY   1 + O(log n) per member; each node is written once
  *   ZCARD         the header            ZRANK, a bound        1 + O(log n)
- *   ZSCAN         a row a member        ZRANGE                O(log n) + a node for about 1,800 / (10 + m) entries
+ *   ZSCAN         1 per member          ZRANGE                O(log n) + 1 per 1,800 / (10 + m) entries
  * ```
- * Invariant: members, 'f' rows and entries of the tree are the same ones, with the same scores.
+ * Invariant: the 'f' rows and the tree hold the same members with the same scores.
  */
 export interface AddRule {
   /** NX adds only, XX updates only. */
   readonly only: 'new' | 'present' | null
-  /** GT moves scores only up, LT only down; both add. */
+  /** GT only raises scores and LT only lowers them. Both still add new members. */
   readonly move: 'up' | 'down' | null
-  /** The scores given are added to those that are there. */
+  /** Add the given scores to the existing ones. */
   readonly isIncrement: boolean
 }
 
-/** What became of one pair. `score` is null where the rule left things as they are. */
+/** The result for one (score, member) pair. The outcome is `refused` if the rule prevented the change. */
 export interface Added {
   readonly outcome: 'added' | 'updated' | 'same' | 'refused'
   readonly score: number
@@ -39,7 +39,7 @@ export class SortedSets {
   }
 
   /**
-   * What became of each pair; a pair whose sum is no number is given to `notANumber`, which throws. Throws WRONG_TYPE.
+   * Returns one result per pair. Calls `notANumber`, which must throw, if an increment yields NaN. Throws WRONG_TYPE.
    */
   add(
     key: Bytes,
@@ -58,7 +58,7 @@ export class SortedSets {
       const member = rowNameOfBytes(memberBytes)
       const old = this.load(header, member)
       if (old === undefined) {
-        // 0 + -0 is 0: the two are one score, and of one spelling.
+        // Adding 0 normalizes -0 to 0, so that equal scores have one encoding.
         const score = 0 + given
         if (rule.only === 'present') results.push({ outcome: 'refused', score })
         else {
@@ -89,7 +89,7 @@ export class SortedSets {
     return results
   }
 
-  /** Answers how many were there; the last one takes the key with it. Throws WRONG_TYPE. */
+  /** Returns the number of members removed. Removing the last member deletes the key. Throws WRONG_TYPE. */
   remove(key: Bytes, members: readonly Bytes[]): number {
     const name = toLatin1(key)
     const header = this.keys.findTyped(name, 'zset')
@@ -110,18 +110,18 @@ export class SortedSets {
     return before - header.members
   }
 
-  /** undefined = no such key or member. Throws WRONG_TYPE. */
+  /** Returns undefined if the key or member is missing. Throws WRONG_TYPE. */
   score(key: Bytes, member: Bytes): number | undefined {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
     return header && this.load(header, rowNameOfBytes(member))
   }
 
-  /** 0 when the key is missing. Throws WRONG_TYPE. */
+  /** Returns 0 if the key is missing. Throws WRONG_TYPE. */
   count(key: Bytes): number {
     return this.keys.findTyped(toLatin1(key), 'zset')?.members ?? 0
   }
 
-  /** From 0, the lowest; undefined = no such key or member. Throws WRONG_TYPE. */
+  /** Returns the rank from 0 for the lowest, or undefined if the key or member is missing. Throws WRONG_TYPE. */
   rank(key: Bytes, memberBytes: Bytes): number | undefined {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
     const member = rowNameOfBytes(memberBytes)
@@ -130,7 +130,7 @@ export class SortedSets {
     return new CountedTree(this.keys.rows, header!).countBefore({ score, member })
   }
 
-  /** How many entries stand before each place. Throws WRONG_TYPE. */
+  /** Returns the number of entries before each bound. Throws WRONG_TYPE. */
   countBefore(key: Bytes, ...places: readonly Place[]): number[] {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
     if (header === undefined) return places.map(() => 0)
@@ -138,7 +138,7 @@ export class SortedSets {
     return places.map(place => tree.countBefore(place))
   }
 
-  /** Entries by rank, half-open, the lowest first. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
+  /** Returns the entries with ranks in [from, to), lowest first. Throws WRONG_TYPE, REPLY_TOO_LARGE. */
   slice(key: Bytes, from: number, to: number): Entry[] {
     const header = this.keys.findTyped(toLatin1(key), 'zset')
     if (header === undefined || from >= to) return []
@@ -153,10 +153,7 @@ export class SortedSets {
     return { score, member: toLatin1(row.subarray(8)) }
   }
 
-  /**
-   * The key is a sorted set of these members from now on, whatever it held; without one it is gone. Answers how many
-   * there are.
-   */
+  /** Overwrites the key, whatever its type, with these entries, or deletes it if there are none. Returns the size. */
   replace(key: Bytes, entries: readonly Entry[]): number {
     this.keys.clear(toLatin1(key))
     if (entries.length === 0) return 0
@@ -166,12 +163,12 @@ export class SortedSets {
     )
   }
 
-  /** Adds members and sets the scores of those that are there; answers how many were given. Throws WRONG_TYPE. */
+  /** Adds members or updates their scores, and returns the number of pairs. Throws WRONG_TYPE. */
   put(key: Bytes, pairs: readonly (readonly [score: number, member: Bytes])[]): number {
     return this.add(key, pairs, { only: null, move: null, isIncrement: false }, neverSummed).length
   }
 
-  /** Members and tree of `from` become those of a new sorted set. */
+  /** Copies the member rows and the tree of `from` into a new sorted set. */
   copy(from: SortedSetHeader): SortedSetHeader {
     const { rows } = this.keys
     const copy: SortedSetHeader = { ...from, generation: this.keys.birth() }

@@ -5,8 +5,8 @@ import { varintBytes, writeVarint } from '../../lib/varint.ts'
 import { typeBytes } from '../rows/rows.ts'
 
 /**
- * All that a key holds in one piece, as KEY.LOAD takes it: thousands of keys are one entry, and a backup is restored in a
- * fraction of the time that a command a key takes.
+ * A key's entire value in the format of KEY.LOAD. One entry can carry thousands of keys, which restores a backup much
+ * faster than one command per key.
  *
  * ```
  *  type(1): as in a header (rows.ts) · how(1) · varint expiry, ms since 1970, 0: never · elements, packed
@@ -14,10 +14,13 @@ import { typeBytes } from '../rows/rows.ts'
  */
 export interface WholeValue {
   readonly type: LoadedType
-  /** new: only where there is no key · replace: whatever is there · more: elements for a key that is there */
+  /** `new` writes only if the key is missing, `replace` overwrites it, and `more` adds elements to an existing key. */
   readonly how: (typeof loadModes)[number]
   readonly expiresAtMs: number | null
-  /** Of a string its value, of a sorted set score and member in turns, of a hash field, value and expiry (ms as text, or empty). */
+  /**
+   * A string has its value, a sorted set (score, member) pairs, and a hash (field, value, expiry) triples. The expiry
+   * is in ms as text, or empty.
+   */
   readonly elements: readonly Bytes[]
 }
 
@@ -25,7 +28,7 @@ export type LoadedType = (typeof loadedTypes)[number]
 
 const loadedTypes = ['string', 'hash', 'list', 'set', 'zset'] as const
 const loadModes = ['new', 'replace', 'more'] as const
-/** So many make one. */
+/** Number of `elements` that make up one element of each type. */
 const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2 } as const
 
 export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue): Bytes {
@@ -39,7 +42,7 @@ export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue): B
   return bytes
 }
 
-/** Elements are views. Throws Malformed. */
+/** The elements are views of `bytes`. Throws Malformed. */
 export function decodeWhole(bytes: Bytes): WholeValue {
   const reader = new ByteReader(bytes)
   const typeByte = reader.byte()

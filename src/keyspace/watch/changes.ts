@@ -13,46 +13,46 @@ import {
 } from '../rows/rows.ts'
 
 /**
- * Recent changes of the keys of a shard: one change for each key that an entry touched, in the order of the entries, in
- * memory and bounded. Every replica notes the same, for all apply the same; none of it is in checkpoints or snapshots, so a
- * ring begins where its replica did.
+ * A bounded in-memory ring of a shard's recent key changes: one change per key that an entry touched, in log order. All
+ * replicas record the same changes because they apply the same entries. The ring is not part of checkpoints or
+ * snapshots, so it starts at the index at which its replica started.
  *
- * A key changed when its header was written with a new revision, or taken away. What is noted is what the entry left
- * behind, so it is noted where the entry's rows are committed, in columns: a change costs no object.
+ * A key has changed when its header is deleted or written with a new revision. Only an entry's final result matters, so
+ * changes are recorded when its rows are committed. They are stored in columns to avoid an allocation per change.
  *
- * Invariant: all changes after `start` are here, and none that is not applied. The entry that came last is here whole.
+ * Invariant: the ring holds every applied change after `start` and no unapplied one. The latest entry is never trimmed.
  */
 export interface Change {
   /** Raft index of the entry, in the key's shard. */
   readonly index: number
-  /** Within the entry, from 0 without gaps. */
+  /** Position within the entry, from 0 without gaps. */
   readonly number: number
-  /** A char a byte. */
+  /** The key as a latin1 string. */
   readonly key: string
-  /** expire: its time was over, and the sweep took it. */
+  /** `expire` means that the key was removed because it had expired. */
   readonly kind: ChangeKind
-  /** Of what the key holds now, or held until now; of located things `thing`, and for who watches an area what it did there. */
+  /** The type of the current or removed value. For geo objects it is `thing`, or the event type in an area watch. */
   readonly type: ChangedType
   /** The log clock, ms since 1970. */
   readonly timeMs: number
   /**
-   * What Redis calls it (commands/redis/events.ts), with spaces between several events; '' is none. Absent: a node of an
-   * older release noted it.
+   * The Redis notification names (commands/redis/events.ts), separated by spaces, or '' for none. Absent if a node of
+   * an older release recorded the change.
    */
   readonly events?: string
-  /** What a string was set to; null: another kind or type, longer than `valueBytesMax`, or given up for room. */
+  /** The new value of a string. Null for other kinds and types, and if the value was too large or has been evicted. */
   readonly value: Bytes | null
 }
 
 export type ChangeKind = 'set' | 'delete' | 'expire'
 export type ChangedType = ValueType | 'thing' | 'enter' | 'inside' | 'exit'
 
-/** One key, or all keys that begin so; a char a byte. */
+/** One key or a key prefix, as a latin1 string. */
 export type Target =
   | { readonly kind: 'key'; readonly key: string }
   | { readonly kind: 'prefix'; readonly prefix: string }
 
-/** Where a ring finds the events of a key in the entry that it notes, by the header's row. */
+/** Provides the current entry's events for a key, given the key's header row. */
 export interface EventSource {
   of(row: string): string
 }
@@ -60,39 +60,39 @@ export interface EventSource {
 const noEvents: EventSource = { of: () => '' }
 
 export const changeLimits = {
-  /** Of one ring. */
+  /** Changes per ring. */
   changesMax: 16_384,
-  /** An entry with more is not kept: nothing before its end is then. */
+  /** An entry with more changes is not retained, and the ring restarts after it. */
   entryChangesMax: 32_768,
-  /** Of one ring: what a node gives it lies between these. */
+  /** Bounds for the memory budget that a node assigns to one ring. */
   bytesMin: 256 * 1024,
   bytesMax: 4 * 1024 * 1024,
-  /** A longer value is not kept. */
+  /** Longer values are not retained. */
   valueBytesMax: 64 * 1024,
 } as const
 
-/** What a change takes beside its key and value, about. */
+/** Approximate overhead of a change, excluding its key and value. */
 const changeBytes = 128
 const headerCode = prefixes.header.charCodeAt(0)
 
 const kinds: readonly ChangeKind[] = ['set', 'delete', 'expire']
 const types: readonly ChangedType[] = [...(Object.keys(typeBytes) as ValueType[]), 'thing']
 
-/** A change's numbers lie side by side. `bytes` is what it takes; `what` is its number × 256 + kind × 16 + type. */
+/** Layout of a change's numeric fields. `bytes` is its size, and `what` is number × 256 + kind × 16 + type. */
 const field = { index: 0, timeMs: 1, bytes: 2, what: 3 } as const
 const fields = 4
 
 /**
- * Changes in columns: one more costs no object, and one that goes is not looked at where it lies. A place is a change's
- * sequence, of which the slot is the low bits.
+ * Column storage for changes: adding one allocates nothing, and evicting one does not read its bytes. A change's slot
+ * is the low bits of its sequence number.
  */
 class Columns {
   readonly mask: number
   readonly numbers: Float64Array
   readonly events: string[]
-  /** The header's row: its prefix and the key. */
+  /** The header's row key: the prefix and the key. */
   readonly row: ByteColumn
-  /** The row's value, which holds the string's; empty once it is given up. */
+  /** The encoded header, which contains a string's value. Empty after eviction. */
   readonly header: ByteColumn
 
   constructor(size: number) {
@@ -126,7 +126,7 @@ const slotsMin = 64
 
 export interface FoundChanges {
   readonly changes: readonly Change[]
-  /** Whatever fits the target up to this index is in `changes`, or was before. */
+  /** Every matching change up to this index is in `changes` or precedes the requested position. */
   readonly upTo: number
 }
 
@@ -134,14 +134,14 @@ export class ChangeRing {
   private slots = new Columns(slotsMin)
   private first = 0
   private next = 0
-  /** Sequence of the oldest that may still have its value. */
+  /** Sequence number of the oldest change that may still have its value. */
   private valued = 0
   private bytes = 0
   private bytesMax: number = changeLimits.bytesMax
   private startIndex = 0
   protected entry = { index: 0, timeMs: 0, isSweep: false, events: noEvents, changes: 0 }
 
-  /** All changes of later entries are here. */
+  /** The ring holds all changes of entries after this index. */
   get start(): number {
     return this.startIndex
   }
@@ -154,7 +154,7 @@ export class ChangeRing {
     return this.bytes
   }
 
-  /** Empty, and complete from `start` on. */
+  /** Empties the ring, which is then complete from `start` on. */
   reset(start: number): void {
     this.slots = new Columns(slotsMin)
     this.first = this.next = this.valued = 0
@@ -163,16 +163,16 @@ export class ChangeRing {
     this.entry = { index: start, timeMs: 0, isSweep: false, events: noEvents, changes: 0 }
   }
 
-  /** What it may take from now on. */
+  /** Sets the memory budget. */
   limit(bytesMax: number): void {
     const { bytesMin, bytesMax: most } = changeLimits
     this.bytesMax = Math.min(most, Math.max(bytesMin, Math.floor(bytesMax)))
     this.trim()
   }
 
-  // --- What is noted ------------------------------------------------------------------------------------------------
+  // --- Recording -----------------------------------------------------------------------------------------------------
 
-  /** What is noted from here on was done by this entry. */
+  /** Attributes the following changes to this entry. */
   begin(index: number, timeMs: number, isSweep: boolean, events = noEvents): void {
     const { entry } = this
     entry.index = index
@@ -182,12 +182,12 @@ export class ChangeRing {
     entry.changes = 0
   }
 
-  /** The entry makes this row so (null: takes it away); `rows` are those before the entry. */
+  /** Records a row write, or a deletion if `value` is null. `rows` is the state before the entry. */
   note(row: string, value: Bytes | null, rows: RowStore): void {
     if (row.charCodeAt(0) !== headerCode) return
     const { index, timeMs, isSweep } = this.entry
     if (value !== null) {
-      // A sweep of a hash's fields writes the header too; the key was not changed by anybody.
+      // Sweeping a hash's fields rewrites the header without a new revision, which is not a change.
       if (revisionOfHeader(value) !== index) return
       const type = typeOfHeader(value)
       const isKept = type === 'string' && value.length <= changeLimits.valueBytesMax
@@ -195,7 +195,7 @@ export class ChangeRing {
       return
     }
     const old = rows.get(row)
-    // It came and went within the entry.
+    // The key was created and deleted within the entry.
     if (old === undefined) return
     const expiresAtMs = expiryOfHeader(old)
     const isOver = isSweep || (expiresAtMs !== null && expiresAtMs <= timeMs)
@@ -218,7 +218,7 @@ export class ChangeRing {
     this.push(entry.index, number, row, kind, type, timeMs, entry.events.of(row), header)
   }
 
-  /** Changes that another ring gave out, in its order. */
+  /** Appends changes read from another ring, in their order. */
   append(changes: readonly Change[]): void {
     for (const { index, number, key, kind, type, timeMs, events = '', value } of changes) {
       const header =
@@ -244,11 +244,11 @@ export class ChangeRing {
     slots.set(slot, field.index, index)
     slots.set(slot, field.timeMs, timeMs)
     slots.set(slot, field.bytes, bytes)
-    // What a later release tells may be in neither list, and must not spill into the number.
+    // A later release may send an unknown kind or type. The masks keep its -1 from corrupting the number.
     slots.set(slot, field.what, number * 256 + (kinds.indexOf(kind) & 15) * 16 + (types.indexOf(type) & 15))
     slots.events[slot] = events
     slots.row.setText(slot, row)
-    // Otherwise it is empty already: a change that goes leaves its slot so.
+    // Eviction clears the slot, so it is already empty otherwise.
     if (header !== null) slots.header.set(slot, header)
     this.next++
     this.bytes += bytes
@@ -261,7 +261,7 @@ export class ChangeRing {
     this.slots = slots
   }
 
-  /** Values go before changes do: that a key changed is worth more than to what. */
+  /** Evicts values before changes, because knowing that a key changed matters more than its new value. */
   private trim(): void {
     if (this.next === this.first) return
     const { slots } = this
@@ -293,11 +293,11 @@ export class ChangeRing {
     this.entry = entry
   }
 
-  // --- What is read -------------------------------------------------------------------------------------------------
+  // --- Reading -------------------------------------------------------------------------------------------------------
 
   /**
-   * Changes after the entry at `after`, which is not before `start`: whole entries, the first in any case, about
-   * `bytesMax` of them. `end` is the last entry that was applied.
+   * Returns about `bytesMax` of changes after index `after`, which must not be before `start`. It returns whole
+   * entries, and at least one. `end` is the last applied index.
    */
   read(after: number, end: number, target: Target, bytesMax: number): FoundChanges {
     const changes: Change[] = []
@@ -315,7 +315,7 @@ export class ChangeRing {
     return { changes, upTo: Math.max(after, end) }
   }
 
-  /** The keys of the changes after an entry, in order, each as a char a byte. */
+  /** Visits the latin1 key of each change after an index, in order. */
   visit(after: number, visitor: (key: string, index: number) => void): void {
     for (let at = this.firstAfter(after); at < this.next; at++) {
       const slot = at & this.slots.mask
@@ -343,7 +343,7 @@ export class ChangeRing {
     }
   }
 
-  /** Sequence of the first change of a later entry. */
+  /** Returns the sequence number of the first change after an index. */
   private firstAfter(index: number): number {
     let from = this.first
     let to = this.next
