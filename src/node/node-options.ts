@@ -9,31 +9,31 @@ import type { Journal, ReplicaRecovery, StateStore } from '../shard/ports.ts'
 import type { RaftSettings } from '../shard/replica.ts'
 import type { ClockMemory, NodeDisk, Peers, QuarantineStore } from './ports.ts'
 
-/** What a node is made with: who it is, its settings, and its ports to the world. */
+/** A node's identity, settings and I/O dependencies. */
 export interface NodeOptions {
   readonly nodeId: string
   readonly storeId: string
-  /** null in a directory that belongs to no cluster yet. */
+  /** Null if the data directory does not belong to a cluster yet. */
   readonly clusterId: string | null
-  /** Rises with every start of this directory: gossip's incarnation. */
+  /** Incremented on every start from this directory. Gossip uses it as the incarnation number. */
   readonly startCount: number
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
-  /** Where it speaks Redis Cluster; 0 or absent: nowhere. */
+  /** The Redis Cluster port. 0 or absent if disabled. */
   readonly redisClusterPort?: number
-  /** Digest of the rules for users as they are now; empty, or absent: there are none. */
+  /** Digest of the current access rules. Empty or absent if there are none. */
   readonly rules?: () => string
   /** When the first of the current TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: () => number
-  /** Addresses of nodes to ask for a cluster. */
+  /** Addresses to contact to find a cluster. */
   readonly seeds: readonly string[]
   readonly isBootstrap: boolean
-  /** The addresses behind a name that stands for the cluster's nodes, at this moment. Rejects when there is none. */
+  /** Resolves the discovery name to the current node addresses. Rejects if there are none. */
   readonly discoverSeeds?: () => Promise<readonly string[]>
-  /** Of a cluster that this node would found; a joiner takes the cluster's. */
+  /** The settings to use if this node bootstraps a cluster. A joining node adopts the cluster's. */
   readonly cluster: ClusterSettings
-  /** Those of them that a person gave: in a cluster that has others the node does not start. */
+  /** The settings that the operator gave explicitly. The node does not start if the cluster's differ. */
   readonly expected?: Partial<ClusterSettings>
   readonly raft: RaftSettings
   readonly hostLimits?: Partial<HostLimits>
@@ -42,16 +42,16 @@ export interface NodeOptions {
   readonly gossipPeerCount: number
   readonly cleanupIntervalMs: number
   readonly messageTimeoutMs: number
-  /** Operations open at a time. */
+  /** The most replica moves in progress at once. */
   readonly rebalanceMovesMax: number
-  /** A node dead for longer counts as lost: its replicas move to others. 0: never. */
+  /** A node that is dead for longer counts as lost, and its replicas are moved. 0 disables this. */
   readonly nodeDownAfterMs: number
-  /** Between two comparisons of a shard's replicas. 0: only when asked. */
+  /** Interval between consistency checks of a shard's replicas. With 0, they run only on request. */
   readonly verifyIntervalMs: number
   readonly rebalanceBytesPerSecond: number
   /** The node does not let the cluster's feature level rise above this. Absent: no limit. */
   readonly featureLevelMax?: number
-  /** Absent: this one. A simulation mixes releases. */
+  /** Defaults to this release. Simulations mix releases. */
   readonly release?: Release
 
   readonly journal: Journal
@@ -63,20 +63,20 @@ export interface NodeOptions {
   readonly hash64: Hash64
   readonly log: Logger
   readonly schedule: (run: () => void) => void
-  /** Durably notes which cluster this directory belongs to. */
+  /** Durably records which cluster this directory belongs to. */
   readonly setClusterId: (clusterId: string) => void
   readonly quarantine: QuarantineStore
-  /** Absent: there is always room. */
+  /** If absent, the disk is never considered full. */
   readonly disk?: NodeDisk
-  /** Absent: the cluster's time is not known after a restart before another node has told it. */
+  /** If absent, a restarted node does not know the cluster time until another node reports it. */
   readonly clockMemory?: ClockMemory
-  /** Bytes that the state of all replicas takes on disk, about. */
+  /** Approximate disk usage of all replicas' state. */
   readonly storedBytes: () => number
-  /** Figures of this process for Stats, e.g. CPU seconds. */
+  /** Process metrics for the Stats RPC, such as CPU seconds. */
   readonly processStats: () => Readonly<Record<string, number>>
 }
 
-/** How a node's life ends by itself. */
+/** Why a node stopped on its own. */
 export type NodeEnd =
-  /** `hadLeft`: it was removed before it was started, and has not been a member since. */
+  /** `hadLeft` is true if the node had already been removed when it started. */
   { readonly kind: 'left'; readonly hadLeft: boolean } | { readonly kind: 'failed'; readonly error: Error }

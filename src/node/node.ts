@@ -58,15 +58,16 @@ import { Watches } from './watch/watches.ts'
 
 const lookIntervalMs = 50
 const askTimeoutMs = 3_000
-/** The longest that a chunk of a snapshot waits because the journal is slow. */
+/** The longest delay of a snapshot chunk while the journal is slow. */
 const chunkPauseMsMax = 100
-/** Of a clean stop: for handing over, and for that and the last checkpoints together. */
+/** Time limits of a graceful stop: for leadership transfer, and in total, including the final checkpoints. */
 const handOverMsMax = 2_000
 const stopMsMax = 3_500
 
 /**
- * One node: it makes the parts, connects them, and starts and stops them. Wires call it as `Service`, other nodes as
- * `PeerService`. It takes all that touches the world through its options, so that a simulation runs many in one process.
+ * A node: creates the components, connects them, and starts and stops them. Client protocols use it as `Service` and
+ * other nodes as `PeerService`. All I/O is injected through its options, so a simulation can run many nodes in one
+ * process.
  */
 export class Node implements Service, PeerService {
   readonly nodeId: string
@@ -87,7 +88,7 @@ export class Node implements Service, PeerService {
   readonly figures: Figures
   readonly replication: Replication
   readonly scanCursors: ScanCursors
-  /** Settled when the node left the cluster or can't go on. */
+  /** Resolves when the node has left the cluster or failed. */
   readonly ended: Promise<NodeEnd>
   private readonly options: NodeOptions
   private readonly end: Deferred<NodeEnd> = deferred<NodeEnd>()
@@ -156,8 +157,8 @@ export class Node implements Service, PeerService {
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
       room: {
         isFull: () => options.disk?.state === 'full',
-        // By gossip, so a leader learns it after a round or a few. Nothing depends on that: what it sends meanwhile fits between
-        // "nearly full" and "full", and a full node drops it.
+        // This comes from gossip, so a leader learns it a few rounds late. That is safe: what it sends in the meantime
+        // fits between "nearly full" and "full", and a full node drops it.
         isNearlyFull: node => nodes.isDiskFull(node),
         isOfUsers: group => group !== metaGroup,
       },
@@ -309,7 +310,10 @@ export class Node implements Service, PeerService {
 
   // --- Start and stop -----------------------------------------------------------------------------------------------
 
-  /** Opens what is on disk, then founds, joins or resumes. Resolves when the node is a member; rejects when it can't be. */
+  /**
+   * Recovers from disk, then bootstraps, joins or resumes. Resolves once the node is a member, or rejects if it cannot
+   * be.
+   */
   async start(): Promise<void> {
     const { options, controller, membership, intervals } = this
     this.host.recover(options.recovered)
@@ -333,7 +337,7 @@ export class Node implements Service, PeerService {
     intervals.every(Figures.lookMs, () => this.figures.look())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
-    // A leader needs the others' clocks before it stamps its first entry.
+    // A leader needs the other nodes' clocks before it timestamps its first entry.
     this.heartbeats.sendToAll()
     if (!this.isStopping) void this.heartbeats.search()
     for (let waited = 0; !this.isStopping && !this.isMember(); waited++) {
@@ -353,8 +357,8 @@ export class Node implements Service, PeerService {
   }
 
   /**
-   * Hands over what it leads, then stops. In between it forwards calls as before, until `lastCalls` resolves: clients are
-   * sent elsewhere meanwhile. Journal, state and peers are closed by the caller, who opened them.
+   * Transfers leadership and stops. The node keeps forwarding calls until `lastCalls` resolves, while clients are
+   * directed to other nodes. The caller owns the journal, state store and peers, and must close them.
    */
   async stop(lastCalls = async (): Promise<void> => {}): Promise<void> {
     if (this.isStopping) return
@@ -368,10 +372,10 @@ export class Node implements Service, PeerService {
     this.promptExpiry.stop()
     this.host.standDown()
     this.heartbeats.announceStop()
-    // 0 at once where no follower can take over.
+    // `handOver` returns 0 immediately if no follower can take over.
     while (this.controller.handOver() > 0 && clock.now() < startedMs + handOverMsMax) await sleep(clock, 50)
     const drained = lastCalls()
-    // After the protocols have ended their own waits, each in the way that its clients expect.
+    // Stop this only after the protocols have ended their own waits in the way that their clients expect.
     this.pops.stop()
     await Promise.all([drained, this.host.checkpointer.checkpointAll(startedMs + stopMsMax)])
     this.isStopping = true
@@ -417,11 +421,11 @@ export class Node implements Service, PeerService {
     const address = this.nodes.addressOf(node)
     if (address === null) return
     callPeer(this.options.peers, address, 'snapshot-failed', { group, receiver }, askTimeoutMs).catch(() => {
-      // The sender notices by itself when the copy is not read any more.
+      // The sender also notices when its snapshot is no longer being read.
     })
   }
 
-  // --- Service: what wires call -------------------------------------------------------------------------------------
+  // --- Service: called by client protocols ---------------------------------------------------------------------------
 
   execute(call: Call): Promise<CallResult> {
     if (this.isStopping) return Promise.reject(new RoundhouseError('SHUTTING_DOWN', {}))
@@ -510,9 +514,9 @@ export class Node implements Service, PeerService {
     return this.isWell() && this.view.hasAnyQuorum()
   }
 
-  // --- PeerService: what peers call ---------------------------------------------------------------------------------
+  // --- PeerService: called by other nodes ----------------------------------------------------------------------------
 
-  /** For the transport between nodes, too. */
+  /** Also used by the peer transport. */
   addressOf(node: string): string | null {
     return this.nodes.addressOf(node)
   }

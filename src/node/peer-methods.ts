@@ -14,7 +14,7 @@ import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
 export interface ClusterAnswer {
-  /** null: the responding node belongs to no cluster. */
+  /** Null if the responding node belongs to no cluster. */
   readonly clusterId: string | null
   /** The caller was removed from the cluster, so it no longer receives metadata entries. */
   readonly hasLeft: boolean

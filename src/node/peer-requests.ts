@@ -52,7 +52,7 @@ interface PeerRequestsOptions {
   readonly movements: Watches
   readonly channels: Channels
   readonly promptExpiry: PromptExpiry
-  /** Whether this node's register shows all members. */
+  /** True if this node's cluster metadata lists all members. */
   readonly isRegisterCurrent: () => boolean
 }
 
@@ -104,12 +104,12 @@ export class PeerRequests {
     const { controller, isRegisterCurrent } = this.options
     this.checkCluster(clusterId)
     const { register } = controller
-    // A joiner has no register before its first messages: it can check only the cluster's id.
+    // A joining node has no metadata until its first messages arrive, so it can check only the cluster ID.
     if (register === null) return
     const known = register.nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) {
-      // This copy of the register may be older than the caller's admission; the caller may even lead the meta shard, if it
-      // joined while this node was down.
+      // The local metadata may predate the caller's admission. The caller may even lead the meta shard, if it joined
+      // while this node was down.
       if (isRegisterCurrent()) throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
       return
     }

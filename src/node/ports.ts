@@ -10,30 +10,30 @@ import type { ChannelService, KeyNotificationService, PopService } from './pubsu
 import type { CallOrder } from './routing/call-order.ts'
 import type { ThingWatchService, WatchService } from './watch/ports.ts'
 
-/** The two sides of a node: what wires call (`Service`), what peers call (`PeerService`), and how it reaches peers (`Peers`). */
+/** A node's interfaces: `Service` for client protocols, `PeerService` for other nodes, and `Peers` for calling them. */
 
-// --- One door for commands ------------------------------------------------------------------------------------------
+// --- Commands --------------------------------------------------------------------------------------------------------
 
 export interface Call {
-  /** As the client wrote it; names are case-insensitive. */
+  /** The name as the client wrote it. Names are case-insensitive. */
   readonly command: string
-  /** All arguments; where the command has keys, args[0] is the first. */
+  /** All arguments. If the command has keys, args[0] is the first. */
   readonly args: readonly Bytes[]
   readonly session: Session | null
   readonly read: 'linearizable' | 'stale'
-  /** false: a node that does not lead answers NOT_LEADER instead of forwarding. */
+  /** If false, a node that is not the leader returns NOT_LEADER instead of forwarding. */
   readonly forward: boolean
-  /** How often this call was forwarded already. */
+  /** The number of times this call has been forwarded. */
   readonly hops: number
-  /** It was made here, of what was checked: `check` need not look again. */
+  /** This node built the call from validated input, so the command's `check` can be skipped. */
   readonly isChecked?: true
-  /** Between nodes: the shard that this part of a scattered call is for; null from clients. */
+  /** The target shard of a forwarded call or of one part of a multi-shard call. Null in calls from clients. */
   readonly shard: number | null
-  /** For a read without keys: it covers only these shards, as if the others were empty. */
+  /** Limits a keyless read to these shards, as if the others were empty. */
   readonly shards?: ReadonlySet<number> | undefined
-  /** Of calls that are to keep their order, the same object in each; absent where order does not matter. */
+  /** Calls that share this object keep their order. Absent if order does not matter. */
   readonly order?: CallOrder
-  /** How long the caller waits, ms from now; the node's message_timeout bounds it. */
+  /** How long the caller waits, capped by the node's `message_timeout`. */
   readonly timeoutMs: number
   readonly signal?: AbortSignal
 }
@@ -45,7 +45,7 @@ export interface Session {
   readonly ackedBelow: number
 }
 
-/** A call of this node's own, with nothing special about it. */
+/** Builds an internal call with default options. */
 export function plainCall(command: string, args: readonly Bytes[], timeoutMs: number): Call {
   return {
     command,
@@ -61,48 +61,48 @@ export function plainCall(command: string, args: readonly Bytes[], timeoutMs: nu
 
 export interface CallResult {
   readonly reply: Reply
-  /** Raft index, in the key's shard, of the write, or the applied index a read saw; 0 where no shard was asked. */
+  /** The revision, in the key's shard, that a write created or a read observed. 0 if no shard was involved. */
   readonly revision: number
-  /** Stale reads: how old the state may be. */
+  /** For a stale read, an upper bound on the age of the state. */
   readonly lagMs: number
 }
 
-/** A heartbeat and its answer. The sender's own record comes first. */
+/** A heartbeat request or response. The sender's own record comes first. */
 export interface Heartbeat {
   readonly clusterId: string
   readonly view: readonly MemberRecord[]
-  /** The sender's wall clock, ms since 1970; 0 from a foreign client. */
+  /** The sender's wall clock in ms since 1970, or 0 from a third-party client. */
   readonly wallMs: number
   /**
-   * The cluster's time as the sender knows it (cluster-clock.ts), ms since 1970; 0: it does not, or its release does not
-   * report it.
+   * The sender's estimate of the cluster time (cluster/cluster-clock.ts) in ms since 1970, or 0 if it is unknown or the
+   * sender's release does not report it.
    */
   readonly clusterMs: number
 }
 
-// --- What wires see -------------------------------------------------------------------------------------------------
+// --- Services for client protocols -----------------------------------------------------------------------------------
 
 export interface Service {
   readonly nodeId: string
   execute(call: Call): Promise<CallResult>
-  /** Merges a view and answers with ours; a sender that is not registered is answered and never added. */
+  /** Merges the sender's view and returns ours. An unregistered sender gets a response but is never added. */
   heartbeat(heartbeat: Heartbeat): Heartbeat
-  /** Bytes of a snapshot that this node holds. Throws NO_SUCH_TRANSFER. */
+  /** Reads a chunk of a snapshot held by this node. Throws NO_SUCH_TRANSFER. */
   readChunk(transfer: Transfer): Promise<Bytes>
   status(): ClusterStatus
   stats(): Readonly<Record<string, number>>
-  /** Starts to drain the node; the status shows how far it is. */
+  /** Starts draining the node. The status shows the progress. */
   leave(node: string, allowUnderReplicated: boolean): Promise<void>
   replace(dead: string, replacement: string): Promise<void>
-  /** Compares the replicas of a shard, or of the meta shard (its id). */
+  /** Compares the replicas of a data shard or of the meta shard. */
   verify(shard: number): Promise<VerifyResult>
   rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus>
   readonly figures: FigureService
-  /** For backups, see shard-copies.ts. */
+  /** Shard copies for backups (backup/shard-copies.ts). */
   readonly copies: CopyService
-  /** It has joined, does not stop, and its disk answers: whatever other nodes do. */
+  /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */
   isWell(): boolean
-  /** It is well and can reach a quorum of some shard. */
+  /** True if `isWell` and the node can reach a quorum of at least one shard. */
   isServing(): boolean
   readonly streams: StreamService
   readonly watches: WatchService
@@ -133,22 +133,22 @@ export interface ReplicationService {
   wait(wanted: number, timeoutMs: number, signal: AbortSignal): Promise<number>
 }
 
-/** What nodes measure of themselves, and how the ring is laid out: for people to look at. */
+/** Node metrics and the ring layout, for display to operators. */
 export interface FigureService {
-  /** Of this node or another; `after`: the last second that the caller has, 0: none. Rejects where it does not answer. */
+  /** Returns a node's metrics after the second `after`, or all of them for 0. Rejects if the node does not respond. */
   of(node: string, after: number): Promise<NodeFigures>
-  /** null: the register is not known yet. */
+  /** Returns null until the cluster metadata is known. */
   ring(): RingLayout | null
 }
 
 export interface NodeFigures {
-  /** The second that `rows` ends with, since 1970 by the cluster's time; 0: there is none yet. */
+  /** The last second in `rows`, in cluster time since 1970, or 0 if there is none yet. */
   readonly second: number
-  /** A row a second, the oldest first: reads, writes, failures, then durations by bucket (lib/durations.ts). */
+  /** One row per second, oldest first: reads, writes, failures, then latency buckets (lib/durations.ts). */
   readonly rows: readonly (readonly number[])[]
-  /** Operations a second of each slot (lib/heat.ts). */
+  /** Operations per second for each slot (lib/heat.ts). */
   readonly heat: string
-  /** How far its wall clock is ahead of the cluster's time. */
+  /** How far the node's wall clock is ahead of the cluster time. */
   readonly clockAheadMs: number
   /** The size of each local replica. Absent in responses from an older release. */
   readonly sizes?: readonly (readonly [shard: number, keys: number, bytes: number])[]
@@ -157,38 +157,41 @@ export interface NodeFigures {
 
 export interface RingLayout {
   readonly replicationFactor: number
-  /** Virtual nodes in the order of the circle: where, 0 to 1, and whose. */
+  /** Virtual nodes in ring order: the position from 0 to 1, and the node. */
   readonly tokens: readonly (readonly [at: number, node: string])[]
-  /** By shard where it begins to look for its nodes. */
+  /** Each shard's position on the ring, from which its nodes are chosen. */
   readonly points: readonly number[]
 }
 
-/** A shard as of one committed entry, held at `node` for somebody who reads it. */
+/** A snapshot of a shard at one committed entry, held at `node` for a reader. */
 export interface ShardCopy extends Omit<SnapshotManifest, 'configuration'> {
   readonly node: string
 }
 
-/** The shard's checkpoint at this entry, which the node keeps for a while. */
+/** A shard's checkpoint at a backup barrier. The node retains it for a limited time. */
 export interface ShardCut {
   readonly node: string
   readonly index: number
 }
 
 export interface ClusterCut {
-  /** In the order of the shards. */
+  /** Indexed by shard. */
   readonly shards: readonly ShardCut[]
   readonly heldMs: number
 }
 
 export interface CopyService {
-  /** All that was acknowledged before the call is in the copy; with `cut` all before that, and nothing later. */
+  /** Creates a copy with all writes acknowledged before the call or, given `cut`, exactly those before that barrier. */
   make(shard: number, cut: ShardCut | null): Promise<ShardCopy>
-  /** One moment for all shards, for which writes are held; see shard-copies.ts. */
+  /** Pauses writes to establish one consistent point across all shards (backup/shard-copies.ts). */
   cut(): Promise<ClusterCut>
-  /** Throws NO_SUCH_TRANSFER when it was dropped. */
+  /** Throws NO_SUCH_TRANSFER if the copy was dropped. */
   read(node: string, transfer: Omit<Transfer, 'shard'>): Promise<Bytes>
   drop(node: string, id: string): Promise<void>
-  /** Notes how far a restore is (null: only asks); answers the note, '' where none is under way. */
+  /**
+   * Records the progress of a restore, or only reads it if `request` is null. Returns the note, or '' if no restore is
+   * in progress.
+   */
   restore(request: RestoreRequest | null): Promise<string>
 }
 
@@ -202,11 +205,11 @@ export interface Transfer {
 
 export interface ClusterStatus {
   readonly clusterId: string
-  /** Rises with every change of the meta register. */
+  /** Increases with every change of the cluster metadata. */
   readonly epoch: number
-  /** Feature level: what may be written; 0: the register is not known yet. */
+  /** The cluster's feature level, or 0 until the metadata is known. */
   readonly level: number
-  /** The cluster's time, ms since 1970; 0: this node does not know it yet. */
+  /** The cluster time in ms since 1970, or 0 until this node knows it. */
   readonly timeMs: number
   readonly shardCount: number
   readonly replicationFactor?: number
@@ -214,24 +217,24 @@ export interface ClusterStatus {
   readonly shards: readonly ShardStatus[]
   readonly meta: ShardStatus
   readonly rebalance: RebalanceStatus
-  /** Clients are refused until a restore is over. */
+  /** Client calls are rejected until the restore completes. */
   readonly isRestoring: boolean
-  /** Made by nodes, the latest first. */
+  /** Scheduled backups, latest first. */
   readonly backups: readonly BackupRecord[]
 }
 
-/** A backup that a node made by itself. */
+/** A scheduled backup, taken by a node. */
 export interface BackupRecord {
-  /** Who made it: the directory may be on that node alone. */
+  /** The node that took it. The directory may exist only on that node. */
   readonly nodeId: string
   readonly directory: string
-  /** Ms since 1970. */
+  /** In ms since 1970. */
   readonly startedMs: number
   readonly finishedMs: number
   readonly keys: number
   readonly records: number
   readonly bytes: number
-  /** Empty: it is complete. */
+  /** Empty if the backup succeeded. */
   readonly error: string
 }
 
@@ -243,17 +246,17 @@ export interface NodeStatus {
   readonly zone: string
   readonly replicas: number
   readonly leaders: number
-  /** Absent: ok. */
+  /** Absent if the disk is healthy. */
   readonly disk?: DiskState
-  /** How long the node that was asked has heard nothing of it; absent: not known. */
+  /** Time since the responding node last received anything from it. Absent if unknown. */
   readonly silentMs?: number
   /** The highest feature level that it allows. */
   readonly level: number
   /** The higher level that its release supports, if `feature_level_max` holds it back. */
   readonly releaseLevel?: number
-  /** Where it speaks Redis Cluster, at the hosts of its addresses; 0 or absent: nowhere. */
+  /** Its Redis Cluster port, on the hosts of its addresses. 0 or absent if disabled. */
   readonly redisClusterPort?: number
-  /** Digest of its rules for users; empty or absent: it has none. */
+  /** Digest of its access rules. Empty or absent if it has none. */
   readonly rules?: string
   /** Where a second process with a copy of the node's data directory was recently rejected. */
   readonly duplicateAddress?: string
@@ -267,14 +270,14 @@ export interface NodeStatus {
   readonly certificateExpiresMs?: number
 }
 
-/** Knows the time by the machine's clock since its boot: over a restart of the process, and over a sleep of the machine. */
+/** Tracks the cluster time by the machine's boot clock, which survives process restarts and system sleep. */
 export interface ClockMemory {
-  /** What was kept and the time that has passed since, ms since 1970; null if that is unknown. */
+  /** Returns the saved time plus the time elapsed since, in ms since 1970, or null if unknown. */
   recall(): number | null
   keep(clusterMs: number): void
 }
 
-/** What a node asks of its disk. */
+/** The state of a node's disk. */
 export interface NodeDisk {
   readonly state: Exclude<DiskState, 'hung'>
   readonly freeBytes: number
@@ -306,72 +309,75 @@ export interface RebalanceStatus {
 
 // --- Streams --------------------------------------------------------------------------------------------------------
 
-/** A partition of a stream as it is now: a stream that is deleted and recreated has other places under the same name. */
+/**
+ * The location of a partition. It includes the stream's ID, because a recreated stream has new partitions under the
+ * same name.
+ */
 export interface PartitionPlace {
   readonly stream: string
-  /** Of the stream. */
+  /** The stream's ID. */
   readonly id: number
   readonly partition: number
   readonly shard: number
-  /** Whose slot it lives in. */
+  /** The routing key, which determines the partition's slot. */
   readonly key: Bytes
 }
 
 export interface ProducedRecord extends RecordBody {
-  /** What the record's checksum must be; absent: whatever it is. */
+  /** The expected checksum of the record. Not checked if absent. */
   readonly crc?: number
 }
 
 export interface CopiedRecord extends ProducedRecord {
-  /** Where it was first taken, ms since 1970. */
+  /** The record's original timestamp, in ms since 1970. */
   readonly timestampMs: number
 }
 
-/** One request, one partition, one entry. */
+/** The records of one request for one partition. They are appended in one entry. */
 export interface Batch {
-  /** Empty: `default`. */
+  /** An empty name means `default`. */
   readonly stream: string
-  /** null: by the records' key; without key, one after the other, or by the session's sequence. */
+  /** If null, it is chosen by the records' key or, without a key, round-robin or by the session's sequence. */
   readonly partition: number | null
   readonly records: readonly ProducedRecord[]
   readonly session: Session | null
   readonly timeoutMs: number
   readonly signal?: AbortSignal
-  /** Asked before a batch that waits for others is begun; absent: `signal` says it. */
+  /** Checked before a queued batch starts. If absent, `signal` decides. */
   readonly isCalledOff?: () => boolean
-  /** Of batches that are to keep their order, the same object in each. */
+  /** Batches that share this object keep their order. */
   readonly order?: CallOrder
 }
 
 export interface Produced {
   readonly partition: number
-  /** Of the first record; the others follow without a gap. */
+  /** The offset of the first record. The others follow consecutively. */
   readonly offset: number
   readonly count: number
 }
 
 export interface ReadOptions {
-  /** At least one record comes, where there is one. */
+  /** The first record is returned even if it is larger. */
   readonly bytesMax: number
-  /** true: the leader is asked, and all that was acknowledged before is seen. */
+  /** If true, the read goes to the leader and sees every write acknowledged before it. */
   readonly isLinearizable: boolean
   readonly timeoutMs: number
   readonly signal?: AbortSignal
 }
 
 export interface ReadRecords {
-  /** Kept records (keyspace/record.ts) from the offset that was asked for on; none at the end. */
+  /** Stored records (keyspace/streams/record.ts) from the requested offset. Empty at the end of the partition. */
   readonly kept: readonly Bytes[]
-  /** Theirs; null: one after another from the one that was asked for on. A compacted partition has gaps. */
+  /** The records' offsets, or null if they are consecutive from the requested offset. Compaction leaves gaps. */
   readonly offsets: readonly number[] | null
-  /** Of the partition, as far as the replica knows that answered: its first offset, and the one after its last. */
+  /** The partition's offset range [start, end), as known to the responding replica. */
   readonly start: number
   readonly end: number
-  /** How old what that replica knows may be. */
+  /** An upper bound on the staleness of that replica. */
   readonly lagMs: number
 }
 
-/** Of the record at `i` of those that were read from `from` on. */
+/** Returns the offset of record `i` of a read that started at `from`. */
 export function offsetAt({ offsets }: Pick<ReadRecords, 'offsets'>, from: number, i: number): number {
   return offsets === null ? from + i : offsets[i]!
 }
@@ -381,11 +387,11 @@ export interface StreamOptions {
   readonly partitions: number
   readonly retentionMs: number | null
   readonly retentionBytes: number | null
-  /** Of the records of a key the last stays, and others go when they are so old; absent: all stay. */
+  /** Superseded records of a key are removed at this age. Absent: the stream is not compacted. */
   readonly compactAfterMs?: number
-  /** Its id is this or a later one; absent: the next. */
+  /** The minimum ID for the new stream. By default it gets the next free one. */
   readonly leastId?: number
-  /** True: one that is there is as good. */
+  /** If true, an existing stream with this name is not an error. */
   readonly ifMissing: boolean
 }
 
@@ -396,13 +402,13 @@ export interface PartitionStatus {
   readonly replicas: readonly string[]
   readonly start: number
   readonly end: number
-  /** Of the last record, ms since 1970; 0: there was none. */
+  /** Timestamp of the last record in ms since 1970, or 0 if there has been none. */
   readonly timestampMs: number
-  /** On one replica's disk, about. */
+  /** Approximate size on one replica's disk. */
   readonly bytes: number
-  /** How many there are: fewer than offsets where it was compacted. */
+  /** The number of records, which is less than `end - start` after compaction. */
   readonly records: number
-  /** Why it is not known what it holds; null: it is. */
+  /** Why the partition's state could not be read, or null. */
   readonly error: string | null
 }
 
@@ -417,26 +423,29 @@ export interface LogServer {
   readonly isLeader: boolean
 }
 
-/** Names are checked; one that is not in the catalogue is NO_SUCH_STREAM, but for `default`, which is made when it is used. */
+/**
+ * Methods validate the stream name and throw NO_SUCH_STREAM for an unknown one, except `default`, which is created on
+ * first use.
+ */
 export interface StreamService {
   create(options: StreamOptions): Promise<StreamRecord>
-  /** What is absent stays as it is. */
+  /** Absent fields are left unchanged. */
   change(
     name: string,
     retention: { readonly retentionMs?: number | null; readonly retentionBytes?: number | null },
   ): Promise<StreamRecord>
-  /** Resolves when nobody can produce to it any more; its records go meanwhile. */
+  /** Resolves once the stream accepts no more records. Existing records are deleted asynchronously. */
   delete(name: string): Promise<void>
-  /** By name. */
+  /** Sorted by name. */
   list(): readonly StreamRecord[]
   describe(name: string): Promise<StreamDescription>
-  /** Removes the records before an offset, and answers the first that is left. Throws OFFSET_OUT_OF_RANGE. */
+  /** Removes the records before an offset and returns the new start. Throws OFFSET_OUT_OF_RANGE. */
   truncate(name: string, partition: number, before: number): Promise<number>
   produce(batch: Batch): Promise<Produced>
   /**
-   * Appends records at the offset that the first has elsewhere, and answers the partition's end. Throws OFFSET_OUT_OF_RANGE,
-   * with the range there is, where the partition ends somewhere else and is not empty. `offsets`: where a compacted partition
-   * has them; null: without a gap.
+   * Appends records at their original offsets and returns the partition's end. `offsets` lists them for a compacted
+   * source, and is null if they are consecutive. Throws OFFSET_OUT_OF_RANGE, with the current range, if the partition
+   * is not empty and does not end at `offset`.
    */
   copy(
     stream: string,
@@ -445,22 +454,22 @@ export interface StreamService {
     records: readonly CopiedRecord[],
     offsets: readonly number[] | null,
   ): Promise<number>
-  /** The command that appends these records, to be one of an atomic entry's. */
+  /** Returns the operation that appends these records, for use in an atomic entry. */
   operationOf(stream: string, partition: number, records: readonly ProducedRecord[]): Promise<Operation>
   /**
-   * Throws NO_SUCH_STREAM, NO_SUCH_PARTITION; and STREAM_REMADE where an id is given and the name stands for another
-   * stream by now; 0: for whichever.
+   * Throws NO_SUCH_STREAM, NO_SUCH_PARTITION, and STREAM_REMADE if `id` is nonzero and the name now refers to another
+   * stream.
    */
   find(name: string, partition: number, id?: number): Promise<PartitionPlace>
-  /** Records from an offset on. Throws OFFSET_OUT_OF_RANGE, with the range there is. */
+  /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
   read(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords>
-  /** The first offset whose record is of that time or later; the end when there is none. */
+  /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
   seek(place: PartitionPlace, timestampMs: number): Promise<number>
-  /** Where the partition begins and ends, as the leader knows. */
+  /** Returns the partition's start and end, as known to the leader. */
   rangeOf(place: PartitionPlace): Promise<{ readonly start: number; readonly end: number }>
-  /** Resolves true when there may be more than `offset`, false after `timeoutMs`, or when the signal says so. */
+  /** Resolves to true when there may be records from `offset` on, and to false on timeout or abort. */
   wait(place: PartitionPlace, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
-  /** The cluster's nodes, with the one that leads the partition. */
+  /** Lists the cluster's nodes and marks the partition's leader. */
   servers(name: string, partition: number): readonly LogServer[]
 }
 
@@ -479,32 +488,32 @@ export interface QuarantineStore {
   count(): number
 }
 
-/** Who speaks. Checked at the start of every stream and with every question. */
+/** The caller's identity, checked at the start of every stream and on every request. */
 export interface Identity {
-  /** Empty from a joiner, who may only ask to join. */
+  /** Empty for a node that is still joining, which may only request to join. */
   readonly clusterId: string
   readonly nodeId: string
   readonly storeId: string
 }
 
-/** What the server side of `peer/` hands to the node. */
+/** The interface that the server side of `peer/` calls. */
 export interface PeerService {
   /** Throws WRONG_CLUSTER, STORE_MISMATCH or NOT_MEMBER when `from` may not send Raft messages. */
   admit(from: Identity): void
   receive(from: string, messages: readonly PeerMessage[]): void
-  /** A question of another node; `body` and the answer are JSON. Throws a RoundhouseError to refuse. */
+  /** Handles a request from another node. `body` and the response are JSON. Throws a RoundhouseError to reject it. */
   ask(from: Identity, method: string, body: string): Promise<string>
 }
 
-/** The client side of `peer/`. Addresses are host:port; Raft's frames go by node id through the `addressOf` it was made with. */
+/** The client side of `peer/`. Addresses are host:port. Raft messages are addressed by node ID, through `addressOf`. */
 export interface Peers extends Outbox {
-  /** Rejects with UNREACHABLE (nothing arrived), DEADLINE (unknown), or the callee's error as RemoteError. */
+  /** Rejects with UNREACHABLE (not delivered), DEADLINE (outcome unknown), or the callee's error as a RemoteError. */
   ask(address: string, method: string, body: string, timeoutMs: number): Promise<string>
   heartbeat(address: string, heartbeat: Heartbeat, timeoutMs: number): Promise<Heartbeat>
-  /** Forwards a call; `hops` is already raised. UNREACHABLE only when it certainly was not executed. */
+  /** Forwards a call whose `hops` is already incremented. UNREACHABLE means that it was definitely not executed. */
   execute(address: string, call: Call): Promise<CallResult>
   fetchChunk(address: string, transfer: Transfer, timeoutMs: number): Promise<Bytes>
-  /** Called when a node's process refuses a re-dial: it is certainly not running (its leaders are gone). */
+  /** Called when a reconnect to a node is refused, which proves that its process is down and leads no shard. */
   onRefused(listener: (node: string) => void): void
   close(): Promise<void>
 }
@@ -513,9 +522,13 @@ export interface ReplicaDigest {
   readonly node: string
   readonly replica: number
   /**
-   * equal to the others · odd: differs from the majority, it was quarantined · disputed: there is no majority · waiting: it
-   * did not get there in time · silent: its node does not answer · passed: it went past the entry without looking · unknown,
-   * quarantined: it has nothing to say
+   * - equal: it matches the others.
+   * - odd: it differs from the majority and was quarantined.
+   * - disputed: there is no majority.
+   * - waiting: it did not reach the entry in time.
+   * - silent: its node did not respond.
+   * - passed: it moved past the entry without computing a digest.
+   * - unknown, quarantined: the node has no usable replica.
    */
   readonly state: 'equal' | 'odd' | 'disputed' | 'waiting' | 'silent' | 'passed' | 'unknown' | 'quarantined'
   readonly digest: RowsDigest | null
@@ -523,9 +536,9 @@ export interface ReplicaDigest {
 
 export interface VerifyResult {
   readonly shard: number
-  /** The entry at which they were compared. */
+  /** The index at which the replicas were compared. */
   readonly index: number
-  /** incomplete: those who answered agree, some did not. */
+  /** `incomplete` means that the digests received agree, but some are missing. */
   readonly verdict: 'equal' | 'differs' | 'incomplete'
   readonly replicas: readonly ReplicaDigest[]
 }

@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../errors.ts'
 
-/** What a node knows as soon as it has joined a cluster. Throws NOT_READY. */
+/** Unwraps a value that is available once the node has joined a cluster. Throws NOT_READY. */
 export function requireJoined<Known>(known: Known | null | undefined): Known {
   if (known === null || known === undefined)
     throw new RoundhouseError('NOT_READY', { why: 'it has not joined a cluster yet' })

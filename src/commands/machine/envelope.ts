@@ -8,23 +8,23 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, PrepareContext } from '../command.ts'
 
 /**
- * What a Raft entry of a shard says: operations that are applied as one or not at all, when they were proposed, and for
- * whom. Encoded once by the leader; the same bytes go to the journal, to the followers and to the state machine.
+ * The payload of a shard's Raft entry: operations to apply atomically, a timestamp and an optional session. The leader
+ * encodes it once, and the same bytes go to the journal, the followers and the state machine.
  *
  * ```
  *  version  1 byte, 1
- *  flags    1 byte, bit 0: a session follows; bit 1: judged by the limits of feature level 3;
- *           bit 2: each operation by itself; bit 3 (only with bit 1): feature level 4
+ *  flags    1 byte, bit 0: a session follows; bit 1: the limits of feature level 3 apply;
+ *           bit 2: operations are independent; bit 3 (only with bit 1): feature level 4
  *  stamp    varint, ms since 1970
  * [session  16 bytes, varint sequence, varint acked_below]
- *  count    varint, then so many operations:
+ *  count    varint, then that many operations:
  *             varint length, command name in upper case
  *             varint number of arguments, each: varint length, bytes
  * ```
- * A form has no second spelling: bytes left over, padded varints and unknown flags are refused.
+ * The encoding is canonical: trailing bytes, padded varints and unknown flags are rejected.
  */
 export interface Envelope {
-  /** The proposing leader's log clock, ms since 1970: at least the last entry's stamp. */
+  /** The proposing leader's log clock in ms since 1970, which is at least the last entry's timestamp. */
   readonly timestampMs: number
   readonly session: SessionUse | null
   readonly operations: readonly Operation[]
@@ -33,17 +33,17 @@ export interface Envelope {
    * Level 2 changed nothing in that respect and is decoded as 1.
    */
   readonly level?: number
-  /** An operation that is refused does not keep the others from being applied (server/exec.ts). */
+  /** A rejected operation does not prevent the others from being applied (server/exec.ts). */
   readonly isIndependent?: boolean
 }
 
-/** A command as it is applied: its arguments went through `prepare`. */
+/** A command in the form in which it is applied, after `prepare` has processed its arguments. */
 export interface Operation {
   readonly command: string
   readonly args: readonly Bytes[]
 }
 
-/** What the leader puts into the entry for a call that went through `parseCall`. */
+/** Converts a call that `parseCall` has validated into an operation for the log. */
 export function prepareOperation(
   command: Command,
   args: readonly Bytes[],
@@ -86,7 +86,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   }
 }
 
-/** About what it will take, never less. */
+/** An upper bound on the encoded size. */
 export function envelopeBytes(envelope: Envelope): number {
   let bytes = 48
   for (const { command, args } of envelope.operations) {
@@ -112,7 +112,7 @@ export function sessionlessCommandOf(bytes: Bytes): string | null {
   }
 }
 
-/** Arguments are views of `bytes`. Throws UNSUPPORTED_ENTRY (made by a newer version) or CORRUPT. */
+/** Arguments are views of `bytes`. Throws UNSUPPORTED_ENTRY (written by a newer release) or CORRUPT. */
 export function decodeEnvelope(bytes: Bytes): Envelope {
   try {
     const reader = new ByteReader(bytes)
@@ -127,7 +127,7 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
       (flags & flagSession) === 0
         ? null
         : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
-    // Of their final length: a first push would make room for seventeen.
+    // Allocate the exact length, because V8 reserves 17 slots on the first push.
     const operations = new Array<Operation>(reader.count())
     for (let i = 0; i < operations.length; i++) {
       const command = reader.name()

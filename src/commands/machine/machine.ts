@@ -21,49 +21,52 @@ import { KeyEvents } from './key-events.ts'
 
 export type CommandTable = ReadonlyMap<string, Command>
 
-/** `isDuplicate`: the session had this sequence already; the answer is the first one's and nothing changed. */
+/**
+ * `isDuplicate` means that the session had already applied this sequence: nothing changed, and the result is the
+ * original.
+ */
 export type Applied = Answer & { readonly isDuplicate: boolean }
 
 export type ReadResult =
   | { readonly kind: 'reply'; readonly reply: Reply; readonly revision: number }
   | { readonly kind: 'refused'; readonly error: RoundhouseError; readonly revision: number }
-  /** The answer depends on an expiry between the log clock and the wall clock: commit a clock entry and read again. */
+  /** The result depends on an expiry between the log clock and the wall clock. Commit a clock entry and read again. */
   | { readonly kind: 'clock-wanted' }
 
-/** Rows that say when a sweep has work. */
+/** Namespaces of the rows that determine when a sweep has work. */
 const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence].map(prefix =>
   prefix.charCodeAt(0),
 )
 
-/** Commands that a cluster gives itself; every machine knows them. */
+/** Commands that replicas propose themselves. Every state machine supports them. */
 const internalCommands: CommandTable = new Map([sweep, clock, verify].map(command => [command.name, command]))
 
 /**
- * The replicated state machine of one shard (Raft §2): entries in, rows and answers out. The same entries give the same
- * rows and answers on every replica: it knows no clock but the stamps, no randomness, and no state but its rows.
+ * The replicated state machine of one shard (Raft §2). It is deterministic: its only clock is the entries' timestamps,
+ * it has no outside randomness, and its only state is its rows.
  *
- * Invariants: an entry's writes are made together, and the revision row with them, or not at all; the log clock never
- * goes back; an entry that this release does not understand throws and changes nothing: the replica must stop there,
- * since a replica that skipped it would differ from the others for ever.
+ * Invariants: an entry's writes are applied atomically, and the log clock never decreases. An entry that this release
+ * does not understand throws and changes nothing. The replica must then stop, because skipping the entry would make it
+ * diverge.
  */
 export class StateMachine {
   private readonly base: RowStore
   private readonly rows: Overlay
-  /** What entries do to keys is noted here; null: nowhere. */
+  /** Records key changes for watches, if not null. */
   private readonly changes: ChangeRing | null
   private readonly events = new KeyEvents()
-  /** The same of located things. */
+  /** Records geo object changes for watches, if not null. */
   private readonly movements: MovementRing | null
   private readonly keyspace: Keyspace
   private readonly table: CommandTable
   /** Raft index of the last entry applied. */
   private lastIndex = 0
-  /** How far revisions are ahead of Raft's indexes (keyspace/keys.ts). */
+  /** How far revisions are ahead of Raft indexes (keyspace/keys.ts). */
   private raised = 0
   private markedIndex = 0
   private clockMs = 0
   private isInBatch = false
-  /** undefined = not known since rows of the expiry index or garbage changed. */
+  /** Cache for `nextExpiry`. Undefined after a write to one of `expiryCodes`. */
   private knownExpiry: number | null | undefined
   private readonly beforeCommit = (row: string, value: Bytes | null) => this.noteWrite(row, value)
 
@@ -83,7 +86,7 @@ export class StateMachine {
     this.reload()
   }
 
-  /** A snapshot replaced the rows: drops what was cached of the old ones. */
+  /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
     this.rows.forgetGaps()
     const bytes = this.rows.get(systemRows.clock)
@@ -96,26 +99,24 @@ export class StateMachine {
     this.movements?.reset(this.revision)
   }
 
-  /** Of the last entry applied. It rises with each, and is no less than the entry's Raft index. */
+  /** The revision of the last applied entry. It increases with each entry and is never below the Raft index. */
   get revision(): number {
     return this.lastIndex + this.raised
   }
 
-  /** Raft index of the last entry that asked for a digest of all rows, 0 before the first since this machine was made. */
+  /** Raft index of the last VERIFY entry applied by this instance, or 0. */
   get marked(): number {
     return this.markedIndex
   }
 
-  /**
-   * The highest stamp of the entries applied, ms since 1970; 0 before the first. A new entry's stamp is at least this.
-   */
+  /** The highest timestamp applied, in ms since 1970, or 0. New entries are stamped with at least this. */
   get logClockMs(): number {
     return this.clockMs
   }
 
   /**
-   * Applies the entry at `index` of `term`, which is above all applied before it; no bytes (Raft's own no-op) are an
-   * entry without operations. Throws UNSUPPORTED_ENTRY or CORRUPT, and then has changed nothing.
+   * Applies one entry, whose index must be above all earlier ones. Empty bytes are Raft's no-op. Throws
+   * UNSUPPORTED_ENTRY or CORRUPT without changing anything.
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
     const applied = this.applyInBatch(index, bytes, term)
@@ -123,9 +124,9 @@ export class StateMachine {
     return applied
   }
 
-  /** The same, but the rows lack the clock and the index until `endBatch`: nobody may checkpoint or copy them before. */
+  /** Like `apply`, but defers the clock row to `endBatch`. The rows must not be checkpointed or copied until then. */
   applyInBatch(index: number, bytes: Bytes, term: number): Applied {
-    // Applied by the million: no message is made before it is needed.
+    // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
     const revision = index + this.raised
     const envelope = bytes.length === 0 ? null : decodeEnvelope(bytes)
@@ -149,7 +150,7 @@ export class StateMachine {
   endBatch(): void {
     if (!this.isInBatch) return
     this.isInBatch = false
-    // No command reads or writes this row: it need not go by the overlay.
+    // No command reads or writes this row, so it can bypass the overlay.
     const row = new Uint8Array(16)
     writeNumber(row, 0, this.clockMs)
     writeNumber(row, 8, this.lastIndex)
@@ -170,7 +171,7 @@ export class StateMachine {
         return { ...decodeAnswer(check.answer), isDuplicate: true }
       case 'new': {
         const applied = this.run(revision, commands, operations, isIndependent)
-        // What was taken out of the keyspace is nowhere else: it takes no more room here than it did there.
+        // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
         const isTaken = level >= wideLevel && commands.some(({ takes }) => takes === true)
         const answer = encodeAnswer(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
         this.keyspace.sessions.keep(session, nowMs, level, answer)
@@ -185,7 +186,9 @@ export class StateMachine {
     return command
   }
 
-  /** All or none: a refusal discards what the operations before it wrote. Independent ones are refused each by itself. */
+  /**
+   * Runs the operations atomically: a rejection discards all their writes. Independent operations fail individually.
+   */
   private run(
     revision: number,
     commands: readonly Command[],
@@ -207,12 +210,12 @@ export class StateMachine {
           ? this.runAlone(command, operations[i]!.args)
           : command.run(this.keyspace, operations[i]!.args)
         this.events.applied(command, operations[i]!.args)
-        // Of several the one whose condition is not met guards the others.
+        // In a multi-operation entry, an unmet condition aborts the other operations.
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
         if (commands.length > 1 && isUnmet && !isIndependent)
           throw new RoundhouseError('CONDITION_NOT_MET', { operation: i + 1, command: command.name })
         replies[done++] = reply
-        // Each reply is bounded by its command; here, all of them together.
+        // Each command limits its own reply. This limits their total.
         if (commands.length === 1) continue
         bytes += bytesOf(reply)
         if (bytes > limits.replyBytesMax)
@@ -230,7 +233,8 @@ export class StateMachine {
   }
 
   /**
-   * One operation, whose refusal is its reply and takes back what it wrote alone. Throws what a guard is refused with.
+   * Runs an independent operation. If it is rejected, only its own writes are rolled back and the error becomes its
+   * reply. The rejection of a guard is rethrown.
    */
   private runAlone(command: Command, args: readonly Bytes[]): Reply {
     this.rows.mark()
@@ -253,8 +257,9 @@ export class StateMachine {
   }
 
   /**
-   * Answers from the state as of `revision`. `wallNowMs` is the leader's wall clock for a linearizable read (ReadIndex was
-   * confirmed and applied), null for a stale one; what has expired by `nowMs` is gone, even if no entry has so late a stamp.
+   * Runs a read against the current state. `wallNowMs` is the leader's wall clock for a linearizable read (after
+   * ReadIndex is confirmed and applied), or null for a stale one. Data that has expired by `nowMs` is hidden even if
+   * the log clock is behind.
    */
   read(
     command: Command,
@@ -280,37 +285,37 @@ export class StateMachine {
     return this.keyspace.sessions.usage(level)
   }
 
-  /** The log clock, ms since 1970, from which on a sweep has work (0: now); null = never as things stand. */
+  /** Returns the log time at which a sweep next has work (0 for now), or null if nothing will expire. */
   nextExpiry(): number | null {
     if (this.knownExpiry === undefined) this.knownExpiry = this.keyspace.nextDueMs()
     return this.knownExpiry
   }
 }
 
-/** An unreadable row is not a refusal of the command: other replicas can read theirs. This replica must stop. */
+/** A storage error is local to this replica, so it cannot be the command's result. The replica must stop instead. */
 function isRefusal(error: unknown): error is RoundhouseError {
   return isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
 }
 
-/** What a reply holds, about. */
+/** Approximate size of a reply. */
 function bytesOf(reply: Reply): number {
   if (reply.kind === 'value') return reply.value.length
   if (reply.kind !== 'list') return 0
   return reply.items.reduce((sum, { key, value }) => sum + 8 + (key?.length ?? 0) + (value?.length ?? 0), 0)
 }
 
-/** To propose when `nextExpiry()` has passed. */
+/** The entry to propose when `nextExpiry()` has passed. */
 export function sweepEnvelope(timestampMs: number, rows: number = limits.sweepRowsMax): Envelope {
   const args = [integerBytes(rows)]
   return { timestampMs, session: null, operations: [{ command: sweep.name, args }] }
 }
 
-/** To propose when a read answered `clock-wanted`. */
+/** The entry to propose when a read returns `clock-wanted`. */
 export function clockEnvelope(timestampMs: number): Envelope {
   return { timestampMs, session: null, operations: [{ command: clock.name, args: [] }] }
 }
 
-/** To propose when replicas shall compare their rows. */
+/** The entry that makes replicas compute a digest of their rows for comparison. */
 export function verifyEnvelope(timestampMs: number): Envelope {
   return { timestampMs, session: null, operations: [{ command: verify.name, args: [] }] }
 }

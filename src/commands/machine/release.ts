@@ -27,7 +27,7 @@ import type { CommandTable } from './machine.ts'
 export const supportedLevel = 4
 
 export interface Release {
-  /** It understands all that was ever written at this level and below. */
+  /** The release understands everything written at this level or below. */
   readonly level: number
   readonly commands: CommandTable
 }

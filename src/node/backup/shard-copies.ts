@@ -24,33 +24,33 @@ interface Held {
   usedAtMs: number
 }
 
-/** Held or being made at one node: each takes the disk that its shard takes. */
+/** The most copies held or in progress at one node. Each takes as much disk space as its shard. */
 const copiesMax = 16
-/** A hold ends by itself, even if its coordinator dies; a cut that did not fit into it is tried again. */
+/** A write pause ends by itself even if its coordinator dies. A barrier that takes longer is retried. */
 const holdMsMax = 2_000
 const cutAttemptsMax = 3
-/** Before it checkpoints are made, so that those of the cut are short. */
+/** Time limit for the advance checkpoints, which keep those at the barrier short. */
 const prepareMsMax = 10_000
-/** One that nobody reads any more is dropped. */
+/** A copy that is not read for this long is dropped. */
 const idleMsMax = 60_000
-/** The checkpoints of a cut are kept for so long, or until memory is short. */
+/** A barrier's checkpoints are retained for this long, or until memory runs low. */
 const copiedMsMax = 600_000
-/** On a busy node a checkpoint waits for those of other shards, and a copy rests between its parts. */
+/** These are long because on a busy node checkpoints queue up, and a copy pauses between its parts. */
 const checkpointMsMax = 60_000
 const copyMsMax = 300_000
 const pollMs = 10
 export const copyReadBytesMax = 1024 * 1024
 
 /**
- * Copies of shards for backups. The leader confirms that it leads, as for a read, and copies a checkpoint that has what it
- * had applied by then. So the copy is as of one committed entry, and has all that was acknowledged before it was asked for;
- * the shard goes on serving, and its other replicas do nothing for it. It is the copy that a new replica gets, made and read in
- * the same way.
+ * Shard copies for backups. The leader confirms its leadership as for a read, then copies a checkpoint that includes
+ * everything it has applied. The copy therefore reflects one committed entry and contains every write acknowledged
+ * before the request. The shard keeps serving, and its followers are not involved. The mechanism is the same as for a
+ * new replica's snapshot.
  *
- * A *cut* is one moment for all shards. All nodes hold back new calls of clients; when the last has confirmed that, each
- * commits a VERIFY entry, at which replicas checkpoint, to the shards that it leads, and then all go on. Any two writes are on the
- * same side of it as of each other: while the entries are proposed no node takes a new one, so a client that has seen a write
- * behind the cut writes behind it, too.
+ * A *cut* is a barrier across all shards. Every node pauses new client calls. Once all have confirmed, each proposes a
+ * VERIFY entry, at which replicas checkpoint, to the shards that it leads, and then all resume. The barrier respects
+ * causality: no node accepts a new write while the entries are proposed, so a client that has seen a write after the
+ * barrier also writes after it.
  */
 export class ShardCopies implements CopyService {
   static readonly lookMs = 5_000
@@ -68,7 +68,7 @@ export class ShardCopies implements CopyService {
       try {
         return await this.tryToCut()
       } catch (error) {
-        // A leader may have changed meanwhile.
+        // A leader may have changed during the attempt.
         if (attempt === cutAttemptsMax) throw error
       }
   }
@@ -163,7 +163,7 @@ export class ShardCopies implements CopyService {
     else this.release(id)
   }
 
-  /** Of a backup that this node made by itself. */
+  /** Records a scheduled backup of this node in the cluster metadata. */
   async note(backup: Omit<BackupRecord, 'nodeId'>): Promise<void> {
     await this.options.meta('META.BACKUP', { nodeId: this.options.nodeId, ...backup } satisfies BackupRecord)
   }
@@ -173,7 +173,7 @@ export class ShardCopies implements CopyService {
     return (await this.options.meta<RestoreRecord | null>('META.RESTORE.FIND', {}))?.note ?? ''
   }
 
-  /** Bytes of a copy that this node has; null: it has none of that id. */
+  /** Reads from a copy held by this node. Returns null if there is no copy with this ID. */
   held(id: string, part: string, position: number, length: number): Bytes | null {
     const held = this.copies.get(id)
     if (held === undefined) return null
@@ -232,11 +232,12 @@ export class ShardCopies implements CopyService {
     }
   }
 
-  /** An entry that is applied here, behind all that was acknowledged before the call. */
+  /** Returns an applied index that covers every write acknowledged before the call. */
   private confirmed(replica: Replica): Promise<number> {
     const { host, clock, timeoutMsMax } = this.options
     return new Promise((resolve, reject) => {
-      // What is read does not matter: the leader answers once others have confirmed it, and it has applied what was committed.
+      // The key is irrelevant: a linearizable read completes only after leadership is confirmed and the commit index is
+      // applied.
       const settle = (result: Settled) => (result.ok ? resolve(replica.appliedIndex) : reject(result.error))
       replica.enqueueRead({ command: get, args: [emptyBytes], deadline: clock.now() + timeoutMsMax, settle })
       host.touch(replica)

@@ -3,17 +3,19 @@ import { type Deferred, deferred } from '../../lib/deferred.ts'
 import type { LocatedCall } from './located-call.ts'
 
 /**
- * Keeps the calls of one client stream in order, shard by shard; those of different shards run concurrently.
+ * Keeps the calls of one client stream in order on each shard. Calls on different shards run concurrently.
  *
- * A call begins when its predecessors on the shard are settled. One thing is faster: writes to a shard that is led here
- * follow each other at once, since the replica's queue and Raft's log keep their order, and what a change of leadership
- * refuses, it refuses from there on. No write overtakes a read (it must not see what comes after it), and none a call that
- * is tried again. Reads run concurrently: this stream changes nothing between them.
+ * A call starts once its predecessors on the shard have settled, with two exceptions:
+ * - Writes to a locally led shard are pipelined. The replica's queue and the Raft log preserve their order, and a
+ *   leader change that rejects one also rejects all later ones.
+ * - Consecutive reads run concurrently, because this stream changes nothing between them.
+ *
+ * A write never overtakes a read, which must not observe it, and no call overtakes one that is being retried.
  */
 export class CallOrder {
   private readonly lines = new BusyMap<number, Line>()
 
-  /** `term`: of a write to a shard that is led here, the term of its leader; null for any other call. */
+  /** `term` is the leader's term for a write to a locally led shard, and null for any other call. */
   enter(shard: number, term: number | null, isRead = false): Turn {
     let line = this.lines.get(shard)
     if (line === undefined) {
@@ -27,35 +29,35 @@ export class CallOrder {
       }
       this.lines.set(shard, line)
     }
-    // What an earlier leadership proposed may yet turn out to be lost, and would be tried again behind this write.
+    // A proposal from an earlier term may still be lost, and its retry would then land after this write.
     const isBlocking = term === null || term !== line.term || line.blocking > 0
     line.term = term
     return new Turn(line, isBlocking, isRead)
   }
 }
 
-/** The calls on one shard, from the oldest that is not settled on. */
+/** The queue of calls on one shard, starting at the oldest unsettled one. */
 interface Line {
-  /** That of its last call. */
+  /** The term of the last call. */
   term: number | null
   last: Turn | null
-  /** Calls under way that no write may overtake. */
+  /** In-flight calls that no write may overtake. */
   blocking: number
-  /** Calls under way that no read may overtake: all but reads. A read waits for `lastOther` and all before it. */
+  /** In-flight calls that no read may overtake: all non-reads. A read waits for `lastOther` and its predecessors. */
   others: number
   lastOther: Turn | null
   readonly end: () => void
 }
 
-/** A call's place in its line. Promises are made only for those who have to wait. */
+/** A call's position in its queue. Promises are allocated only for calls that have to wait. */
 export class Turn {
-  /** To wait for before the call begins; null when it may begin now. */
+  /** The promise to await before starting, or null if the call may start now. */
   readonly previous: Promise<void> | null
   next: Turn | null = null
-  /** The call, while it waits for `previous`: a write before it may take it along (write-batch.ts). */
+  /** The call while it waits for `previous`. An earlier write may include it in its batch (write-batch.ts). */
   waiting: LocatedCall | null = null
   private readonly line: Line
-  /** null: all before it are settled. */
+  /** Null once all predecessors have settled. */
   private before: Turn | null
   private isBlocking: boolean
   private isOther = false
@@ -74,7 +76,7 @@ export class Turn {
     if (!isRead) this.stopReads()
   }
 
-  /** The call is to be tried again: after all before it, and no call may overtake it any more. */
+  /** Prepares a retry, which must wait for all predecessors and may no longer be overtaken. */
   retry(): Promise<void> | null {
     if (!this.isBlocking) this.line.blocking++
     this.isBlocking = true
@@ -82,7 +84,7 @@ export class Turn {
     return this.before?.whenPassed() ?? null
   }
 
-  /** The call is settled. */
+  /** Marks the call as settled. */
   leave(): void {
     this.hasLeft = true
     if (this.isBlocking) this.line.blocking--
@@ -105,7 +107,7 @@ export class Turn {
     this.line.lastOther = this.line.last
   }
 
-  /** Resolves when this call and all before it are settled. */
+  /** Resolves when this call and all its predecessors have settled. */
   private whenPassed(): Promise<void> {
     this.passed ??= deferred<void>()
     return this.passed.promise

@@ -7,18 +7,18 @@ import type { Hash64 } from '../../ring/ring.ts'
 import type { Host } from '../../shard/host.ts'
 import type { Peers } from '../ports.ts'
 
-/** What it takes to have something done in a shard, here or at another node. */
+/** The dependencies for running a call on a shard, locally or on another node. */
 export interface ShardContext {
   readonly nodeId: string
   readonly host: Host
   readonly peers: Peers
   readonly clock: Clock
   readonly random: Random
-  /** What this release knows. */
+  /** The commands of this release. */
   readonly commands: CommandTable
-  /** null until this node knows the cluster. */
+  /** Null until this node has the cluster metadata. */
   readonly shardCount: () => number | null
-  /** Nodes that have a replica of the shard, the likeliest leader first, without this one. */
+  /** The other nodes with a replica of the shard, most likely leader first. */
   readonly candidates: (shard: number) => readonly string[]
   readonly addressOf: (node: string) => string | null
   readonly clientAddressOf: (node: string) => string | null
@@ -26,19 +26,19 @@ export interface ShardContext {
   readonly timeoutMsMax: number
 }
 
-/** What most parts of a node need of the others. */
+/** The dependencies shared by most components of a node. */
 export interface NodeContext extends ShardContext {
   readonly log: Logger
   readonly hash64: Hash64
-  /** null until this node knows the cluster. */
+  /** Returns the cluster metadata, or null until this node has it. */
   readonly register: () => Register | null
   /** Runs a command of the meta shard, waiting out an election. */
   readonly meta: <Answer>(command: string, request: unknown) => Promise<Answer>
   readonly leaderOf: (shard: number) => string | null
-  /** The node counts as dead: there is no use in asking it. */
+  /** True if the node is considered dead, so calling it is pointless. */
   readonly isDown: (node: string) => boolean
-  /** Nothing has been heard of the node for so long that it seems to be down or cut off. */
+  /** True if the node has been silent for long enough to seem down or partitioned. */
   readonly isSilent: (node: string) => boolean
-  /** The cluster's time, ms since 1970; 0 while it is not known. */
+  /** The cluster time in ms since 1970, or 0 while it is unknown. */
   readonly timeMs: () => number
 }

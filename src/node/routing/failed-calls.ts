@@ -1,8 +1,8 @@
 import { hasCode } from '../../errors.ts'
 
-/** What the error of a call says about trying it again. */
+/** Classifies the errors of calls for retries. */
 
-/** It was not begun, for want of a leader. */
+/** True if the call never started because no leader was reached. */
 export function isWithoutLeader(error: Error): boolean {
   return hasCode(error, 'NOT_LEADER', 'HOP_LIMIT', 'UNREACHABLE')
 }
@@ -15,12 +15,15 @@ function isUnavailable(error: Error): boolean {
   return hasCode(error) && (error.kind === 'unavailable' || error.kind === 'exhausted')
 }
 
-/** It did not reach the shard's sessions, so it says nothing of an earlier attempt. A node of an older release refuses early, too. */
+/**
+ * True if the call was rejected before the shard's session table, which reveals nothing about an earlier attempt. This
+ * includes rejections by a node of an older release.
+ */
 export function isRefusedEarly(error: Error): boolean {
   return isUnavailable(error) || hasCode(error, 'QUARANTINED', 'UNKNOWN_COMMAND', 'LEVEL_TOO_LOW')
 }
 
-/** Nothing was appended: another try does no harm. */
+/** Errors after which nothing was appended, so a retry is safe. */
 const refusals = [
   ...(['NOT_LEADER', 'NO_LEADER', 'HOP_LIMIT', 'UNREACHABLE'] as const),
   ...(['NOT_READY', 'SHUTTING_DOWN', 'QUARANTINED'] as const),

@@ -5,29 +5,29 @@ import type { CallResult } from '../ports.ts'
 
 export interface ForwardedCallsOptions {
   readonly clock: Clock
-  /** The node that leads the shard as far as is known, this one too. */
+  /** The shard's known leader, which may be this node. */
   readonly leaderOf: (shard: number) => string | null
   readonly leaderTerm: (shard: number) => number
-  /** Whether no node that could answer for the shard is reached from here. */
+  /** True if the shard's quorum is unreachable from here. */
   readonly isCutOff: (shard: number) => boolean
 }
 
-/** A call that another node has not answered yet, and that may be sent again. */
+/** A retryable call that is waiting for another node's response. */
 interface ForwardedCall {
   readonly node: string
-  /** The node that seemed to lead when it was sent. */
+  /** The presumed leader when the call was sent. */
   readonly likeliest: string | null
   readonly leaderTerm: number
   readonly sentMs: number
   readonly giveUp: () => void
 }
 
-/** Given to an answer that is on its way when leaders change. */
+/** The minimum wait, so that a response in flight during a leader change can still arrive. */
 const answerMsMax = 300
 
 /**
- * A leader that is cut off answers nobody, while the others have elected another. A call that can be repeated does not
- * wait for its deadline then: it fails, and goes to the new leader.
+ * A partitioned leader never responds, and the other nodes elect a new one. A retryable call then fails early instead
+ * of waiting for its deadline, so that it can be sent to the new leader.
  */
 export class ForwardedCalls {
   private readonly options: ForwardedCallsOptions
@@ -38,7 +38,7 @@ export class ForwardedCalls {
     this.options = options
   }
 
-  /** The answer, or a failure once there is no point in waiting for it. */
+  /** Resolves with the response, or rejects once it can no longer be expected. */
   waitFor(
     answer: Promise<CallResult>,
     shard: number,
@@ -63,7 +63,7 @@ export class ForwardedCalls {
     })
   }
 
-  /** To be called every few ticks. */
+  /** Must be called every few ticks. */
   review(): void {
     const beforeMs = this.options.clock.now() - answerMsMax
     for (const [shard, waiting] of this.byShard) {
@@ -72,7 +72,7 @@ export class ForwardedCalls {
       const isCutOff = this.options.isCutOff(shard)
       const term = this.options.leaderTerm(shard)
       for (const { node, likeliest, leaderTerm, sentMs, giveUp } of waiting.values()) {
-        // One that was only guessed when the call was sent may have been elected since.
+        // A node that was only a guess when the call was sent may have been elected since.
         const isElsewhere = leader !== node && (leader !== likeliest || term > leaderTerm)
         if (sentMs <= beforeMs && (isElsewhere || isCutOff)) giveUp()
       }

@@ -3,13 +3,13 @@ import type { Call } from '../ports.ts'
 import type { ShardContext } from './context.ts'
 import type { Part } from './parts.ts'
 
-/** A call whose keys all live in one shard, the time that it has, and what its attempts have shown. */
+/** A call routed to one shard, with its deadline and the results of its attempts. */
 export interface LocatedCall extends Part {
   readonly call: Call
   readonly timeoutMs: number
   /** On the node's monotonic clock. */
   readonly deadline: number
-  /** Of an attempt that was made ahead of its turn. */
+  /** The outcome of an attempt that was made early, as part of a batch. */
   outcome: Outcome | null
   /** The error of the first attempt that may have been applied. */
   unknown: Error | null

@@ -9,14 +9,14 @@ export interface LongPollsOptions extends Pick<NodeContext, 'candidates' | 'addr
 interface Open {
   readonly shard: number
   readonly node: string
-  /** The presumed leader when it was asked. */
+  /** The presumed leader when the poll was sent. */
   readonly likeliest: string | undefined
   readonly giveUp: () => void
 }
 
 /**
- * Long polls to other nodes: answered when something happens there, or after many seconds. A poll is given up early when its
- * node falls silent, or when another one leads the shard: a node that is cut off would be waited for all that time.
+ * Long polls to other nodes, which return on an event or after a long timeout. A poll is aborted early if its node goes
+ * silent or the shard's leader changes, so that a partitioned node does not stall it until the timeout.
  */
 export class LongPolls {
   private readonly options: LongPollsOptions
@@ -26,7 +26,7 @@ export class LongPolls {
     this.options = options
   }
 
-  /** Asks one of the nodes that have a replica, another with each attempt. null: nobody answered. */
+  /** Polls a node that has a replica, rotating with each attempt. Returns null if there is no response. */
   async ask<Name extends PeerMethod>(
     shard: number,
     attempt: number,
@@ -52,7 +52,7 @@ export class LongPolls {
     })
   }
 
-  /** Gives up polls that are pointless; to be called periodically while any is open. */
+  /** Aborts polls that can no longer succeed. Must be called periodically while any is open. */
   review(): void {
     const { candidates, isSilent } = this.options
     for (const { shard, node, likeliest, giveUp } of this.open)

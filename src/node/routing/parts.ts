@@ -6,19 +6,19 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../ports.ts'
 
 /**
- * A read of many shards is one request to each node that leads some of them: a request a shard would cost more than the
- * reads. Each part is still a linearizable read of its own shard. A part that was not answered is asked for by itself.
+ * A multi-shard read sends one request per leader node, because one request per shard would cost more than the reads
+ * themselves. Each part is still a linearizable read of its own shard. A part without a result is retried individually.
  *
  * ```
  *  argument   varint shard · sized command · each argument sized
- *  answer     a list with a value for each part: varint revision · reply (reply-codec.ts); empty: not answered
+ *  response   a list with one value per part: varint revision · reply (reply-codec.ts), or empty for no result
  * ```
  */
 export const partsCommand = 'SHARD.PARTS'
 
-/** Of one answer; parts beyond it are left unanswered. */
+/** Size limit of one response. Parts beyond it get no result. */
 const answerBytesMax = 8 * 1024 * 1024
-/** A shard count has no more. */
+/** No cluster has more shards. */
 const partsMax = 4096
 
 export interface Part {
@@ -51,7 +51,7 @@ export function decodePart(bytes: Bytes): NamedPart {
   return { shard, command, args }
 }
 
-/** Runs each part by `execute`, concurrently. */
+/** Runs the parts concurrently. */
 export async function answerParts(
   args: readonly Bytes[],
   execute: (part: NamedPart) => Promise<CallResult>,
@@ -71,7 +71,7 @@ export async function answerParts(
   return { reply: { kind: 'list', items: await Promise.all(answers) }, revision: 0, lagMs: 0 }
 }
 
-/** In the order of the parts; null: it was not answered. */
+/** Returns one result per part, in order, with null for a part that has none. */
 export function readParts(reply: Reply): readonly (CallResult | null)[] {
   if (reply.kind !== 'list') return []
   return reply.items.map(({ value }) => {

@@ -16,17 +16,17 @@ import { answerParts, encodePart, type Part, partsCommand, readParts } from './p
 import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
 
 /**
- * From a call to its shards: key → slot → shard. A call with keys of several shards is scattered, and its answers are
- * gathered. The way on to each leader is shard-calls.ts.
+ * Routes a call to its shards: key → slot → shard. A call with keys in several shards is scattered and its replies are
+ * gathered. shard-calls.ts delivers each part to its leader.
  */
 export interface RouterOptions extends ShardCallsOptions {
-  /** Runs what is the catalogue's. */
+  /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalogue: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
 }
 
-/** Calls in progress at this node; further ones are refused. */
+/** The most calls in flight at this node. Further calls are rejected. */
 export const callsMax = 20_000
-/** Argument bytes of the calls under way. */
+/** The most argument bytes of all calls in flight. */
 export const callBytesMax = 256 * 1024 * 1024
 
 const empty = new Keyspace(new MemoryRows())
@@ -34,12 +34,12 @@ const empty = new Keyspace(new MemoryRows())
 export class Router {
   private readonly options: RouterOptions
   readonly counters = { calls: 0, forwarded: 0, retried: 0, refused: 0 }
-  /** Of clients' calls, by command. */
+  /** Latencies of client calls, by command. */
   readonly durations = new Durations()
-  /** Those of them that failed, by kind of error. */
+  /** Failed client calls, by kind of error. */
   readonly failures = new Map<ErrorKind | 'internal', number>()
   readonly failuresByCommand = new Map<string, number>()
-  /** Keys of clients' calls by their slots, since somebody set them to 0. */
+  /** Key accesses per slot since the counters were last reset. */
   readonly slotCalls = new Uint32Array(slotCount)
   private underWay = 0
   private bytesUnderWay = 0
@@ -64,7 +64,7 @@ export class Router {
     try {
       return await this.run(parsed, call)
     } catch (error) {
-      // The node that the client asked counts it.
+      // Only the node that the client called counts the failure.
       if (call.hops === 0) this.countFailure(parsed.command, call, error)
       throw error
     } finally {
@@ -74,7 +74,7 @@ export class Router {
     }
   }
 
-  /** Calls that are not answered yet. */
+  /** The number of calls in flight. */
   get callsUnderWay(): number {
     return this.underWay
   }
@@ -160,7 +160,7 @@ export class Router {
     let lagMs = 0
     let revision = 0
     for (const [i, result] of results.entries()) {
-      // Some parts may have been applied: the call as a whole is neither done nor undone.
+      // Some parts may have been applied, so the outcome of the whole call is unknown.
       if (result.status === 'rejected') throw this.partly(command, result.reason as Error, results.length)
       gathered.push({ positions: parts[i]!.positions, reply: result.value.reply })
       lagMs = Math.max(lagMs, result.value.lagMs)
@@ -169,7 +169,7 @@ export class Router {
     return { reply: command.gather!(gathered, args), revision, lagMs }
   }
 
-  /** A call that goes from shard to shard, within the time of one. */
+  /** Runs a multi-step plan across shards, within the timeout of a single call. */
   private async follow(command: Command, plan: Plan, call: Call): Promise<CallResult> {
     const { clock } = this.options
     const deadline = clock.now() + Math.min(call.timeoutMs, this.options.timeoutMsMax)
@@ -177,7 +177,7 @@ export class Router {
     let lagMs = 0
     let revision = 0
     while ('ask' in step) {
-      // One that writes to a shard again and again would meet its own first answer there.
+      // Repeated writes to one shard cannot share a sequence: the session would return the first reply each time.
       const session = command.keys === 'shard-by-shard' ? null : call.session
       const within = { ...call, ...signalOf(call), session, timeoutMs: Math.max(1, deadline - clock.now()) }
       const parts = step.ask.map(({ shard, command: name, args }) => ({
@@ -211,7 +211,7 @@ export class Router {
     })
   }
 
-  /** Reads of shards that the same other node leads go to it in one request (parts.ts). */
+  /** Reads of shards led by the same remote node are sent in one request (parts.ts). */
   private sendParts(parts: readonly Part[], call: Call): Promise<CallResult>[] {
     const { clock, candidates } = this.options
     const isTogether = (part: Part) => part.command.access === 'read' && !this.shards.leadsHere(part.shard)
@@ -238,7 +238,7 @@ export class Router {
       const timeoutMs = Math.max(1, untilMs - clock.now())
       return this.shards.run(part, { ...call, ...signalOf(call), timeoutMs })
     }
-    // Begun at once where nothing is waited for: calls with an order enter it here.
+    // Unbatched parts start synchronously, so that an ordered call takes its position in the queue now.
     return parts.map(
       part => answers.get(part)?.then(found => found ?? runAlone(part)) ?? this.shards.run(part, call),
     )
@@ -263,7 +263,7 @@ export class Router {
     return readParts(reply)
   }
 
-  /** What another node's `askTogether` asks. */
+  /** Serves a combined request from another node's `sendParts`. */
   answerParts(call: Call): Promise<CallResult> {
     const { read, hops, timeoutMs } = call
     return answerParts(call.args, ({ command, args, shard }) =>
@@ -283,7 +283,7 @@ function signalOf({ signal }: Call): Pick<Call, 'signal'> {
   return signal === undefined ? {} : { signal }
 }
 
-/** 16 bytes and a sequence from 1 up; anything else is no session. */
+/** A session needs a 16-byte ID and a sequence of at least 1. */
 function checkSession({ session }: Call): void {
   if (session === null) return
   const { id, sequence, ackedBelow } = session

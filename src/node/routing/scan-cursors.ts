@@ -47,7 +47,7 @@ const cacheBytesMax = 8 * 1024 * 1024
 const cacheEntryOverheadBytes = 160
 const peerTimeoutMs = 500
 const searchPage = ['COUNT', '1000'].map(fromLatin1)
-/** The position at the start of a scan, and in a reply its end. */
+/** The position that starts a scan. In a reply, it marks the end. */
 const start = '0'
 
 export class ScanCursors implements ScanCursorService {
@@ -67,7 +67,7 @@ export class ScanCursors implements ScanCursorService {
     const text = toLatin1(position)
     if (text === start) return 0
     const shard = scan.command === 'SCAN' ? readKeyCursor(position).shard : 0
-    // A cursor that stands for another position is never reassigned: its scan could skip ahead.
+    // Never reassign a cursor that maps to another position, because that scan could skip ahead.
     for (let salt = 0; ; salt++) {
       const cursor = this.cursorOf(scan, shard, text, salt)
       const id = idOf(scan, cursor)
@@ -112,7 +112,7 @@ export class ScanCursors implements ScanCursorService {
     return Promise.any(lookups).catch(() => null)
   }
 
-  /** Reads page by page, so that it holds up no other call. */
+  /** Reads page by page, so that it does not block other calls. */
   private async search(
     scan: Scan,
     shard: number,

@@ -31,23 +31,26 @@ import {
 } from './write-batch.ts'
 
 /**
- * From a shard to its leader. What this node leads goes to its replica, the rest is forwarded once. A definite refusal
- * (nothing was appended anywhere) is tried again, here or elsewhere, until the call's time is up; an unknown outcome only
- * where a session makes the retry harmless.
+ * Delivers a call to a shard's leader: the local replica, or another node in at most one hop. A definite rejection
+ * (nothing was appended) is retried until the call's deadline. An unknown outcome is retried only for a read, or if a
+ * session makes the retry safe.
  */
 export interface ShardCallsOptions extends ShardContext {
   readonly register: () => Pick<Register, 'level' | 'nodes'> | null
-  /** Of the leader that is known; 0: none is, and the first candidate is a guess. */
+  /** The known leader's term, or 0 if there is none and the first candidate is only a guess. */
   readonly leaderTerm: (shard: number) => number
   /** Whether enough of the shard's voters can be reached from here. */
   readonly hasQuorum: (shard: number) => boolean
 }
 
-/** Pause before the next try, ms: grows to the maximum while an election runs. */
+/** Backoff between attempts. It grows to the maximum during an election. */
 const retryPauseMs = { min: 5, max: 100 }
 const proposalFailures: readonly ErrorKind[] = ['unavailable', 'outcome_unknown', 'exhausted', 'data_loss']
 
-/** The node that a call asks next: the likeliest leader, then the others in turn, until another leader is known. */
+/**
+ * Picks the node for each attempt: the most likely leader, then the others in turn. It restarts when a new leader is
+ * known.
+ */
 class LeaderSearch {
   private likeliest: string | null = null
   private term = 0
@@ -65,7 +68,7 @@ class LeaderSearch {
 export class ShardCalls {
   private readonly options: ShardCallsOptions
   private readonly counters: { forwarded: number; retried: number }
-  /** Writes brought to a shard's leader here, and those that it did not commit, by kind of error. */
+  /** Writes proposed to local leaders, and those that failed to commit, by kind of error. */
   readonly proposals = { count: 0, failures: new Map<ErrorKind, number>() }
   readonly forwarded: ForwardedCalls
 
@@ -88,7 +91,7 @@ export class ShardCalls {
     const turn = call.order?.enter(part.shard, isLeader && !isRead ? replica.raft.term : null, isRead) ?? null
     if (!isLeader || turn?.previous != null || (isRead && call.read === 'stale'))
       return this.runInTurn(located, turn)
-    // Most calls: for a leader that is here, and there is nothing to wait for. One promise serves.
+    // Fast path with a single promise: the leader is local and there is nothing to wait for.
     return new Promise(resolve => {
       this.begin(replica, located, outcome => {
         if (outcome instanceof Error) {
@@ -102,14 +105,14 @@ export class ShardCalls {
     })
   }
 
-  /** After those that are to go before it, and again while that is of use. */
+  /** Waits for the call's predecessors, then runs it with retries. */
   private async runInTurn(located: LocatedCall, turn: Turn | null): Promise<CallResult> {
     const { shard, command, call, deadline, timeoutMs } = located
     const { clock, random } = this.options
     const isRead = command.access === 'read'
     const search = new LeaderSearch()
     try {
-      // A write lets a moment pass even where none is before it: those that were read with it line up behind it.
+      // A write yields once even without a predecessor, so that writes from the same socket read can join its batch.
       if (turn !== null && located.outcome === null && (turn.previous !== null || mayBeBatched(located))) {
         turn.waiting = located
         await turn.previous
@@ -130,7 +133,7 @@ export class ShardCalls {
           if (!(error instanceof Error)) throw error
           if (!isRead && isUnknown(error)) located.unknown ??= error
           const { unknown } = located
-          // An earlier try may have been applied: that a later one was refused before it began does not undo that.
+          // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
           const isBehind = this.isBehind(error, located)
           const reported = unknown !== null && isRefusedEarly(error) ? unknown : error
           if (!mayResend(error, isRead || call.session !== null) && !isBehind) throw reported
@@ -152,14 +155,14 @@ export class ShardCalls {
     }
   }
 
-  /** While a call waits its caller may go, or its time: what it does not ask for any more is not begun, nor forwarded. */
+  /** True if the caller has gone or the deadline has passed. Such a call must not be started or forwarded. */
   private isOver({ call, deadline }: LocatedCall): boolean {
     return call.signal?.aborted === true || this.options.clock.now() >= deadline
   }
 
   /**
-   * The leader has not heard yet of the level that the cluster has reached: it will in a moment, and nothing was
-   * proposed.
+   * True if the leader's metadata lags behind the cluster's feature level. Nothing was proposed, and it will catch up
+   * soon.
    */
   private isBehind(error: Error, { command, args }: Part): boolean {
     if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
@@ -178,7 +181,7 @@ export class ShardCalls {
     return this.options.host.group(shard)?.isLeader ?? false
   }
 
-  /** No node that could answer is reachable from here: the caller should ask another node instead of waiting. */
+  /** True if the shard's quorum is unreachable from here. The client should try another node instead of waiting. */
   private isCutOff(shard: number): boolean {
     return !this.leadsHere(shard) && !this.options.hasQuorum(shard)
   }
@@ -218,7 +221,7 @@ export class ShardCalls {
     )
   }
 
-  /** The node to forward it to. Throws where there is none, or it may not be forwarded. */
+  /** Returns the node to forward to. Throws if there is none or the call may not be forwarded. */
   private findLeader({ shard, call }: LocatedCall, search: LeaderSearch): Leader {
     if (call.hops > 0) throw new RoundhouseError('HOP_LIMIT', { shard })
     const candidates = this.options.candidates(shard)
@@ -248,7 +251,7 @@ export class ShardCalls {
     return this.forwarded.waitFor(answer, shard, leader.node, leader.likeliest)
   }
 
-  /** A batch that another node forwards. Nothing of it is tried again here: that node keeps the order. */
+  /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
   async answerBatch(call: Call): Promise<CallResult> {
     const shard = call.shard ?? 0
     const replica = this.options.host.group(shard)
@@ -267,8 +270,8 @@ export class ShardCalls {
   }
 
   /**
-   * They enter the log in their order, and none does behind one that was kept out of it: if the answer is lost, that one is
-   * tried again, and must not come after its successor.
+   * Proposes the writes in order, and withdraws all that follow a rejected one. If the response is lost, the rejected
+   * write is retried, and it must not be applied after its successor.
    */
   private beginAll(replica: Replica, batch: readonly LocatedCall[]): Promise<Outcome[]> {
     return new Promise(resolve => {
@@ -286,7 +289,7 @@ export class ShardCalls {
     })
   }
 
-  /** Gives it to the shard's leader, which is here. */
+  /** Submits the call to the local leader. */
   private begin(
     replica: Replica,
     { command, args, call, deadline }: LocatedCall,
@@ -322,7 +325,7 @@ export class ShardCalls {
     this.options.host.touch(replica)
   }
 
-  /** One that failed. What the command itself refuses was no failure to commit it. */
+  /** Counts a failed proposal. A rejection by the command itself is not a failure to commit. */
   private countProposal(command: Command, error: Error): void {
     const { failures } = this.proposals
     if (command.access === 'read' || !isError(error) || !proposalFailures.includes(error.kind)) return
@@ -333,11 +336,11 @@ export class ShardCalls {
 interface Leader {
   readonly node: string
   readonly address: string
-  /** The node that seems to lead: another one, where that has refused already. */
+  /** The presumed leader. It differs from `node` if it has already rejected the call. */
   readonly likeliest: string | null
 }
 
-/** Answers for the first of a batch. The others find their outcome when their turn comes, or are tried again then. */
+/** Returns the first call's result. The other calls pick up their outcomes in their own turn, or are retried then. */
 function shareOut(batch: readonly LocatedCall[], outcomes: readonly Outcome[]): CallResult {
   for (let i = 1; i < batch.length; i++) {
     const outcome = outcomes[i]!
@@ -348,7 +351,7 @@ function shareOut(batch: readonly LocatedCall[], outcomes: readonly Outcome[]): 
   return outcomes[0]!
 }
 
-/** What a cluster must know to have the call in its log: the operations, and the call that stands for them. */
+/** Returns the operations that determine the required feature level, including the call that wraps them. */
 function neededBy(command: Command, operations: readonly Operation[]): readonly Operation[] {
   return command.operations === undefined ? operations : [{ command: command.name, args: [] }, ...operations]
 }

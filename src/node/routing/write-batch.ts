@@ -1,12 +1,12 @@
 /**
- * Writes of one connection that wait behind each other for a shard go to its leader together: one at a time, a pipeline would
- * take a round trip and a sync for each. Each is still an entry of its own, with its own answer.
+ * Batches the writes of one connection that are queued for the same shard. Sent one at a time, a pipeline would cost a
+ * round trip and a sync per write. Each write is still its own entry with its own outcome.
  *
- * Only writes of one session are batched, so whatever becomes of a batch, each of them can be asked for again.
+ * A batch contains only writes of one session, so each can be retried safely whatever happens to the batch.
  *
  * ```
- *  argument   the calls, one after another (packed-calls.ts)
- *  answer     a value: their outcomes in the same order, as many as fit
+ *  argument   the calls, concatenated (commands/machine/packed-calls.ts)
+ *  response   one value: their outcomes in the same order, as many as fit
  * ```
  */
 import type { Reply } from '../../commands/command.ts'
@@ -30,17 +30,18 @@ export const batchCommand = 'SHARD.WRITES'
 export const batchLimits = {
   writesMax: 256,
   argumentBytesMax: 1024 * 1024,
-  /** Beyond it no further outcome is added to an answer. */
+  /** No more outcomes are added to a response beyond this size. */
   answerBytes: 4 * 1024 * 1024,
 } as const
 
 export function mayBeBatched({ command, call }: LocatedCall): boolean {
   if (command.access === 'read' || call.session === null || command.keys === 'catalogue') return false
-  // A reply that does not fit into the answer is fetched from the session, which must have all of it.
+  // A reply that does not fit in the response is fetched from the session by a retry, so the session must store it in
+  // full.
   return command.operations === undefined && command.isReplyLong !== true
 }
 
-/** The call whose turn it is, and the writes right behind it that may go with it. */
+/** Returns the current call and the writes directly behind it that can be batched with it. */
 export function batchOf(
   first: LocatedCall,
   turn: Turn,
@@ -99,7 +100,7 @@ export function encodeOutcomes(outcomes: readonly Outcome[]): CallResult {
   return { reply: { kind: 'value', value: writer.finish() }, revision: 0, lagMs: 0 }
 }
 
-/** `count` of them: what the answer does not tell is unknown. */
+/** Returns `count` outcomes. Those missing from the response are OUTCOME_UNKNOWN. */
 export function decodeOutcomes(reply: Reply, count: number): Outcome[] {
   const reader = new ByteReader(reply.kind === 'value' ? reply.value : emptyBytes)
   const outcomes: Outcome[] = []

@@ -1,18 +1,18 @@
-/** Signals to the work of a request that its client is gone. */
+/** Notifies the work for a request that its client has disconnected. */
 import { setMaxListeners } from 'node:events'
 
-/** Made once: an error with the stack of each abort costs more than a whole request. */
+/** Shared, because capturing a stack trace per abort costs more than a whole request. */
 const gone = new Error('the client is gone')
 
 export class Abandonment {
   private controller: AbortController | null = null
   private isGone = false
 
-  /** Made when somebody asks. */
+  /** Created on first use. */
   get signal(): AbortSignal {
     if (this.controller === null) {
       this.controller = new AbortController()
-      // Each part of a call that is scattered over shards listens.
+      // Every part of a multi-shard call adds a listener.
       setMaxListeners(0, this.controller.signal)
       if (this.isGone) this.controller.abort(gone)
     }

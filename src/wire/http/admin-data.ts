@@ -1,7 +1,6 @@
 /**
- * `GET /admin-data`, as Loggerhead's page and the scripts around it ask for it. Memory is in MB; figures that only Go has are
- * replaced by the nearest ones of Node.js: the current heap for all that was ever allocated, calls in progress for
- * goroutines.
+ * `GET /admin-data`, in the format of Loggerhead's admin page. Memory is in MB. Go-specific metrics are replaced by the
+ * closest Node.js ones: the heap size for total allocations, and calls in flight for goroutines.
  */
 import type { NodeStatus, Service } from '../../node/ports.ts'
 import { json } from './exchange.ts'
@@ -59,7 +58,7 @@ export function adminDataRoute(service: Service): Route {
   }
 }
 
-/** Empty where the node does not answer soon: one that is down must not delay the others. */
+/** Returns no metrics if the node is slow to respond, so that a dead node does not delay the others. */
 async function statsOf(service: Service, node: string): Promise<Readonly<Record<string, number>>> {
   if (node === service.nodeId) return service.stats()
   const late = new Promise<null>(resolve => setTimeout(resolve, answerMsMax, null).unref())

@@ -1,9 +1,9 @@
 /**
- * A browser reaches localhost and company networks for any page that its user opens, so it must not be a way in:
- * - A page of another origin says so by `Origin` or `Sec-Fetch-Site`, and is refused. Of what other sites may do only one
- *   thing is allowed: to link to the page at `/`.
- * - A name that was made to point here (DNS rebinding) makes the foreign page one of the same origin. Only the `Host` that
- *   it uses tells it apart: names that are none of the cluster's are refused.
+ * Protection against cross-site requests. Any web page can make a browser call localhost or an internal network.
+ * - A request from another origin, identified by `Origin` or `Sec-Fetch-Site`, is rejected. The only exception is a
+ *   link to the web UI at `/`.
+ * - DNS rebinding makes an attacker's page same-origin, and only its `Host` header reveals it. Host names that do not
+ *   belong to the cluster are therefore rejected.
  */
 import { isIP } from 'node:net'
 import { hostname } from 'node:os'
@@ -13,13 +13,13 @@ import { refusal } from './failure.ts'
 const ownName = hostname().toLowerCase()
 
 export interface HostNames {
-  /** `--http-allowed-host`; one that begins with a dot stands for all names under it. */
+  /** `--http-allowed-host`. A leading dot matches all subdomains. */
   readonly allowed: readonly string[]
-  /** Addresses of all members, as they are now. */
+  /** The current addresses of all members. */
   readonly advertised: () => Iterable<string>
 }
 
-/** null: it may come in. */
+/** Returns the error response, or null if the request is allowed. */
 export function refusalOf(request: IncomingRequest, names: HostNames): HttpAnswer | null {
   const host = request.header('host') ?? ''
   if (!isOurs(nameOf(host), names))
@@ -36,7 +36,7 @@ export function refusalOf(request: IncomingRequest, names: HostNames): HttpAnswe
   return refusal(403, 'FOREIGN_ORIGIN', `pages of ${origin ?? 'other sites'} may not call this cluster`)
 }
 
-/** Somebody followed a link to the page: it shows itself and changes nothing. */
+/** True for a navigation to the web UI, which changes nothing. */
 function isLink(request: IncomingRequest): boolean {
   return (
     request.method === 'GET' &&
@@ -54,7 +54,7 @@ function isOurs(name: string, { allowed, advertised }: HostNames): boolean {
   return false
 }
 
-/** Without port, brackets and the dot that ends a full name. */
+/** Returns the host name without port, brackets or trailing dot. */
 function nameOf(address: string): string {
   const name = address.startsWith('[') ? address.slice(1, address.indexOf(']')) : address.replace(/:\d*$/, '')
   return name.toLowerCase().replace(/\.$/, '')

@@ -1,6 +1,6 @@
 /**
- * `/livez` and `/readyz`, for what starts and stops nodes and sends them traffic. A process that answers is alive: a restart
- * would mend nothing else. Ready is a node that has joined and can serve, whatever the others do: a quorum that is lost must
+ * `/livez` and `/readyz`, for orchestrators and load balancers. A process that responds is live, because a restart
+ * would fix nothing else. A node is ready if it has joined and can serve, regardless of other nodes: a lost quorum must
  * not take all nodes out of service at once.
  */
 import type { NodeView } from '../shared/options.ts'

@@ -1,4 +1,4 @@
-/** What operators ask, answered as the command line does for tools. */
+/** Cluster administration routes. Responses match the CLI's JSON output. */
 
 import { nodeJson, rebalanceJson, shardJson, statusJson } from '../../api/json/status.ts'
 import type { StatusResponse } from '../../gen/roundhouse/v1/admin.ts'

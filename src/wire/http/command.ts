@@ -1,4 +1,4 @@
-/** `POST /command`: any command, as a list of words or as a line of them, answered as `run -o json` prints it. */
+/** `POST /command` runs any command, given as a list of words or as one line. The response matches `run -o json`. */
 
 import { bytesOfJson } from '../../api/json/bytes.ts'
 import { replyJson } from '../../api/json/reply.ts'
@@ -11,7 +11,7 @@ import { json } from './exchange.ts'
 import { idempotency, type Run } from './run.ts'
 import type { Route } from './service.ts'
 
-/** A command's limit is 8 MiB; JSON may escape each byte of it. */
+/** A command is limited to 8 MiB, and JSON may escape each byte as six. */
 const bodyBytesMax = 48 * 1024 * 1024
 const accepted =
   '{"command": ["SET", "key", "value"]} or {"command": "SET key value"}; bytes are {"base64": "…"}'
@@ -30,7 +30,7 @@ export function commandRoute(run: Run): Route {
       const [name, ...args] = wordsOf(command)
       if (name === undefined) throw refusal('command')
       const result = await run(request, Buffer.from(name).toString(), args, read)
-      // Through the form that gRPC's clients get, so that both say the same.
+      // Convert through the gRPC message, so that both protocols return the same result.
       return json(replyJson(CommandResponse.decode(encodeResponse(result, 0n))))
     },
   }

@@ -1,7 +1,7 @@
 /**
- * `GET /streams/NAME/records`: a page of JSON lines, as `consume -o json` prints them, whose `Link` header names the next; or
- * with `Accept: text/event-stream` records as events, those to come too. Without `?partition=` it is all partitions.
- * Where to go on is by partition the next offset, `0:12,1:9`: that is what a page's link and an event's id have.
+ * `GET /streams/NAME/records` returns a page of JSON lines, as `consume -o json` prints them, with a `Link` header for
+ * the next page. With `Accept: text/event-stream` it follows the stream instead. It reads all partitions unless
+ * `?partition=` is given. The cursor, used in links and event IDs, lists the next offset of each partition: `0:12,1:9`.
  */
 import { setMaxListeners } from 'node:events'
 import { recordJson } from '../../api/json/record.ts'
@@ -20,13 +20,13 @@ import type { Route } from './service.ts'
 import { nameOf } from './streams.ts'
 
 const consumeLimits = {
-  /** Records of a page, where the request does not say; and the most that it may. */
+  /** The default and maximum number of records per page. */
   records: 1_000,
   recordsMax: 10_000,
-  /** Of the records of a page, about. */
+  /** Approximate size limit of a page. */
   pageBytes: 4 * 1024 * 1024,
   readBytes: 512 * 1024,
-  /** All that the partitions of one event stream read at a time. */
+  /** The read budget shared by all partitions of one event stream. */
   followedBytes: 4 * 1024 * 1024,
 } as const
 
@@ -153,9 +153,10 @@ async function startsOf({ clock }: ProtocolOptions, request: HttpRequest, name: 
       if (asked === 0) return { place, offset: asked }
       const { start, end } = await streams.rangeOf(place)
       if (asked === undefined || asked <= end) return { place, offset: asked ?? start }
-      // One offset for all: some partitions have not come so far.
+      // A single offset applies to all partitions, and this one has not reached it yet.
       if (position !== null && places.length > 1) return { place, offset: end }
-      // Before an event stream begins: browsers connect again to one that breaks off, and not to one that is refused.
+      // Fail before the event stream starts: browsers reconnect after an interrupted stream, but not after an error
+      // status.
       const what = `${place.stream}/${place.partition}`
       throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset: asked, start, end })
     }),

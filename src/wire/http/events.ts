@@ -1,7 +1,6 @@
 /**
- * Event streams (`text/event-stream`), which browsers read as EventSource. Each has its cursor as the event's id; a client
- * that lost its connection names the last one in `Last-Event-ID` and goes on from there. So nothing is lost, and what came
- * after that id may come twice.
+ * Server-sent events (`text/event-stream`). The event ID is the stream's cursor, and a reconnecting client sends the
+ * last one in `Last-Event-ID` to resume. Nothing is lost, but events after that ID may be delivered twice.
  */
 import { toUtf8 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
@@ -9,16 +8,16 @@ import { factsOf } from '../../net/grpc/status.ts'
 import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
 
 const eventLimits = {
-  /** Interval of keep-alives on a silent stream: proxies end others, and a client that is gone is noticed. */
+  /** Keep-alive interval. It stops proxies from closing an idle stream and detects disconnected clients. */
   aliveMs: 15_000,
-  /** A longer cursor is sent once in `aliveMs`, not with each event. */
+  /** A longer cursor is sent once per `aliveMs` instead of with each event. */
   shortIdChars: 256,
   /** How long a client waits before it reconnects to a node that is unavailable. */
   retryMs: 1_000,
 } as const
 
 export interface Event {
-  /** Absent: `message`, which EventSource gives to `onmessage`. */
+  /** Defaults to `message`, which EventSource passes to `onmessage`. */
   readonly name?: string
   readonly data: unknown
 }
@@ -30,9 +29,9 @@ export function wantsEvents(request: Pick<IncomingRequest, 'header'>): boolean {
 const temporaryStatuses: ReadonlySet<number> = new Set([429, 503, 504])
 
 /**
- * EventSource reconnects after a stream ends, but gives up for good on any status other than 200. A temporary error therefore
- * reaches it as a stream with one `unavailable` event. That event has no ID, so the client keeps its position.
- * `answer` comes from `failure`.
+ * EventSource reconnects after a stream ends, but stops permanently on any status other than 200. A temporary error is
+ * therefore sent as a stream with one `unavailable` event. The event has no ID, so the client keeps its position. The
+ * response to convert must come from `failure`.
  */
 export function keepingEventSource(
   request: Pick<IncomingRequest, 'header' | 'method'>,
@@ -50,12 +49,15 @@ export function keepingEventSource(
   }
 }
 
-/** Where the client was: `Last-Event-ID`, which a browser sends when it connects anew, else `?from=`. */
+/** Returns the client's cursor: `Last-Event-ID`, which a browser sends on reconnect, or else `?from=`. */
 export function resumedFrom(request: HttpRequest): string | null {
   return request.header('last-event-id') || request.query.get('from')
 }
 
-/** `run` sends until it returns or the signal of `events` aborts; what it throws is the last event, `failed`. */
+/**
+ * `run` sends events until it returns or `events.signal` aborts. If it throws, the error is sent as a final `failed`
+ * event.
+ */
 export function eventStream(
   clock: Clock,
   cursor: () => string,
@@ -98,12 +100,12 @@ export class EventWriter {
     this.stayAlive()
   }
 
-  /** Aborts when the client is gone, the node stops or one part of the stream failed. */
+  /** Aborts when the client disconnects, the node stops or a part of the stream fails. */
   get signal(): AbortSignal {
     return this.over.signal
   }
 
-  /** The cursor is that after these events. Resolves when there is room for more. */
+  /** The cursor must already point past these events. Resolves when more can be written. */
   async send(events: readonly Event[]): Promise<void> {
     const id = this.cursor()
     const nowMs = this.clock.now()
@@ -114,7 +116,7 @@ export class EventWriter {
     const lines = events.map(
       ({ name, data }) => `${name === undefined ? '' : `event: ${name}\n`}data: ${JSON.stringify(data)}\n`,
     )
-    // The last one has the id: who was cut off before it gets all of them again.
+    // Only the last event carries the ID, so a client that disconnects earlier receives the whole batch again.
     if (isDue) {
       lines.push(`${lines.pop() ?? ''}id: ${id}\n`)
       this.cursorSentMs = nowMs

@@ -1,4 +1,4 @@
-/** A request of HTTP and its answer, whichever version brings them: routes know nothing else. */
+/** The request and response types that routes use, independent of the HTTP version. */
 import type { Principal } from '../../auth/principal.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Connection } from '../shared/connections.ts'
@@ -10,15 +10,15 @@ export interface HttpRequest extends IncomingRequest {
 
 export interface IncomingRequest {
   readonly method: string
-  /** As it came, percent-encoded, without the query. */
+  /** The raw, percent-encoded path without the query. */
   readonly path: string
   readonly query: URLSearchParams
   readonly connection: Connection
-  /** Aborts when the client is gone. */
+  /** Aborts when the client disconnects. */
   readonly signal: AbortSignal
-  /** Lower-case name. */
+  /** `name` must be in lower case. */
   header(name: string): string | undefined
-  /** All of the body. Throws TOO_LARGE. */
+  /** Reads the whole body. Throws TOO_LARGE. */
   body(bytesMax: number): Promise<Buffer>
 }
 
@@ -26,14 +26,14 @@ export interface HttpAnswer {
   readonly status: number
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Bytes
-  /** In place of a body: writes as things happen, until it returns or the signal of `out` aborts. Never rejects. */
+  /** A streaming body, which writes until it returns or `out.signal` aborts. It never rejects. */
   readonly follow?: (out: Outlet) => Promise<void>
 }
 
 export interface Outlet {
-  /** Aborts when the client is gone or the node stops. */
+  /** Aborts when the client disconnects or the node stops. */
   readonly signal: AbortSignal
-  /** Resolves when there is room for more. */
+  /** Resolves when more can be written. */
   write(text: string): Promise<void>
 }
 

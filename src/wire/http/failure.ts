@@ -1,4 +1,7 @@
-/** An error as an answer: its kind decides the status, its code and facts are in the body, so that nobody matches on text. */
+/**
+ * Converts errors to responses. The kind determines the status. The code and facts are in the body, so clients need not
+ * match on text.
+ */
 import { type ErrorCode, type ErrorKind, RoundhouseError } from '../../errors.ts'
 import { factsOf } from '../../net/grpc/status.ts'
 import { type HttpAnswer, json } from './exchange.ts'
@@ -16,7 +19,7 @@ const statusOfKind = {
   outcome_unknown: 504,
 } as const satisfies Record<ErrorKind, number>
 
-/** Where HTTP has a word of its own for it. */
+/** Codes for which HTTP has a more specific status. */
 const statusOfCode: Partial<Record<ErrorCode, number>> = {
   NO_SUCH_KEY: 404,
   NO_SUCH_STREAM: 404,
@@ -27,7 +30,7 @@ const statusOfCode: Partial<Record<ErrorCode, number>> = {
   DISK_FULL: 507,
 }
 
-/** `more`: what is known beside the error, such as what was done before it. */
+/** `more` adds fields to the body, such as what succeeded before the error. */
 export function failure(error: unknown, more: object = {}): HttpAnswer {
   const { code, text: message, leader } = factsOf(error)
   if (code === '') return json({ error: { code: 'INTERNAL', message }, ...more }, 500)
@@ -42,7 +45,7 @@ export function failure(error: unknown, more: object = {}): HttpAnswer {
   )
 }
 
-/** What is wrong with the request itself, where no error of the product says it. */
+/** Builds the response for an HTTP-level error that has no RoundhouseError. */
 export function refusal(
   status: number,
   code: string,

@@ -1,4 +1,4 @@
-/** HTTP/1.1 on the node's port: node:http reads and writes it, on connections that the listener hands over. */
+/** HTTP/1.1, implemented by node:http on connections that the listener hands over. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import { RoundhouseError } from '../../errors.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
@@ -12,22 +12,22 @@ import { outletOf } from './outlet.ts'
 import type { Answering } from './service.ts'
 
 export const http1Limits = {
-  /** A cursor over thousands of shards is in `Last-Event-ID`. */
+  /** `Last-Event-ID` may hold a cursor for thousands of shards. */
   headerBytesMax: 64 * 1024,
-  /** Of a request, once it began; all of it may take as long as a large value needs on a slow line. */
+  /** Time limits for the headers and for the whole request, which may carry a large value over a slow link. */
   headersMsMax: 10_000,
   requestMsMax: 60_000,
-  /** Between two requests. */
+  /** Idle time allowed between requests. */
   idleMsMax: 60_000,
-  /** How often the two before are looked at. */
+  /** How often the header and request timeouts are checked. */
   checkMs: 1_000,
-  /** Between two requests while the node stops. */
+  /** Idle time allowed between requests while the node stops. */
   drainIdleMs: 500,
 } as const
 
 const shortBodyBytes = 4 * 1024
 
-/** A method, a path and the version: no other protocol begins so. */
+/** The request line, which no other protocol starts with. */
 const firstLine = /^[A-Z]+ [^ ]+ HTTP\/1\.\d\r?$/
 
 export class Http1Wire implements Wire {
@@ -55,9 +55,9 @@ export class Http1Wire implements Wire {
       connectionsCheckingInterval: checkMs,
     })
     this.server.on('request', (request, response) => this.serve(request, response))
-    // A client that asks before it sends a large body is answered when somebody wants to read it.
+    // With `Expect: 100-continue`, the interim response is sent only when a route reads the body.
     this.server.on('checkContinue', (request, response) => this.serve(request, response))
-    // It never listens, and would not look at its time-outs otherwise.
+    // This server never listens, and node:http starts its timeout checks only on this event.
     this.server.emit('listening')
   }
 
@@ -74,7 +74,7 @@ export class Http1Wire implements Wire {
     return session
   }
 
-  /** Ends the timer that looks at time-outs. */
+  /** Stops the timeout checks. */
   close(): void {
     this.server.close()
   }
@@ -118,8 +118,8 @@ class Http1Session implements Session {
   }
 
   /**
-   * A client may be sending its next request, which would be lost if the connection ended at once. Its answer says
-   * `Connection: close`, and node:http ends the connection behind it.
+   * Waits briefly before closing, because the client may be sending its next request. The response to that request has
+   * `Connection: close`, and node:http closes the connection after it.
    */
   endWhenIdle(): void {
     if (!this.isDraining || this.exchanges.size > 0) return
@@ -198,7 +198,7 @@ class Http1Exchange implements IncomingRequest {
   respond({ status, headers = {}, body, follow }: HttpAnswer): void {
     const { response } = this
     if (this.isOver || response.headersSent) return
-    // What is left of a request that nobody read would be taken for the next one.
+    // The unread rest of a request would be parsed as the next request.
     if (this.session.isDraining || !this.message.complete) response.shouldKeepAlive = false
     if (follow !== undefined) {
       this.isFollowed = true
@@ -214,12 +214,12 @@ class Http1Exchange implements IncomingRequest {
     this.isAnswered = true
     this.memory.answered(bytes)
     response.writeHead(status, { ...headers, 'content-length': bytes })
-    // A short text goes out in one piece with the headers.
+    // A short body passed as a string is sent in one write with the headers.
     if (bytes > 0 && bytes <= shortBodyBytes) response.end(toLatin1(body!), 'latin1')
     else response.end(body)
   }
 
-  /** A request under way gets its answer; what has no end is ended here. */
+  /** Lets an ordinary request finish, and ends a streaming response. */
   drain(): void {
     if (this.isFollowed) this.abandonment.abort()
     else this.response.shouldKeepAlive = false

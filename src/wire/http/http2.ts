@@ -1,6 +1,6 @@
 /**
- * The same routes by HTTP/2, beside gRPC: browsers, curl and Prometheus offer it behind TLS, and get it. Whatever gRPC does
- * not take is theirs.
+ * Serves the HTTP routes over HTTP/2, which browsers, curl and Prometheus negotiate with TLS. They share connections
+ * with gRPC and receive every request that gRPC does not claim.
  */
 import { RoundhouseError } from '../../errors.ts'
 import { errorCodes } from '../../net/http2/frame.ts'
@@ -20,7 +20,7 @@ const grpcPath = /^\/\w+(\.\w+)+\/\w+$/
 export class Http2Requests implements RequestService {
   private readonly service: Answering
   private readonly messageTimeoutMs: number
-  /** Answers that have no end of their own. */
+  /** The streaming responses in progress. */
   private readonly followed = new Set<Abandonment>()
 
   constructor(service: Answering, messageTimeoutMs: number) {
@@ -29,7 +29,7 @@ export class Http2Requests implements RequestService {
   }
 
   take(stream: Stream, headers: HeaderList, connection: Connection): StreamReceiver | null {
-    // A call of gRPC under another content type gets the status that gRPC has for it.
+    // A gRPC call with the wrong content type gets the status that gRPC defines for it.
     if (grpcPath.test(headers[headers.indexOf(':path') + 1]!)) return null
     const exchange = new Http2Exchange(stream, headers, connection, this.followed)
     const { memory } = exchange
@@ -80,7 +80,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     this.method = this.header(':method')!
     this.path = end < 0 ? target : target.slice(0, end)
     this.queryText = end < 0 ? '' : target.slice(end + 1)
-    // Until a route asks for the body, the client sends no more than its window.
+    // Flow control holds back the body until a route reads it.
     stream.hold()
   }
 
@@ -152,7 +152,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     this.changed()
   }
 
-  /** A client that has its answer need not send the rest (RFC 9113, section 8.1). */
+  /** A client that has its response need not send the rest of the request (RFC 9113, section 8.1). */
   taken(): void {
     if (!this.isComplete) this.stream.reset(errorCodes.none)
   }

@@ -1,4 +1,4 @@
-/** `/kv/KEY`: values as they are, with the revision of the key's last change as their ETag. */
+/** `/kv/KEY`: raw values, with the key's revision as the ETag. */
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { isError, RemoteError } from '../../errors.ts'
@@ -11,7 +11,7 @@ import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } fr
 import { idempotency, type Run } from './run.ts'
 import { bytesOfPart, type Route } from './service.ts'
 
-/** Whatever type it was stored with: a page that somebody stored must not run as one of this node's. */
+/** Values are always served as bytes, so that stored HTML cannot run in this node's origin. */
 const bytesType = { 'content-type': 'application/octet-stream' }
 
 const writeHeaders = {
@@ -87,7 +87,7 @@ export function kvRoutes(run: Run): readonly Route[] {
 
 interface Found {
   readonly value: Bytes
-  /** null: nodes of an older release don't report it. */
+  /** Null if the leader runs an older release, which does not report it. */
   readonly revision: string | null
 }
 
@@ -109,7 +109,7 @@ async function read(run: Run, request: HttpRequest, key: Bytes): Promise<Found |
   return { value: value!.value!, revision: toLatin1(revision!.value!) }
 }
 
-/** The options of SET that the query asks for. */
+/** Converts the query to options of SET. */
 function optionsOf(query: URLSearchParams): { readonly expiry: string[]; readonly existence: string[] } {
   return {
     expiry: ['ex', 'px'].flatMap(unit => (query.has(unit) ? [unit.toUpperCase(), query.get(unit)!] : [])),

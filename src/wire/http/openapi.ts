@@ -1,4 +1,4 @@
-/** `GET /openapi.json`: the routes as OpenAPI, made from their table. docs/reference/openapi.json is a copy of it. */
+/** `GET /openapi.json`: an OpenAPI document generated from the route table. docs/reference/openapi.json is a copy. */
 import { json } from './exchange.ts'
 import type { Route } from './service.ts'
 

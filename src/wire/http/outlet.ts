@@ -1,14 +1,16 @@
-/** How answers without an end are written, by either version: counted for the connection until the client has taken them. */
+/**
+ * Writes streaming responses for both HTTP versions. Bytes count toward the connection's memory until they are sent.
+ */
 import type { CallMemory } from '../shared/connections.ts'
 import type { Outlet } from './exchange.ts'
 
-/** `send` tells when the system has the bytes, or never. */
+/** `send` calls back once the kernel has accepted the bytes, which may never happen. */
 export function outletOf(
   signal: AbortSignal,
   memory: CallMemory,
   send: (bytes: Buffer, onTaken: () => void) => void,
 ): Outlet {
-  /** Writes that nobody needs to wait for once the client is gone. */
+  /** Pending writes, which are resolved if the client disconnects. */
   const untaken = new Set<() => void>()
   signal.addEventListener('abort', () => {
     for (const resolve of untaken) resolve()

@@ -1,7 +1,7 @@
 /**
- * `POST /streams/NAME/records`: JSON lines, as `produce --json` takes them, or a body that is one record as it is. Answered
- * when all are durable. Records with keys of several partitions are several entries: should one fail, the answer says which
- * are there.
+ * `POST /streams/NAME/records`. The body is JSON lines, as for `produce --json`, or one raw record. The response is
+ * sent once all records are durable. Each partition gets its own entry; if one fails, the response lists those that
+ * succeeded.
  */
 import xxhash from 'xxhash-wasm'
 import { type GivenRecord, NoRecord, recordForm, recordOfJson } from '../../api/json/record.ts'
@@ -20,7 +20,7 @@ import { locateStream, nameOf } from './streams.ts'
 const bodyBytesMax = 48 * 1024 * 1024
 const jsonTypes = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines|json)\b/i
 
-/** By partition; those without key under null. */
+/** Records by partition, with null for records without a key. */
 type Groups = ReadonlyMap<number | null, readonly GivenRecord[]>
 
 export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
@@ -46,14 +46,14 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
       const records = await recordsOf(request)
       const groups: Groups =
         partition === null ? await grouped(streams, stream, records) : new Map([[partition, records]])
-      // Refused before anything is appended.
+      // Validate every batch before appending any.
       if (groups.size > 1) for (const group of groups.values()) packBatch(group.map(bodyOf))
       const settled = await Promise.allSettled(
         [...groups].map(([to, group]) =>
           streams.produce({
             ...{ stream, partition: to, records: group.map(bodyOf) },
             ...{ timeoutMs: messageTimeoutMs, signal: request.signal },
-            // The same body makes the same groups, so a retry finds each under its number.
+            // The same body yields the same groups, so a retry uses the same sequence for each.
             session: session && { ...session, sequence: to === null ? 1 : to + 2 },
           }),
         ),
@@ -90,7 +90,7 @@ async function recordsOf(request: HttpRequest): Promise<GivenRecord[]> {
   return records.map(record => ({ ...record, key: record.key ?? common }))
 }
 
-/** One record over several lines; null: it is none. */
+/** Parses the whole body as one record, which may span lines. Returns null if it is not one. */
 function wholeOf(body: Buffer): GivenRecord[] | null {
   try {
     return [recordOfJson(body)]
@@ -100,7 +100,7 @@ function wholeOf(body: Buffer): GivenRecord[] | null {
   }
 }
 
-/** Throws INVALID_ARGUMENT with the number of the line that is no record. */
+/** Throws INVALID_ARGUMENT with the number of the first invalid line. */
 function linesOf(body: Buffer): GivenRecord[] {
   const records: GivenRecord[] = []
   let number = 0
@@ -135,7 +135,7 @@ async function grouped(
   records: readonly GivenRecord[],
 ): Promise<Groups> {
   if (records.every(({ key }) => key === undefined)) return new Map([[null, records]])
-  // A node that does not know the stream yet asks the meta shard.
+  // If this node does not know the stream yet, `find` queries the meta shard.
   await streams.find(stream, 0)
   const count = streams.list().find(({ name }) => name === stream)?.partitions ?? 1
   if (count === 1) return new Map([[0, records]])

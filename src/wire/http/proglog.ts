@@ -1,6 +1,6 @@
 /**
- * The two calls of Proglog's first server: `POST /` appends a record to the stream `default`, `GET /` with a body reads one.
- * Without a body, browsers get the page and others the list of routes.
+ * The two calls of Proglog's JSON server: `POST /` appends a record to the stream `default`, and `GET /` with a body
+ * reads one. Without a body, `GET /` returns the web UI to browsers and the list of routes to other clients.
  */
 
 import { bytesOfBase64 } from '../../api/json/bytes.ts'
@@ -16,7 +16,7 @@ import type { Route } from './service.ts'
 
 const bodyBytesMax = 12 * 1024 * 1024
 
-/** `others`: what `GET /` tells about where it has no body. */
+/** `others` are the routes that `GET /` lists. */
 export function proglogRoutes(
   { messageTimeoutMs: timeoutMs }: ProtocolOptions,
   others: readonly Route[],

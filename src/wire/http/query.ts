@@ -1,4 +1,4 @@
-/** Numbers and places in a request's query. */
+/** Parses numbers in a query string. */
 import { RoundhouseError } from '../../errors.ts'
 
 /** Throws INVALID_ARGUMENT. */

@@ -1,4 +1,4 @@
-/** What is served by HTTP, whichever version brings it. */
+/** The route table, shared by both HTTP versions. */
 
 import type { Service } from '../../node/ports.ts'
 import type { Connections } from '../shared/connections.ts'
@@ -20,7 +20,7 @@ import { streamRoutes } from './streams.ts'
 import { subscribeRoute } from './subscribe.ts'
 import { watchRoute } from './watch.ts'
 
-/** The members' names are asked for no more often: it takes a look at all shards. */
+/** How long the members' addresses are cached. Reading the status visits every shard. */
 const namesMsMax = 1_000
 
 /**

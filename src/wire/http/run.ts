@@ -1,4 +1,4 @@
-/** Commands as routes run them. */
+/** Runs commands on behalf of routes. */
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
@@ -17,7 +17,7 @@ export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
     request.principal.service.execute(new HttpCall(request, command, args, read, messageTimeoutMs))
 }
 
-/** Its signal is made when somebody looks: most calls end without. */
+/** A class with a getter, so that the signal is created only if needed. Most calls never use it. */
 class HttpCall implements Call {
   readonly command: string
   readonly args: readonly Bytes[]
@@ -49,14 +49,14 @@ class HttpCall implements Call {
   }
 }
 
-/** Of routes that write. */
+/** The header of routes that write. */
 export const idempotency = {
   'Idempotency-Key': 'A UUIDv7. A request that is retried with the same key is applied only once',
 }
 
 /**
- * `Idempotency-Key`: whatever is sent again under the same key is applied once. It is a UUID of version 7, whose 16 bytes
- * are what the name of a session is: six of time, and chance. Throws INVALID_ARGUMENT.
+ * Converts `Idempotency-Key` to a session, so that a repeated request is applied once. The key is a version 7 UUID,
+ * which has the layout of a session ID: six bytes of time followed by random bytes. Throws INVALID_ARGUMENT.
  */
 export function sessionOf(request: HttpRequest): Session | null {
   const key = request.header('idempotency-key')

@@ -1,4 +1,4 @@
-/** From a request to its route, and from whatever happens there to an answer. */
+/** Dispatches a request to its route and converts the result or error to a response. */
 import type { Need } from '../../auth/principal.ts'
 import { isError } from '../../errors.ts'
 import { isExpected } from '../../net/grpc/status.ts'
@@ -17,13 +17,13 @@ import {
 
 export interface Route {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
-  /** `/streams/:name/records`; `*` at the end takes the rest as it is. */
+  /** A pattern such as `/streams/:name/records`. A trailing `*` matches the rest of the path. */
   readonly path: string
   readonly summary: string
-  /** What it knows of a request's query and headers: name and meaning. */
+  /** The supported query parameters and headers, each with its description. */
   readonly query?: Readonly<Record<string, string>>
   readonly headers?: Readonly<Record<string, string>>
-  /** Types of the body that it takes, and of what it answers. */
+  /** Content types of the request and response bodies. */
   readonly takes?: readonly string[]
   readonly gives?: readonly string[]
   /** True if `serve` evaluates If-Match and If-None-Match itself, atomically with its write. Otherwise `serveIf` does. */
@@ -32,11 +32,11 @@ export interface Route {
   readonly locate?: (request: HttpRequest, parts: readonly string[]) => Promise<unknown>
   /** What the route requires of its caller. */
   readonly need: Need
-  /** `parts` are what stands for `:name` and `*`, percent-encoded as they came. */
+  /** `parts` are the matches of `:name` and `*`, still percent-encoded. */
   readonly serve: (request: HttpRequest, parts: readonly string[]) => Promise<HttpAnswer> | HttpAnswer
 }
 
-/** Nothing that is stored may act as a page of this origin, and no other origin may embed what is answered. */
+/** Stored content must not run as a page of this origin, and other origins must not embed responses. */
 const always = {
   'x-content-type-options': 'nosniff',
   'content-security-policy': "sandbox; default-src 'none'; frame-ancestors 'none'",
@@ -44,14 +44,14 @@ const always = {
   'cache-control': 'no-store',
 }
 
-/** Makes a browser ask for a user name and password. */
+/** Makes a browser prompt for a user name and password. */
 const challenge = { 'www-authenticate': 'Basic realm="Roundhouse", charset="UTF-8"' }
 
-/** What a version of HTTP needs of it. */
+/** The interface that the HTTP/1.1 and HTTP/2 servers use. */
 export type Answering = Pick<HttpService, 'answer'>
 
 export class HttpService {
-  /** By the first part of their path. */
+  /** Keyed by the first path segment. */
   private readonly routes = new Map<string, Route[]>()
   private readonly names: HostNames
   private readonly options: ProtocolOptions
@@ -88,7 +88,7 @@ export class HttpService {
 
   private async find(request: IncomingRequest): Promise<HttpAnswer> {
     const { path, connection } = request
-    // HEAD is a GET whose body stays here.
+    // HEAD runs as GET, and its body is not sent.
     const method = request.method === 'HEAD' ? 'GET' : request.method
     const there = (this.routes.get(firstOf(path)) ?? []).flatMap(route => {
       const parts = partsOf(route.path, path)
@@ -156,7 +156,7 @@ function firstOf(path: string): string {
   return end < 0 ? path : path.slice(0, end)
 }
 
-/** What stands for the names of a pattern; null: the path is another one. */
+/** Returns the matches of a pattern's placeholders, or null if the path does not match. */
 function partsOf(pattern: string, path: string): string[] | null {
   if (pattern.endsWith('*')) {
     const before = pattern.slice(0, -1)
@@ -173,7 +173,7 @@ function partsOf(pattern: string, path: string): string[] | null {
   return parts
 }
 
-/** The bytes that a percent-encoded part stands for: `%2F` and what is not UTF-8 survive. */
+/** Percent-decodes a path segment to bytes, preserving `%2F` and invalid UTF-8. */
 export function bytesOfPart(part: string): Buffer {
   return Buffer.from(
     part.replace(/%([0-9a-fA-F]{2})/g, (_, code: string) => String.fromCharCode(Number.parseInt(code, 16))),

@@ -1,4 +1,4 @@
-/** `/streams`: the catalogue, answered as `stream … -o json` prints it. */
+/** `/streams`: the stream catalog. Responses match `stream … -o json`. */
 
 import { partitionJson, streamJson } from '../../api/json/stream.ts'
 import { hasCode, RoundhouseError } from '../../errors.ts'
@@ -113,7 +113,7 @@ export function nameOf(part: string): string {
   throw new RoundhouseError('INVALID_ARGUMENT', { what: 'name of a stream', accepted: 'UTF-8' })
 }
 
-/** null: no limit. */
+/** Returns null for no limit. */
 function amountOf(
   query: HttpRequest['query'],
   name: string,

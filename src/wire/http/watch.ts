@@ -1,4 +1,4 @@
-/** `GET /watch`: changes of a key, or of all keys with a prefix, as events. */
+/** `GET /watch`: changes of a key or key prefix, as server-sent events. */
 
 import { changeJson } from '../../api/json/change.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
@@ -48,7 +48,7 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
           }
         } catch (error) {
           if (!isError(error, 'COMPACTED') || events.signal.aborted) throw error
-          // Its id is where to go on: who connects anew begins there, and not where changes are missing.
+          // This event's ID is past the gap, so a client that reconnects resumes there instead of failing again.
           await events.send([{ name: 'compacted', data: { ...error.facts, message: error.message } }])
         } finally {
           watch.close()

@@ -1,4 +1,4 @@
-/** What Redis's clients say to their connection, the first words of each among them. */
+/** Connection commands, including the HELLO and AUTH handshake. */
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
@@ -53,7 +53,7 @@ function begun(conversation: Conversation, version: 2 | 3, name: string | null):
 
 const wrongPassword = 'WRONGPASS invalid username-password pair or user is disabled.'
 
-/** Without rules there are no passwords: the user `default` has any, as Redis's `nopass` has it, and there is no other. */
+/** Without users, only `default` exists and it accepts any password, as with Redis's `nopass`. */
 async function logIn(conversation: Conversation, user: Buffer, password: Buffer): Promise<void> {
   const { credentials } = conversation.connection
   if (!credentials.hasUsers) {
@@ -159,7 +159,7 @@ function lineOf(conversation: Conversation): string {
 const killFilters = ['ID', 'ADDR', 'LADDR', 'SKIPME', 'TYPE', 'USER']
 const clientTypes = ['normal', 'pubsub', 'master', 'replica', 'slave']
 
-/** `KILL address`, or filters, all of which must fit. */
+/** `KILL address`, or a list of filters that must all match. */
 function kill(conversation: Conversation, args: readonly string[]): RedisValue {
   const others = [...conversation.dispatcher.conversations.values()]
   if (args.length === 0) throw new RedisRefusal("ERR wrong number of arguments for 'client|kill' command")
@@ -203,7 +203,7 @@ export const clientCommands: readonly OwnCommand[] = [
   plain(of(`auth -2 0 0 0 ${flags}`, 'Names a user'), (conversation, args) => {
     if (args.length > 2) throw new RedisRefusal('ERR syntax error')
     if (args.length === 1 && !conversation.connection.credentials.hasUsers) throw new RedisRefusal(noPassword)
-    // A password alone is that of the user `default`.
+    // A password without a user name is for the user `default`.
     const [user, password] =
       args.length === 1 ? [Buffer.from('default'), args[0]!] : (args as [Buffer, Buffer])
     return logIn(conversation, user, password).then(() => ok)

@@ -1,4 +1,4 @@
-/** CLUSTER: what clients of Redis Cluster read to find the node of a key. */
+/** CLUSTER, which Redis Cluster clients use to find the node for a key. */
 
 import { slotCount, slotOf } from '../../api/slot.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
@@ -97,7 +97,7 @@ function info(nodes: readonly MapNode[], { epoch }: ClusterMap, { shards }: Clus
     .join('')
 }
 
-/** An address of the kind that the client itself has dialled: nodes may have one for each other and one for the outside. */
+/** A node may have an internal and an external address. Returns the kind that the client connected to. */
 export function hostFor({ connection: { socket } }: Conversation, { host, innerHost }: MapNode): string {
   const own = socket.localAddress?.replace(/^::ffff:/, '')
   return own === innerHost ? innerHost : host

@@ -1,6 +1,6 @@
 /**
- * Which node a cluster client is sent to for a slot. Any node serves any key, so the map may lag: a leader is in it once it
- * has led for a while, clients don't follow each election, and what comes to the wrong node meanwhile is forwarded.
+ * The slot map for Redis Cluster clients. Any node can serve any key, so the map may lag: a new leader appears only
+ * after it has been stable for a while. Clients need not follow every election, and misdirected commands are forwarded.
  */
 import { createHash } from 'node:crypto'
 import { shardOfSlot } from '../../api/slot.ts'
@@ -8,29 +8,29 @@ import type { Clock } from '../../lib/clock.ts'
 import type { NodeStatus, ShardStatus } from '../../node/ports.ts'
 import type { NodeView } from '../shared/options.ts'
 
-/** After that a new leader takes its slots in the map; one whose predecessor is down does so at once. */
+/** How long a new leader waits to appear in the map. It appears immediately if its predecessor is down. */
 const settledMs = 2_000
-/** The cluster's state is read at most that often. */
+/** Minimum interval between reads of the cluster status. */
 const freshMs = 100
 
 export interface MapNode {
-  /** Of this cluster's own kind, and as Redis's ids are: 40 hexadecimal digits. */
+  /** The Roundhouse node ID, and a Redis-style ID of 40 hexadecimal digits. */
   readonly nodeId: string
   readonly redisId: string
   readonly port: number
-  /** For clients from outside, and for those that came by the address for nodes. */
+  /** `host` is for external clients, and `innerHost` for clients that connected to the peer address. */
   readonly host: string
   readonly innerHost: string
   readonly isUp: boolean
-  /** When this node last heard from it, in ms since 1970; 0 for this node itself, or if unknown. */
+  /** When this node last received anything from it, in ms since 1970. 0 for this node itself, or if unknown. */
   readonly heardAtMs: number
-  /** Half-open ranges of slots, none next to another. */
+  /** Half-open, non-adjacent slot ranges. */
   readonly ranges: readonly (readonly [from: number, to: number])[]
 }
 
 interface Lead {
   shown: string | null
-  /** Who leads now, where that is somebody else, and since when. */
+  /** The current leader, if it differs from `shown`. `sinceMs` is when it was first seen. */
   next: string | null
   sinceMs: number
 }
@@ -50,13 +50,13 @@ export class ClusterMap {
     this.clock = clock
   }
 
-  /** Those that speak Redis Cluster, this one first. */
+  /** Returns the nodes that have a Redis Cluster port, this node first. */
   all(): readonly MapNode[] {
     this.refresh()
     return this.nodes
   }
 
-  /** Who is to be asked for the slot instead of this node; null: this one serves it. */
+  /** Returns the node to redirect to, or null if this node serves the slot. */
   elsewhere(slot: number): MapNode | null {
     this.refresh()
     if (this.shardCount === 0) return null
@@ -65,7 +65,7 @@ export class ClusterMap {
     return this.byId.get(lead.shown ?? '') ?? null
   }
 
-  /** Whether clients of a cluster are to find the slot here. */
+  /** True if the map assigns the slot to this node. */
   isOwn(slot: number): boolean {
     this.refresh()
     return this.leads.get(shardOfSlot(slot, this.shardCount))?.shown === this.service.nodeId
@@ -77,8 +77,8 @@ export class ClusterMap {
   }
 
   /**
-   * The same, plus the shards that this node is about to take over. The nodes' maps switch at different moments; with this
-   * overlap, a scan of all nodes may repeat a shard during the switch instead of missing it.
+   * Like `ownShards`, plus the shards that this node is about to take over. Nodes switch their maps at different
+   * moments. With this overlap, a scan of all nodes may repeat a shard during a switch but does not miss it.
    */
   scannedShards(): readonly number[] {
     return this.shardsWhere(
@@ -124,7 +124,7 @@ export class ClusterMap {
       : 0
   }
 
-  /** Each slot has somebody who serves it, as long as anybody speaks Redis Cluster. */
+  /** Every shard gets an owner as long as any live node has a Redis Cluster port. */
   private ownerOf(
     { shardId, leader, voters }: ShardStatus,
     up: ReadonlySet<string>,
@@ -163,7 +163,7 @@ function mapNode(node: NodeStatus, ranges: MapNode['ranges'], heardAtMs: number)
   }
 }
 
-/** Of `host:port`; an IPv6 address without its brackets. */
+/** Extracts the host from `host:port`, without the brackets of an IPv6 address. */
 export function hostOf(address: string): string {
   return address.slice(0, address.lastIndexOf(':')).replace(/^\[|\]$/g, '')
 }

@@ -1,11 +1,17 @@
-/** CONFIG: tells settings that clients ask for. SET changes nothing, and accepts what is so already or has no meaning here. */
+/**
+ * CONFIG. GET reports the settings that clients check. SET changes nothing, and accepts only current or irrelevant
+ * values.
+ */
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
 import { ok, RedisRefusal, text } from './values.ts'
 
-/** How Redis lays out small collections in memory. They have no effect here, so SET accepts them and GET has no value. */
+/**
+ * Redis's memory layout settings for small collections. They have no effect here, so SET accepts them and GET omits
+ * them.
+ */
 const layouts: ReadonlySet<string> = new Set([
   ...['hash', 'zset'].flatMap(type =>
     ['listpack', 'ziplist'].flatMap(form => [`${type}-max-${form}-entries`, `${type}-max-${form}-value`]),
@@ -17,7 +23,7 @@ const layouts: ReadonlySet<string> = new Set([
   'set-max-intset-entries',
 ])
 
-/** What CONFIG GET returns; they are set where the node is started, if at all. */
+/** The values that CONFIG GET returns. They cannot be changed at run time. */
 const settings: Readonly<Record<string, string>> = {
   save: '',
   appendonly: 'yes',
@@ -29,7 +35,7 @@ const settings: Readonly<Record<string, string>> = {
   'notify-keyspace-events': 'AKE',
 }
 
-/** Programs ask for notifications as they start, and whoever subscribes to them gets all of these. */
+/** Applications enable notifications at startup. These event classes are always sent to subscribers. */
 const asksForNotifications = (name: string, value: string) =>
   name === 'notify-keyspace-events' && /^[AKEg$lshzxetd]+$/.test(value)
 

@@ -1,4 +1,4 @@
-/** The state of one Redis client's connection. The order of its commands is kept by the pipeline and by lanes.ts. */
+/** The state of one Redis connection. The pipeline and lanes.ts keep its commands in order. */
 import { setMaxListeners } from 'node:events'
 import type { Principal } from '../../auth/principal.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
@@ -123,7 +123,7 @@ export class Conversation implements PipelineProtocol<Request> {
     pipeline.setBlocked(true)
     try {
       const reply = await run(blocked.signal)
-      // The client left while the command waited. As in Redis, the commands behind it never run.
+      // The client left while the command waited. As in Redis, the commands after it never run.
       if (pipeline.isInterrupted && (reply.kind === 'null-array' || reply.kind === 'null')) this.end()
       return reply
     } finally {

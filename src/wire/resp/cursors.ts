@@ -1,6 +1,6 @@
 /**
- * Scans on the Redis ports: numeric cursors in place of positions (node/routing/scan-cursors.ts), and on the cluster port the
- * limitation to this node's shards.
+ * Scans on the Redis ports. Positions are translated to numeric cursors (node/routing/scan-cursors.ts), and on the
+ * cluster port a scan covers only this node's shards.
  */
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../../commands/shared/cursor.ts'

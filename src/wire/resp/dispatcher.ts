@@ -1,4 +1,4 @@
-/** Dispatches the commands of Redis clients: to the connection itself, into its transaction, or to the node. */
+/** Dispatches each Redis command to the connection itself, to its transaction, or to the node. */
 
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import { slotOf } from '../../api/slot.ts'
@@ -24,15 +24,15 @@ import { transactionCommands } from './transaction-commands.ts'
 import { RedisRefusal } from './values.ts'
 import { waitCommands } from './wait-commands.ts'
 
-/** With a subscription a client of RESP2 takes what comes for messages: it may say nothing else. */
+/** The only commands allowed on a subscribed RESP2 connection, where replies cannot be told apart from messages. */
 const whileSubscribed = /^(P|S)?(UN)?SUBSCRIBE$|^PING$|^QUIT$|^RESET$/
-/** Where there are rules, a client may send only these before it has authenticated. */
+/** With access rules, a client may send only these before it has authenticated. */
 const beforeLogin = ['AUTH', 'HELLO', 'QUIT', 'RESET']
 
 export class Dispatcher {
   readonly options: ProtocolOptions
   readonly map: ClusterMap
-  /** By their ids. */
+  /** Keyed by client ID. */
   readonly conversations = new Map<number, Conversation>()
   readonly own: ReadonlyMap<string, OwnCommand>
   /** Commands received since the start or CONFIG RESETSTAT. */
@@ -50,12 +50,12 @@ export class Dispatcher {
     this.own = new Map(all.flat().map(command => [command.info.name.toUpperCase(), command]))
   }
 
-  /** Ids are never used again. */
+  /** Client IDs are never reused. */
   nextId(): number {
     return ++this.lastId
   }
 
-  /** Throws, or rejects with, what `errorText` knows. */
+  /** Pass any error or rejection to `errorText`. */
   run(conversation: Conversation, { name, written, args }: RedisRequest): Answer | Promise<Answer> {
     this.commandCount++
     const { transaction, version, subscriptions, principal } = conversation
@@ -80,11 +80,11 @@ export class Dispatcher {
     return this.execute(conversation, written, args)
   }
 
-  /** `name` as the client wrote it. */
+  /** `name` is the command as the client wrote it. */
   async execute(conversation: Conversation, name: string, given: readonly Bytes[]): Promise<RedisValue> {
     const upper = name.toUpperCase()
     const command = this.find(name, given)
-    // A client that does not know the command would look for its keys in the wrong place: this node passes it on.
+    // Cluster clients cannot locate the keys of a non-Redis command, so it is forwarded instead of redirected.
     if (conversation.mode === 'cluster' && command.redis !== undefined)
       this.checkPlace(conversation, keysOf(command, given))
     const args = isScan(upper) ? await withPosition(conversation, upper, given) : given
@@ -94,8 +94,8 @@ export class Dispatcher {
   }
 
   /**
-   * Calls of a connection on one shard keep their order. Redis's clients don't know how to repeat a write: under a session
-   * of this node's own the router does, and it is applied once.
+   * A connection's calls keep their order on each shard. Redis clients cannot retry a write safely, so writes use a
+   * session of this node, which lets the router retry them without applying them twice.
    */
   async call(
     conversation: Conversation,
@@ -129,14 +129,14 @@ export class Dispatcher {
     }
   }
 
-  /** null: too many writes hang; this one is tried once. */
+  /** Returns null if too many writes are pending. The write then gets a single attempt. */
   private takeSequence(): SequenceNumber | null {
     const { time } = this.sessions
     if (time.isUnsure) time.set(this.options.node.status().timeMs)
     return this.sessions.take()
   }
 
-  /** To a cluster client: throws CROSSSLOT, and MOVED where the keys are another node's. */
+  /** On the cluster port, throws CROSSSLOT, or MOVED if the keys belong to another node. */
   checkPlace(conversation: Conversation, keys: readonly Bytes[]): void {
     if (conversation.mode === 'standalone' || keys.length === 0) return
     const slot = slotOf(keys[0]!)
@@ -146,7 +146,7 @@ export class Dispatcher {
     if (node !== null) throw new RedisRefusal(`MOVED ${slot} ${hostFor(conversation, node)}:${node.port}`)
   }
 
-  /** Throws a RedisRefusal for one that there is not, and what its arguments are refused with. */
+  /** Throws if the command is unknown or its arguments are invalid. */
   find(name: string, args: readonly Bytes[]): ReturnType<typeof redisCommand> {
     try {
       return redisCommand(name, args)
@@ -164,7 +164,7 @@ export class Dispatcher {
   }
 }
 
-/** Among messages a client of RESP2 tells the answer by its form. */
+/** A subscribed RESP2 client expects the reply to PING in the form of a message. */
 function pongOf([message = Buffer.alloc(0)]: readonly Buffer[]): RedisValue {
   const items: RedisValue[] = [Buffer.from('pong'), message].map(value => ({ kind: 'bulk', value }))
   return { kind: 'array', items }

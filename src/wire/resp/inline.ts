@@ -1,8 +1,8 @@
-/** A line as people type it into telnet: words with spaces between them, "…" with escapes, '…' without. */
+/** Inline commands, as typed into telnet: words separated by spaces, "…" with escapes, and '…' without. */
 
 const escapes: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' }
 
-/** null: a quote is not closed, or something follows right behind it. */
+/** Returns null if a quote is unclosed or is not followed by a space. */
 export function splitLine(line: Uint8Array): Buffer[] | null {
   const text = Buffer.from(line.buffer, line.byteOffset, line.length).toString('latin1')
   const words: Buffer[] = []

@@ -1,7 +1,7 @@
 /**
- * Which commands of a pipeline may overlap. Commands on keys overlap with each other, because the router keeps their order on
- * each shard (node/routing/call-order.ts). It can do that only for a command that reaches all of its shards at once. Every
- * other command waits for the commands before it and holds up those behind it.
+ * Decides which commands of a pipeline may overlap. Key commands can, because the router keeps their order on each
+ * shard (node/routing/call-order.ts), but only if they reach all of their shards in one step. Every other command waits
+ * for its predecessors and blocks its successors.
  */
 import { slotOf } from '../../api/slot.ts'
 import type { Command } from '../../commands/command.ts'
@@ -33,7 +33,7 @@ const fixedLanes: ReadonlyMap<string, Lane> = new Map([
   ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveLane] as const),
 ])
 
-/** `name` is in upper case. `isOwn`: the command is implemented by this protocol instead of a shard. */
+/** `name` is in upper case. `isOwn` is true if this protocol layer implements the command instead of a shard. */
 export function laneOf(
   name: string,
   args: readonly Bytes[],

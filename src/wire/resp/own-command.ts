@@ -1,4 +1,4 @@
-/** A command that no shard runs: what a connection, a node or a transaction does with it. */
+/** Commands that the protocol layer implements itself instead of sending them to a shard. */
 import type { RedisCommandInfo, RedisGroup } from '../../commands/redis/facts.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
@@ -6,7 +6,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
 import { RedisRefusal } from './values.ts'
 
-/** `pushes`: several messages, as SUBSCRIBE answers one for each channel. */
+/** `pushes` is a reply of several messages. SUBSCRIBE, for example, sends one per channel. */
 export type Answer =
   | RedisValue
   | { readonly kind: 'pushes'; readonly items: readonly (readonly RedisValue[])[] }
@@ -19,13 +19,13 @@ export type Run<Result = Answer> = (
 export interface OwnCommand {
   readonly info: RedisCommandInfo
   readonly run: Run
-  /** Inside of MULTI; absent: it is run at once there. */
+  /** Runs the command as part of EXEC. If absent, the command cannot be queued. */
   readonly runQueued?: Run<RedisValue>
 }
 
 /**
- * `line`: name, arity, places of the first and last key and their distance, flags; as COMMAND INFO has them:
- * `blpop -3 1 -2 1 write blocking`.
+ * `line` lists the fields of COMMAND INFO: name, arity, first key, last key, key step and flags. For example: `blpop -3
+ * 1 -2 1 write blocking`.
  */
 export function describe(line: string, group: RedisGroup, summary: string, usage = ''): RedisCommandInfo {
   const [name, arity, firstKey, lastKey, keyStep, ...flags] = line.split(' ')
@@ -35,12 +35,12 @@ export function describe(line: string, group: RedisGroup, summary: string, usage
   }
 }
 
-/** A command that is the same inside of MULTI. */
+/** Defines a command that behaves the same inside MULTI. */
 export function plain(info: RedisCommandInfo, run: Run<RedisValue>): OwnCommand {
   return { info, run, runQueued: run }
 }
 
-/** The keys of a call; where they are movable, their number comes after a first argument. */
+/** Returns the keys of a call. With movable keys, the second argument is their count. */
 export function ownKeysOf(info: RedisCommandInfo, args: readonly Bytes[]): readonly Bytes[] {
   if (info.flags.includes('movablekeys'))
     return args.slice(2, 2 + Math.max(0, parseSafeInteger(args[1]!) ?? 0))
@@ -50,14 +50,14 @@ export function ownKeysOf(info: RedisCommandInfo, args: readonly Bytes[]): reado
   return args.slice(firstKey - 1, end).filter((_, i) => i % keyStep === 0)
 }
 
-/** Throws Redis's words for a wrong number of arguments. */
+/** Throws Redis's error for a wrong number of arguments. */
 export function checkArity({ name, arity }: RedisCommandInfo, args: readonly Bytes[]): void {
   const given = args.length + 1
   if (arity >= 0 ? given === arity : given >= -arity) return
   throw new RedisRefusal(`ERR wrong number of arguments for '${name}' command`)
 }
 
-/** Throws Redis's words for a subcommand that there is not. */
+/** Throws Redis's error for an unknown subcommand. */
 export function unknownSubcommand(command: string, name: Bytes | undefined): never {
   const shown = name === undefined ? '' : Buffer.from(name).toString('latin1')
   throw new RedisRefusal(`ERR unknown subcommand '${shown}'. Try ${command} HELP.`)

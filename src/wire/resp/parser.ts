@@ -1,27 +1,25 @@
-/**
- * Commands of Redis clients from the bytes of a connection: arrays of bulk strings, or a line of words (inline).
- */
+/** Parses Redis commands from a byte stream: arrays of bulk strings, or inline commands. */
 import { PieceReader } from '../../lib/piece-reader.ts'
 import { splitLine } from './inline.ts'
 
 export const respLimits = {
-  /** Of a line: the head of an array or string, or an inline command. */
+  /** The longest line: an array or string header, or an inline command. */
   lineBytesMax: 64 * 1024,
-  /** Of one argument; a longer one is skipped, and its command refused. */
+  /** The longest argument. A longer one is skipped and its command is rejected. */
   bulkBytesMax: 8 * 1024 * 1024,
-  /** Redis's proto-max-bulk-len: nobody sends that much to be told that it was too much. */
+  /** Redis's proto-max-bulk-len. A longer argument is a protocol error and is not skipped. */
   skippedBytesMax: 512 * 1024 * 1024,
   argumentsMax: 1024 * 1024,
   /** The memory that an argument holds besides its bytes. */
   argumentOverheadBytes: 96,
 } as const
 
-/** What the client says is no RESP: there is no telling where the next command begins. */
+/** The input is not valid RESP, so the start of the next command cannot be found. */
 export class ProtocolError extends Error {
   override readonly name = 'ProtocolError'
 }
 
-/** `null`: one that had an argument over the limit. */
+/** Null for a command with an oversized argument. */
 export type Words = readonly Buffer[] | null
 
 const noBytes = Buffer.alloc(0)
@@ -29,10 +27,10 @@ const noBytes = Buffer.alloc(0)
 /** `push` throws ProtocolError. */
 export class RespParser extends PieceReader {
   private readonly onCommand: (words: Words) => void
-  /** Of the argument that is being skipped, its end included. */
+  /** Bytes left to skip of an oversized argument, including its CRLF. */
   private skippedBytes = 0
   private words: Buffer[] = []
-  /** Arguments of the command that are to come. */
+  /** Arguments still expected for the current command. */
   private missing = 0
   private wordsBytes = 0
   private isTooLarge = false
@@ -105,14 +103,14 @@ export class RespParser extends PieceReader {
   }
 }
 
-/** The head of an array or string is a few bytes long: a call of `indexOf` costs more than to look at them. */
+/** An array or string header is only a few bytes long, for which a loop is faster than calling `indexOf`. */
 function lineFeedFrom(bytes: Buffer, from: number): number {
   const near = Math.min(bytes.length, from + 8)
   for (let at = from; at < near; at++) if (bytes[at] === 10) return at
   return bytes.indexOf(10, near)
 }
 
-/** A decimal number; null: it is none. */
+/** Parses a decimal integer, or returns null. */
 function numberOf(bytes: Buffer, from: number, to: number): number | null {
   let value = 0
   const isNegative = bytes[from] === 45

@@ -1,4 +1,4 @@
-/** What clients and tools ask a server about itself. */
+/** Server introspection commands for clients and tools. */
 import { categoriesOf, type RedisCommandInfo, redisInfo } from '../../commands/redis/facts.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Glob } from '../../commands/shared/glob.ts'
@@ -102,7 +102,7 @@ const acl: Run<RedisValue> = ({ principal, connection, user }, [first]) => {
   return unknownSubcommand('ACL', first)
 }
 
-/** There are no functions yet: none is listed, and all are flushed. */
+/** Functions are not supported, so LIST is empty and FLUSH does nothing. */
 const functions: Run<RedisValue> = (_, [first]) => {
   switch (toLatin1(first!).toUpperCase()) {
     case 'LIST':
@@ -113,7 +113,7 @@ const functions: Run<RedisValue> = (_, [first]) => {
   return unknownSubcommand('FUNCTION', first)
 }
 
-/** Slow calls are in the node's own figures (`/metrics`): here there are none to list. */
+/** SLOWLOG and LATENCY are always empty. Latencies are reported at `/metrics`. */
 const noneOf =
   (name: string, lists: readonly string[], counts: readonly string[]): Run<RedisValue> =>
   (_, [first]) => {
@@ -146,7 +146,7 @@ export const serverCommands: readonly OwnCommand[] = [
     of('latency -2 0 0 0', 'Latencies: see the metrics'),
     noneOf('LATENCY', ['LATEST', 'HISTORY'], ['RESET']),
   ),
-  // What is acknowledged is on disk.
+  // Every acknowledged write is already on disk.
   {
     info: of('save 1 0 0 0 admin noscript no_multi', 'Nothing: all that is acknowledged is on disk'),
     run: () => ok,

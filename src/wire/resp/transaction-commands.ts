@@ -1,4 +1,4 @@
-/** MULTI, EXEC, DISCARD, WATCH, UNWATCH: what they do is in transaction.ts. */
+/** MULTI, EXEC, DISCARD, WATCH and UNWATCH. The logic is in transaction.ts. */
 import { describe, type OwnCommand, plain } from './own-command.ts'
 import { revisionsOf, Transaction } from './transaction.ts'
 import { ok, RedisRefusal } from './values.ts'
@@ -41,7 +41,7 @@ export const transactionCommands: readonly OwnCommand[] = [
       conversation.dispatcher.checkPlace(conversation, keys)
       const noted = async () => {
         const revisions = await revisionsOf(conversation, keys)
-        // One that is watched already has its first revision.
+        // A key that is already watched keeps its first revision.
         conversation.watched = new Map([...revisions, ...conversation.watched])
         return ok
       }

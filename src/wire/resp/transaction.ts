@@ -1,7 +1,7 @@
 /**
- * MULTI to EXEC: the commands between them that have keys are one entry of one slot, in which each is applied or refused by
- * itself; nobody sees what is between them. What WATCH noted are revisions, which the entry checks before all else. What has
- * no key (PUBLISH, CONFIG, DBSIZE) runs after the entry, FLUSHALL before it where it came first.
+ * MULTI/EXEC. The queued commands that have keys become one isolated entry on one slot, in which each succeeds or fails
+ * individually. WATCH records revisions, which the entry checks first. Keyless commands (PUBLISH, CONFIG, DBSIZE) run
+ * after the entry, except for a leading FLUSHALL, which runs before it.
  */
 
 import type { Command } from '../../commands/command.ts'
@@ -19,7 +19,7 @@ import { isScan, withCursor, withPosition } from './cursors.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
 import { RedisRefusal } from './values.ts'
 
-/** For the entry. */
+/** A command that is part of the entry. */
 interface Keyed {
   readonly kind: 'keyed'
   readonly name: string
@@ -27,7 +27,7 @@ interface Keyed {
   readonly answer: (value: RedisValue) => RedisValue
 }
 
-/** What goes by itself. */
+/** A command that runs outside the entry. */
 interface Single {
   readonly kind: 'single'
   readonly isFlush: boolean
@@ -48,7 +48,7 @@ export class Transaction {
     this.conversation = conversation
   }
 
-  /** Throws what is wrong with the command, and EXEC refuses them all then. */
+  /** Throws if the command is invalid, which also makes EXEC fail. */
   queue(name: string, args: readonly Buffer[], own: OwnCommand | undefined): RedisValue {
     this.checked(() => this.commands.push(this.queuedOf(name, args, own)))
     return queued
@@ -66,7 +66,7 @@ export class Transaction {
     this.isBroken = true
   }
 
-  /** What `check` throws breaks the transaction. */
+  /** Aborts the transaction if `check` throws. */
   checked(check: () => void): void {
     try {
       check()
@@ -120,7 +120,7 @@ export class Transaction {
     return { kind: 'array', items: commands.map(command => answers.get(command)!) }
   }
 
-  /** All that have keys, as one entry; false: a key that is watched has changed, and nothing was applied. */
+  /** Runs the keyed commands as one entry. Returns false, with nothing applied, if a watched key has changed. */
   private async runKeyed(
     watched: ReadonlyMap<string, number>,
     answers: Map<Queued, RedisValue>,
@@ -142,7 +142,7 @@ export class Transaction {
         parseCall(name, (scans.get(command) ?? command).args)
         sound.push(command)
       } catch (error) {
-        // As Redis does: it concerns this command alone. Keys of two slots concern all of them.
+        // As in Redis, the error affects only this command. Keys in different slots fail the whole transaction.
         if (isError(error, 'CROSS_SHARD')) throw error
         answers.set(command, { kind: 'error', text: dispatcher.errorText(error as Error) })
       }

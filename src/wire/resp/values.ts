@@ -1,8 +1,8 @@
-/** Replies and refusals in Redis's own types and words. */
+/** Helpers for Redis replies and errors. */
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
 
-/** Thrown to answer an error in Redis's own words. */
+/** An error whose message is sent to the client verbatim. */
 export class RedisRefusal extends Error {
   override readonly name = 'RedisRefusal'
 }
@@ -13,5 +13,5 @@ export const bulk = (value: Bytes): RedisValue => ({ kind: 'bulk', value })
 export const integer = (value: number): RedisValue => ({ kind: 'integer', value })
 export const array = (items: readonly RedisValue[]): RedisValue => ({ kind: 'array', items })
 
-/** What a server of this version answers; clients choose their commands by it. */
+/** The reported Redis version. Clients use it to choose their commands. */
 export const redisVersion = '7.2.4'

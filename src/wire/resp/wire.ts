@@ -15,7 +15,7 @@ export class RespWire implements Wire {
   private readonly dispatcher: Dispatcher
   private readonly mode: RedisMode
 
-  /** In `cluster` mode it redirects clients to the node of a key, which needs a port of its own. */
+  /** In `cluster` mode, which needs its own port, clients are redirected to the node that owns a key. */
   constructor(dispatcher: Dispatcher, mode: RedisMode) {
     this.name = mode === 'cluster' ? 'redis-cluster' : 'redis'
     this.dispatcher = dispatcher

@@ -1,4 +1,4 @@
-/** Replies as RESP2 or RESP3. A client of RESP2 gets maps, sets and pairs as arrays, and doubles as texts. */
+/** Encodes replies as RESP2 or RESP3. In RESP2, maps, sets and pairs become arrays, and doubles become strings. */
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { type Bytes, toLatin1, writeLatin1 } from '../../lib/bytes.ts'
 
@@ -7,7 +7,6 @@ export type RespVersion = 2 | 3
 const dollar = 36
 const noBytes = Buffer.alloc(0)
 
-/** The bytes of a reply. */
 export class RespWriter {
   private readonly version: RespVersion
   private bytes = noBytes
@@ -64,7 +63,7 @@ export class RespWriter {
     return this
   }
 
-  /** Of RESP3's own kind of message, which answers nothing; RESP2 has an array for it. */
+  /** Writes an out-of-band message: a push in RESP3, or an array in RESP2. */
   push(items: readonly RedisValue[]): this {
     this.items(this.version === 3 ? '>' : '*', items.length, items)
     return this
@@ -96,7 +95,7 @@ export class RespWriter {
     this.length = endLine(bytes, from + value.length)
   }
 
-  /** A char a byte. */
+  /** Writes a latin1 string. */
   private text(text: string): void {
     this.length = writeLatin1(text, this.room(text.length), this.length)
   }
