@@ -352,7 +352,7 @@ is "nobody gets through $p3" 'over TLS' "$(as nobody roundhouse get tls-key --no
 is 'and inside the network, by the name' 'over TLS' \
   "$(tls_compose exec -T node2 node dist/main.js get tls-key --node node3:8080 | tr -d '\r')"
 so 'a client is no admin' refused 1 NOPERM as root roundhouse status --node "127.0.0.1:$p1"
-so 'who shows no certificate is told so' refused 1 'NOAUTH Authentication required: the caller presents no certificate' \
+so 'who shows no certificate is told so' refused 1 'NOAUTH Authentication required: the caller presented no certificate' \
   env TLS_CA_PATH="$work/certs/ca.crt" node "$work/dist/main.js" get tls-key --node "127.0.0.1:$p1"
 so 'who speaks no TLS is told so' refused 1 'the node uses TLS, but no certificates are configured' roundhouse get tls-key --node "127.0.0.1:$p1" --timeout 3s
 is 'clean ends' '0 0 0' "$(quiet tls_compose stop node1 node2 node3 && inspect '{{.State.ExitCode}}' node1 node2 node3)"

@@ -83,8 +83,7 @@ export class AuditTrail {
       } catch (error) {
         const isMissing = (error as { readonly code?: string }).code === 'NO_SUCH_STREAM'
         if (isMissing && (await this.create(streams))) continue
-        if (!isReported)
-          log.warn('the audit stream can’t be written to: it is retried', { error: error as Error })
+        if (!isReported) log.warn('cannot write to the audit stream; retrying', { error: error as Error })
         isReported = true
         await sleep(clock, auditLimits.retryMs)
         if (clock.now() - beganMs < sessionMsMax) continue

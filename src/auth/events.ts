@@ -39,7 +39,7 @@ export function accessEvents(clock: Clock, log: Logger, audit: AuditTrail | null
         ...(from === '' ? {} : { from }),
         ...(unreported > 0 ? { unreported } : {}),
       }
-      log.warn('access was refused', event)
+      log.warn('access denied', event)
       audit?.note({ event: 'refusal', ...event })
     },
     allReportsMax,

@@ -165,7 +165,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     },
     streams,
     watches: guardedWatches(service.watches, authorize, guard),
-    things: guardedThings(service.things, authorize),
+    things: guardedGeoWatches(service.things, authorize),
     channels: guardedChannels(service.channels, authorize, guard),
     keyNotifications: service.keyNotifications,
     // A waiter reads and pops through its own guarded calls.
@@ -337,7 +337,7 @@ function guardedCopies(copies: CopyService, authorize: Authorize, guard: Guard):
   }
 }
 
-function guardedThings(things: ThingWatchService, authorize: Authorize): ThingWatchService {
+function guardedGeoWatches(things: ThingWatchService, authorize: Authorize): ThingWatchService {
   return {
     async open(options) {
       const check = () => authorize('read', objectOf('geo', options.namespace))
@@ -348,7 +348,7 @@ function guardedThings(things: ThingWatchService, authorize: Authorize): ThingWa
 }
 
 /** The longest time for which a waiting watch does not check its rights. */
-const watchLookMs = 1_000
+const watchCheckMs = 1_000
 
 function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guard): WatchService {
   return {
@@ -381,7 +381,7 @@ function checkedWatch(watch: OpenWatch, check: () => void, visible: (news: Chang
       for (;;) {
         check()
         const leftMs = endMs - performance.now()
-        const news = await watch.next(bytesMax, Math.max(0, Math.min(watchLookMs, leftMs)))
+        const news = await watch.next(bytesMax, Math.max(0, Math.min(watchCheckMs, leftMs)))
         check()
         if (news.kind === 'changes') return visible(news)
         if (performance.now() >= endMs) return news

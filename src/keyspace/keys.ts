@@ -4,12 +4,12 @@ import { type Bytes, fromLatin1 } from '../lib/bytes.ts'
 import { Prng, type Random } from '../lib/prng.ts'
 import { Absences } from './absences.ts'
 import {
+  type ApplyLimits,
   firstLimits,
-  type JudgedLimits,
+  largeLimitsLevel,
   limits,
   readLevel,
   readLimits,
-  wideLevel,
   wideLimits,
 } from './limits.ts'
 import type { RowStore } from './rows/row-store.ts'
@@ -57,7 +57,7 @@ export class Keys {
    */
   revision = 0
   /** The limits for the current entry or read. */
-  limits: JudgedLimits = firstLimits
+  limits: ApplyLimits = firstLimits
   /** The feature level recorded in the entry being applied, or `readLevel`. */
   level = 1
   /** Raft term of the entry that is being applied. */
@@ -87,7 +87,7 @@ export class Keys {
     this.births = 0
     this.isEntry = true
     this.level = level
-    this.limits = level >= wideLevel ? wideLimits : firstLimits
+    this.limits = level >= largeLimitsLevel ? wideLimits : firstLimits
     this.entryRandom = null
   }
 

@@ -1,10 +1,10 @@
 import { type Bytes, toLatin1 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import { Fences } from './geo/fences.ts'
-import { Places } from './geo/objects.ts'
+import { GeoObjects } from './geo/objects.ts'
 import { Groups } from './groups/groups.ts'
 import { Keys, type ValueType } from './keys.ts'
-import type { JudgedLimits } from './limits.ts'
+import type { ApplyLimits } from './limits.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { decodeHeader, endOf, type Header, prefixes, type StringHeader } from './rows/rows.ts'
 import { SessionTable } from './sessions.ts'
@@ -32,7 +32,7 @@ export class Keyspace {
   readonly groups: Groups
   readonly partitions: Partitions
   readonly fences: Fences
-  readonly places: Places
+  readonly places: GeoObjects
   private readonly sweeper: Sweeper
 
   constructor(rows: RowStore) {
@@ -46,7 +46,7 @@ export class Keyspace {
     this.partitions = new Partitions(this.keys)
     this.groups = new Groups(this.keys)
     this.fences = new Fences(this.keys, this.partitions)
-    this.places = new Places(this.keys, this.fences)
+    this.places = new GeoObjects(this.keys, this.fences)
     this.sweeper = new Sweeper(this.keys, this.hashes, this.sessions, this.groups, this.places, this.fences)
   }
 
@@ -89,7 +89,7 @@ export class Keyspace {
   }
 
   /** The limits for the current entry or read. */
-  get limits(): JudgedLimits {
+  get limits(): ApplyLimits {
     return this.keys.limits
   }
 

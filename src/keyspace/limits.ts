@@ -80,7 +80,7 @@ export const limits = {
  * same values, and a release at feature level 2 knows only `firstLimits`, so each entry records which set applies
  * (commands/machine/envelope.ts).
  */
-export interface JudgedLimits {
+export interface ApplyLimits {
   readonly valueBytesMax: number
   readonly rowsVisitedMax: number
   /**
@@ -91,16 +91,16 @@ export interface JudgedLimits {
 }
 
 /** The feature level that introduced `wideLimits`, long element names and more than 20,001 arguments. */
-export const wideLevel = 3
+export const largeLimitsLevel = 3
 
 /** The limits for entries below feature level 3. */
-export const firstLimits: JudgedLimits = { ...limits, listedMax: 0 }
-export const wideLimits: JudgedLimits = {
+export const firstLimits: ApplyLimits = { ...limits, listedMax: 0 }
+export const wideLimits: ApplyLimits = {
   valueBytesMax: 8 * 1024 * 1024,
   rowsVisitedMax: 100_000,
   listedMax: 128,
 }
 /** Reads may visit more rows, because a read blocks only one replica. */
-export const readLimits: JudgedLimits = { ...wideLimits, rowsVisitedMax: 1_000_000 }
+export const readLimits: ApplyLimits = { ...wideLimits, rowsVisitedMax: 1_000_000 }
 /** Reads are not replicated, so they always behave as at the newest feature level. */
 export const readLevel = 255

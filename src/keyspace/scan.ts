@@ -12,7 +12,7 @@ import {
   parseDueKey,
   prefixes,
 } from './rows/rows.ts'
-import { randomPlace } from './types/choice.ts'
+import { randomPosition } from './types/choice.ts'
 
 /**
  * Paginated scans over keys or over the elements of one key. The cursor is the last name visited. Rows are ordered by
@@ -23,7 +23,7 @@ export interface PageLimits {
   /** The most rows to visit, whether they match or not. */
   readonly rowsMax: number
   /** Called after each row. Returns true when the pattern matching budget is spent. */
-  readonly isTired: () => boolean
+  readonly isExhausted: () => boolean
 }
 
 /** `after` is the cursor for the next page, or null on the last page. */
@@ -115,7 +115,7 @@ class PageBudget {
     return (
       this.visited >= Math.min(this.limits.rowsMax, limits.rowsVisitedMax) ||
       this.bytes > limits.scanBytesMax ||
-      (this.visited > 0 && this.limits.isTired())
+      (this.visited > 0 && this.limits.isExhausted())
     )
   }
 }
@@ -134,30 +134,30 @@ export function countExpiring(keys: Keys, rowsMax: number): number | null {
 /** The most rows that a random choice visits after its starting position. */
 const probesMax = 500
 /** The number of keys after a random position from which one is picked. */
-const neighboursMax = 64
+const neighborsMax = 64
 
 /**
  * Returns a random live key, or undefined if none was found. The choice is uniform in a shard of up to 64 keys. In a
- * larger shard it picks among the keys after a random position (`randomPlace`), which favors keys with few neighbors.
+ * larger shard it picks among the keys after a random position (`randomPosition`), which favors keys with few neighbors.
  */
 export function randomKey(keys: Keys, seed: number): Bytes | undefined {
   const random: Random = new Prng(seed)
   const place =
-    keys.count <= neighboursMax ? prefixes.header : randomPlace(keys.rows, prefixes.header, random)
-  const found = neighbours(keys, place)
-  if (found.length === 0 && place !== prefixes.header) found.push(...neighbours(keys, prefixes.header))
+    keys.count <= neighborsMax ? prefixes.header : randomPosition(keys.rows, prefixes.header, random)
+  const found = neighbors(keys, place)
+  if (found.length === 0 && place !== prefixes.header) found.push(...neighbors(keys, prefixes.header))
   return found.length === 0 ? undefined : found[random.below(found.length)]
 }
 
 /** Returns the live keys among the first rows at or after a position. */
-function neighbours(keys: Keys, place: string): Bytes[] {
+function neighbors(keys: Keys, place: string): Bytes[] {
   const found: Bytes[] = []
   let visited = 0
   let bytes = 0
   for (const [row, value] of keys.rows.range(place, endOf(prefixes.header))) {
     bytes += value.length
     if (keys.isLive(decodeHeader(value))) found.push(fromLatin1(row.slice(prefixes.header.length)))
-    if (found.length >= neighboursMax || ++visited >= probesMax || bytes > limits.scanBytesMax) break
+    if (found.length >= neighborsMax || ++visited >= probesMax || bytes > limits.scanBytesMax) break
   }
   return found
 }

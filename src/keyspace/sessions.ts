@@ -119,7 +119,7 @@ export class SessionTable {
     }
     if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()
     if (row.kept.length - lowerBound(row.kept, mark) >= limits.sessionSequencesMax)
-      return full('sequences of this session that are not acknowledged', limits.sessionSequencesMax)
+      return full('unacknowledged sequences of this session', limits.sessionSequencesMax)
     return isNew
   }
 
@@ -130,7 +130,7 @@ export class SessionTable {
       return refused(
         new RoundhouseError('INVALID_ARGUMENT', {
           what: 'session',
-          accepted: `16 bytes that begin with the time in ms, 6 bytes big-endian; this one is ${aheadMs} ms ahead of the cluster's`,
+          accepted: `16 bytes that start with the current time in ms (6 bytes, big-endian); this ID is ${aheadMs} ms ahead of the cluster's clock`,
         }),
       )
     // Receipts are consulted at every level, because a leader with stale metadata still records level 3 in its entries.
@@ -141,7 +141,7 @@ export class SessionTable {
     if (-aheadMs >= limits.sessionIdleMs - limits.sessionAheadMs)
       return refused(
         new RoundhouseError('OUTCOME_UNKNOWN', {
-          why: `by its id the session was made ${-aheadMs} ms ago, and it is not known here, or not any more (is the client's clock behind?)`,
+          why: `the session ID is ${-aheadMs} ms old and is unknown or has expired (is the client's clock behind?)`,
         }),
       )
     if (use.sequence < use.ackedBelow) return stale(use, use.ackedBelow)
@@ -289,14 +289,14 @@ export class SessionTable {
 }
 
 /** `'s' id(16) sequence(8)` */
-const answerKeyChars = 25
+const replyKeyChars = 25
 
 /**
  * A reply row is written only once. Afterward its sequence is a duplicate, is below the mark, or belongs to a rejected
  * session.
  */
 export function isPutOnce(row: string): boolean {
-  return row.length === answerKeyChars && row[0] === prefixes.session
+  return row.length === replyKeyChars && row[0] === prefixes.session
 }
 
 /** Returns the first six bytes of a session ID: its creation time by the client's clock, in ms since 1970. */

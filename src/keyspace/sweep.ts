@@ -1,7 +1,7 @@
 import { assert } from '../lib/assert.ts'
 import { toLatin1 } from '../lib/bytes.ts'
 import type { Fences } from './geo/fences.ts'
-import type { Places } from './geo/objects.ts'
+import type { GeoObjects } from './geo/objects.ts'
 import type { Groups } from './groups/groups.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
@@ -20,7 +20,7 @@ export class Sweeper {
   private readonly hashes: Hashes
   private readonly sessions: SessionTable
   private readonly groups: Groups
-  private readonly places: Places
+  private readonly places: GeoObjects
   private readonly fences: Fences
 
   constructor(
@@ -28,7 +28,7 @@ export class Sweeper {
     hashes: Hashes,
     sessions: SessionTable,
     groups: Groups,
-    places: Places,
+    places: GeoObjects,
     fences: Fences,
   ) {
     this.keys = keys
@@ -78,11 +78,11 @@ export class Sweeper {
         swept++
       } else if (kind === 'fields') {
         const header = keys.load(name)
-        assert(header?.type === 'hash', 'due row of fields of a key that is no hash')
+        assert(header?.type === 'hash', 'a field expiry refers to a key that is not a hash')
         swept += this.hashes.sweep(name, header, rowsMax - swept)
       } else {
         const header = keys.load(name)
-        assert(header?.expiresAtMs === dueMs, `due row at ${dueMs} of a key that expires otherwise`)
+        assert(header?.expiresAtMs === dueMs, `due row at ${dueMs} does not match the expiry of its key`)
         if (header.type === 'string') bytes += header.value.length
         keys.remove(name, header)
         swept++
@@ -127,7 +127,7 @@ export class Sweeper {
     const header = this.keys.load(name)
     assert(
       header?.type === 'list' && header.generation === generation,
-      'garbage of a list that is not there any more',
+      'a trim marker refers to a missing list',
     )
     const [from, to] = all(prefixes.element)
     return [

@@ -300,7 +300,7 @@ export class Node implements Service, PeerService {
       movements: this.movements,
       channels: this.channels,
       promptExpiry: this.promptExpiry,
-      isRegisterCurrent: () => this.isReady && !this.heartbeats.isRegisterStale(),
+      isMetadataCurrent: () => this.isReady && !this.heartbeats.isRegisterStale(),
     })
     peers.onRefused(node => {
       host.refused(node)
@@ -386,7 +386,7 @@ export class Node implements Service, PeerService {
   private fail(error: Error): void {
     if (this.isStopping) return
     if (hasCode(error)) this.options.log.error(error.message, { code: error.code })
-    else this.options.log.error('this node can not go on', { error })
+    else this.options.log.error('stopping after a fatal error', { error })
     this.isReady = false
     this.isStopping = true
     this.intervals.stop()
@@ -436,8 +436,8 @@ export class Node implements Service, PeerService {
       return Promise.reject(error)
     }
     if (call.hops > 0 && call.command === deliverCommand) return Promise.resolve(this.channels.received(call))
-    if (call.hops > 0 && call.command === partsCommand) return this.router.answerParts(call)
-    if (call.hops > 0 && call.command === batchCommand) return this.router.shards.answerBatch(call)
+    if (call.hops > 0 && call.command === partsCommand) return this.router.serveParts(call)
+    if (call.hops > 0 && call.command === batchCommand) return this.router.shards.serveBatch(call)
     return executeOnNode(this, call) ?? this.router.execute(call)
   }
 

@@ -13,7 +13,7 @@ import type { NodeFigures, Peers, ShardCopy, ShardCut, VerifyResult } from './po
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
-export interface ClusterAnswer {
+export interface ClusterResponse {
   /** Null if the responding node belongs to no cluster. */
   readonly clusterId: string | null
   /** The caller was removed from the cluster, so it no longer receives metadata entries. */
@@ -35,7 +35,7 @@ export interface ProcessInfo {
   readonly isAdmitted: boolean
 }
 
-export interface JoinAnswer {
+export interface JoinResponse {
   readonly clusterId: string
   readonly node: RegisteredNode
   readonly nodes: readonly RegisteredNode[]
@@ -47,7 +47,7 @@ export interface DigestRequest {
   readonly index: number
 }
 
-export type DigestAnswer =
+export type DigestResponse =
   | { readonly state: 'given'; readonly digest: RowsDigest }
   /** The entry is not yet applied or not yet checkpointed. */
   | { readonly state: 'waiting' }
@@ -126,8 +126,8 @@ const readChanges = method<ChangesRequest, ChangesJson>({
 
 const peerMethods = {
   // Membership and metadata
-  cluster: method<Empty, ClusterAnswer>({}),
-  join: method<JoinRequest, JoinAnswer>({
+  cluster: method<Empty, ClusterResponse>({}),
+  join: method<JoinRequest, JoinResponse>({
     nodeId: isName,
     storeId: isName,
     peerAddress: isName,
@@ -147,7 +147,7 @@ const peerMethods = {
   transfer: method<{ group: number; to: string }>({ group: isInteger, to: isName }),
   'snapshot-failed': method<{ group: number; receiver: number }>({ group: isInteger, receiver: isInteger }),
   verify: method<{ group: number }, VerifyResult>({ group: isInteger }),
-  digest: method<DigestRequest, DigestAnswer>(replicaAtIndex),
+  digest: method<DigestRequest, DigestResponse>(replicaAtIndex),
   /** Quarantines a replica whose digest differs from the majority's. */
   odd: method<DigestRequest>(replicaAtIndex),
   replication: method<{ shards: readonly number[] }, readonly ShardProgress[]>({

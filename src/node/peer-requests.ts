@@ -11,9 +11,9 @@ import type { ProcessGuard } from './cluster/process-guard.ts'
 import type { Replication } from './cluster/replication.ts'
 import type { Verifier } from './cluster/verifier.ts'
 import {
-  type ClusterAnswer,
+  type ClusterResponse,
   isPeerMethod,
-  type JoinAnswer,
+  type JoinResponse,
   type PeerMethod,
   type PeerRequest,
   type PeerResponse,
@@ -53,7 +53,7 @@ interface PeerRequestsOptions {
   readonly channels: Channels
   readonly promptExpiry: PromptExpiry
   /** True if this node's cluster metadata lists all members. */
-  readonly isRegisterCurrent: () => boolean
+  readonly isMetadataCurrent: () => boolean
 }
 
 /** The server side of `peer-methods.ts`: checks who is calling, and runs the method's handler. */
@@ -101,7 +101,7 @@ export class PeerRequests {
 
   /** Throws when the node may not send Raft messages. */
   admit({ clusterId, nodeId, storeId }: Identity): void {
-    const { controller, isRegisterCurrent } = this.options
+    const { controller, isMetadataCurrent } = this.options
     this.checkCluster(clusterId)
     const { register } = controller
     // A joining node has no metadata until its first messages arrive, so it can check only the cluster ID.
@@ -110,7 +110,7 @@ export class PeerRequests {
     if (known === undefined) {
       // The local metadata may predate the caller's admission. The caller may even lead the meta shard, if it joined
       // while this node was down.
-      if (isRegisterCurrent()) throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
+      if (isMetadataCurrent()) throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
       return
     }
     if (known.state === 'left') throw new RoundhouseError('NOT_MEMBER', { node: nodeId })
@@ -143,14 +143,14 @@ export class PeerRequests {
     return this.handlers[name](parsePeerRequest(name, body), from)
   }
 
-  private clusterFor(from: Identity): ClusterAnswer {
+  private clusterFor(from: Identity): ClusterResponse {
     const { controller, membership } = this.options
     const known = controller.register?.nodes.find(node => node.nodeId === from.nodeId)
     const hasLeft = known?.storeId === from.storeId && known.state === 'left'
     return { clusterId: membership.clusterId, hasLeft }
   }
 
-  private async join(request: JoinRequest, from: Identity): Promise<JoinAnswer> {
+  private async join(request: JoinRequest, from: Identity): Promise<JoinResponse> {
     const { controller, membership } = this.options
     const { nodeId, storeId, peerAddress, clientAddress, zone } = request
     // A certificate is valid for one node only.

@@ -204,7 +204,7 @@ describe('a write that is tried again', () => {
   it('is repeated after a pause when its node has too much to do', async () => {
     let refusals = 2
     nodes[0]!.onExecute = async () => {
-      if (refusals-- > 0) throw new RoundhouseError('OVERLOADED', { what: 'calls under way', max: 1 })
+      if (refusals-- > 0) throw new RoundhouseError('OVERLOADED', { what: 'calls in flight', max: 1 })
       return done
     }
     for (const other of nodes.slice(1)) other.onExecute = nodes[0]!.onExecute

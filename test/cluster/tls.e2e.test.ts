@@ -100,7 +100,7 @@ describe('three nodes with TLS', () => {
       'get',
       'a',
     )
-    await refused({ TLS_CA_PATH: ca }, /NOAUTH .*presents no certificate;.*TLS_CERT_PATH/, 'get', 'a')
+    await refused({ TLS_CA_PATH: ca }, /NOAUTH .*presented no certificate;.*TLS_CERT_PATH/, 'get', 'a')
     await refused(variables('root'), /NOPERM client root may not call .*Status.*OU=admin/, 'status')
     const abroad = new CertificateDirectory('client:root')
     const theirs = abroad.of('root')
@@ -111,7 +111,7 @@ describe('three nodes with TLS', () => {
     )
     await refused(
       { TLS_CA_PATH: ca, TLS_CERT_PATH: theirs.cert, TLS_KEY_PATH: theirs.key },
-      /NOAUTH .*is not of this node's CA/,
+      /NOAUTH .*is not signed by this node's CA/,
       ...['get', 'a'],
     )
     const { code, err } = await roundhouse({ TLS_CA_PATH: ca, TLS_CERT_PATH: theirs.cert }, 'get', 'a')

@@ -108,7 +108,7 @@ describe('fences', () => {
 
   it('greet many things in steps, each once and before all else that happens to it', () => {
     const shard = new Fenced()
-    const count = 2 * fenceLimits.firstThingsMax + 10
+    const count = 2 * fenceLimits.initialObjectsMax + 10
     for (let i = 0; i < count; i++) shard.call('GEO.SAVE', 'f', `t${i}`, '0', '0')
     shard.set(fence(1, 'all', depot, { isInitial: true }))
     // Behind the first step in the order of ids.

@@ -52,14 +52,14 @@ export const mutations: readonly Mutation[] = [
     name: 'expired-thing-leaves-unnoticed',
     why: 'A thing whose time is over is gone, and no fence tells that it left.',
     file: 'src/keyspace/geo/fences.ts',
-    find: "if (isOver) this.tell(fence, 'exit', id, old.position, old.expiresAtMs!)",
+    find: "if (isOver) this.emit(fence, 'exit', id, old.position, old.expiresAtMs!)",
     replace: '',
   },
   {
     name: 'leaving-is-no-exit',
     why: 'A thing that moves out of a fence is not reported.',
     file: 'src/keyspace/geo/fences.ts',
-    find: "else if (stays) this.tell(fence, 'exit', id, position ?? old.position, logNowMs)",
+    find: "else if (stays) this.emit(fence, 'exit', id, position ?? old.position, logNowMs)",
     replace: '',
   },
   {

@@ -208,10 +208,13 @@ describe('a port with TLS and a CA', () => {
     assert.equal(none.code, 'UNAUTHENTICATED')
     assert.match(
       none.text,
-      /^NOAUTH Authentication required: the caller presents no certificate;.*TLS_CERT_PATH/,
+      /^NOAUTH Authentication required: the caller presented no certificate;.*TLS_CERT_PATH/,
     )
-    assert.match((await errorOf('expired', run)).text, /certificate, of node1, expired on 20\d\d-/)
-    assert.match((await errorOf('stranger', run)).text, /of node1, is not of this node's CA \(UNABLE_TO/)
+    assert.match((await errorOf('expired', run)).text, /certificate for node1 expired on 20\d\d-/)
+    assert.match(
+      (await errorOf('stranger', run)).text,
+      /for node1 is not signed by this node's CA \(UNABLE_TO/,
+    )
     const root = await errorOf('root', ask)
     assert.equal(root.code, 'DENIED')
     assert.equal(

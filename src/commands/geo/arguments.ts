@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import { type Area, areaOfShape, type Shape } from '../../geometry/area.ts'
 import type { Position } from '../../geometry/cells.ts'
-import type { FoundThing } from '../../keyspace/geo/objects.ts'
+import type { FoundObject } from '../../keyspace/geo/objects.ts'
 import { limits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import type { ListItem } from '../command.ts'
@@ -14,7 +14,7 @@ import { readAreaCursor } from './area-cursor.ts'
 /** The geo commands share this parsing and formatting of positions, areas and replies. */
 
 const cornersMax = 1_000
-const thingsMax = 1_000_000
+const objectsMax = 1_000_000
 
 /** Throws INVALID_ARGUMENT, TOO_LARGE. */
 export function checkNamespace({ length }: Bytes): void {
@@ -65,13 +65,13 @@ export function readThingsMax(text: Bytes): number {
       what: `number of things ${quote(text)}`,
       accepted: 'a positive integer',
     })
-  return Math.min(count, thingsMax)
+  return Math.min(count, objectsMax)
 }
 
 export interface AreaQuery {
   readonly area: Area
   /** null means as many as fit in a reply. */
-  readonly thingsMax: number | null
+  readonly objectsMax: number | null
   readonly cursor: Bytes
   /** The arguments that describe the area. */
   readonly rest: readonly Bytes[]
@@ -83,18 +83,18 @@ export function readAreaQuery(args: readonly Bytes[]): AreaQuery {
   let end = 1
   while (end < args.length && !/^(limit|cursor)$/i.test(toLatin1(args[end]!))) end++
   const area = knownArea(args.slice(0, end), () => areaOfShape(readShape(kind, args.slice(1, end))))
-  let thingsMax: number | null = null
+  let objectsMax: number | null = null
   let cursor = scanEnd
   for (let at = end; at < args.length; at += 2) {
     const value = args[at + 1] ?? refuseSyntax('LIMIT and CURSOR need a value')
     const option = toLatin1(args[at]!).toUpperCase()
-    if (option === 'LIMIT') thingsMax = readThingsMax(value)
+    if (option === 'LIMIT') objectsMax = readThingsMax(value)
     else if (option === 'CURSOR') {
       readAreaCursor(value)
       cursor = value
     } else refuseSyntax(`unexpected argument ${quote(args[at]!)}`)
   }
-  return { area, thingsMax, cursor, rest: args.slice(0, end) }
+  return { area, objectsMax, cursor, rest: args.slice(0, end) }
 }
 
 /** Recently parsed areas by their arguments, because a query passes the same area to every shard on a node. */
@@ -146,7 +146,7 @@ export function positionText({ latitude, longitude }: Position): string {
 }
 
 /** All items share one buffer, because allocating one for each took longer than formatting the digits. */
-export function itemsOf(things: readonly FoundThing[]): ListItem[] {
+export function itemsOf(things: readonly FoundObject[]): ListItem[] {
   const values = things.map(({ position }) => positionText(position))
   const { buffer, byteOffset } = fromLatin1(things.map(({ id }, i) => id + values[i]!).join(''))
   let at = byteOffset

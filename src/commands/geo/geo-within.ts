@@ -36,10 +36,10 @@ export const geoWithin = read({
     readAreaQuery(words)
   },
   plan([namespace, ...words], shardCount) {
-    const { thingsMax, cursor, rest } = readAreaQuery(words)
+    const { objectsMax, cursor, rest } = readAreaQuery(words)
     const first = readAreaCursor(cursor)
     if (first.shard >= shardCount) refuseCursor(cursor)
-    const most = Math.min(thingsMax ?? replyThingsMax, replyThingsMax)
+    const most = Math.min(objectsMax ?? replyThingsMax, replyThingsMax)
     const items: ListItem[] = []
     let bytes = 0
     let finished = 0
@@ -90,11 +90,11 @@ export const geoWithin = read({
    * Returns one shard's page. After its last object, the cursor is the start of the next shard, even if there is none.
    */
   run(keyspace, [namespace, ...words]) {
-    const { area, thingsMax, cursor } = readAreaQuery(words)
+    const { area, objectsMax, cursor } = readAreaQuery(words)
     const { shard, after, view } = readAreaCursor(cursor)
     const page = keyspace.places.within(toLatin1(namespace!), area, {
       after: after === null ? null : toLatin1(after),
-      thingsMax: thingsMax ?? Number.POSITIVE_INFINITY,
+      objectsMax: objectsMax ?? Number.POSITIVE_INFINITY,
       bytesMax: pageBytesMax,
       view,
     })

@@ -63,7 +63,7 @@ function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
 }
 
 function sample(keyspace: Keyspace, key: Bytes, type: ScannedType, samples: number): number[] {
-  const page = { rowsMax: samples, isTired: () => false }
+  const page = { rowsMax: samples, isExhausted: () => false }
   return scanElements(keyspace.keys, key, type, null, page, () => true).items.map(
     ({ name, value }) => name.length + (typeof value === 'number' ? 8 : (value?.length ?? 0)),
   )

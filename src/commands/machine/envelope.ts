@@ -54,7 +54,7 @@ export function prepareOperation(
 
 const version = 1
 const flagSession = 1
-const flagWide = 2
+const flagLevel3 = 2
 const flagIndependent = 4
 const flagLevel4 = 8
 export const sessionIdBytes = 16
@@ -67,9 +67,9 @@ export function encodeEnvelope(envelope: Envelope): Bytes {
 
 export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
   const { session, operations, level = 1, isIndependent = false } = envelope
-  assert(operations.length <= limits.operationsMax, 'more operations than an entry may have')
+  assert(operations.length <= limits.operationsMax, 'too many operations for one entry')
   writer.byte(version)
-  const levelFlags = level >= 4 ? flagWide | flagLevel4 : level === 3 ? flagWide : 0
+  const levelFlags = level >= 4 ? flagLevel3 | flagLevel4 : level === 3 ? flagLevel3 : 0
   writer.byte((session === null ? 0 : flagSession) | levelFlags | (isIndependent ? flagIndependent : 0))
   writer.varint(envelope.timestampMs)
   if (session !== null) {
@@ -119,8 +119,8 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
     const seen = reader.byte()
     if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
     const flags = reader.byte()
-    const isWide = (flags & flagWide) !== 0
-    if ((flags & ~(flagSession | flagWide | flagIndependent | (isWide ? flagLevel4 : 0))) !== 0)
+    const isWide = (flags & flagLevel3) !== 0
+    if ((flags & ~(flagSession | flagLevel3 | flagIndependent | (isWide ? flagLevel4 : 0))) !== 0)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
     const timestampMs = reader.varint()
     const session =

@@ -5,7 +5,7 @@ import { eventsOf } from '../redis/events.ts'
 import { sweep } from '../server/sweep.ts'
 
 /** Arrays that grew beyond this length are released before the next entry. */
-const keptMax = 64
+const retainedMax = 64
 
 /**
  * Collects the Redis notification events of the current entry per key, for the change ring. Several operations of an
@@ -22,7 +22,7 @@ export class KeyEvents implements EventSource {
   private byRow: Map<string, string> | null = null
 
   begin(): void {
-    if (this.count > keptMax) {
+    if (this.count > retainedMax) {
       this.rows = []
       this.kinds = []
       this.events = []

@@ -1,7 +1,7 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
-import { limits, wideLevel } from '../../keyspace/limits.ts'
+import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { prefixes, readCount, readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts'
@@ -172,7 +172,7 @@ export class StateMachine {
       case 'new': {
         const applied = this.run(revision, commands, operations, isIndependent)
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
-        const isTaken = level >= wideLevel && commands.some(({ takes }) => takes === true)
+        const isTaken = level >= largeLimitsLevel && commands.some(({ takes }) => takes === true)
         const answer = encodeAnswer(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
         this.keyspace.sessions.keep(session, nowMs, level, answer)
         return applied

@@ -1,4 +1,4 @@
-import { limits, wideLevel } from '../../keyspace/limits.ts'
+import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
 import { shortNameBytesMax } from '../../keyspace/rows/element-names.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { commands } from '../table.ts'
@@ -43,12 +43,12 @@ export function levelOf(
   for (const { command: name, args = [] } of operations) {
     const command = table.get(name)
     level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)
-    if (level >= wideLevel) continue
+    if (level >= largeLimitsLevel) continue
     const isWide =
       args.length > limits.firstArgumentsMax ||
       args.some(arg => arg.length > limits.valueBytesMax && command?.isPacked !== true) ||
       command?.names?.(args).some(name => name.length > shortNameBytesMax)
-    if (isWide) level = wideLevel
+    if (isWide) level = largeLimitsLevel
   }
   return level
 }

@@ -80,7 +80,7 @@ function typeOf(text: Bytes): ValueType | 'none' {
 }
 
 export function pageLimits({ glob, count }: Pick<ScanOptions, 'glob' | 'count'>): PageLimits {
-  return { rowsMax: count, isTired: () => glob !== null && glob.steps > limits.scanStepsMax }
+  return { rowsMax: count, isExhausted: () => glob !== null && glob.steps > limits.scanStepsMax }
 }
 
 /** Defines HSCAN, SSCAN and ZSCAN. */

@@ -43,7 +43,7 @@ export const fenceLimits = {
   /** Events per entry. Enforced while entries are applied. */
   eventsMax: 10_000,
   /** Objects visited for initial events by the entry that installs a fence, and by each later sweep. */
-  firstThingsMax: 1_000,
+  initialObjectsMax: 1_000,
 } as const
 
 interface Known extends Fence {
@@ -64,7 +64,7 @@ interface Creation {
 }
 
 /** An object's state before the current entry. */
-export interface OldThing {
+export interface OldObject {
   readonly position: Position
   readonly expiresAtMs: number | null
   readonly revision: number
@@ -133,7 +133,7 @@ export class Fences {
    * Emits the events for a change. `position` is null for a removal. Throws OVERLOADED if the entry has too many
    * events.
    */
-  changed(namespace: string, id: string, old: OldThing | undefined, position: Position | null): void {
+  changed(namespace: string, id: string, old: OldObject | undefined, position: Position | null): void {
     const fences = this.of(namespace)
     if (fences.length === 0) return
     const { logNowMs } = this.keys
@@ -147,15 +147,15 @@ export class Fences {
         // The object expired before the fence was created.
         const isBefore = isOver && old.expiresAtMs! <= creation.clockMs
         if (isBefore) {
-          if (is) this.tell(fence, 'enter', id, position, logNowMs)
+          if (is) this.emit(fence, 'enter', id, position, logNowMs)
           continue
         }
-        if (isUnreported(creation, id, old)) this.tell(fence, 'enter', id, old.position, creation.clockMs)
-        if (isOver) this.tell(fence, 'exit', id, old.position, old.expiresAtMs!)
+        if (isUnreported(creation, id, old)) this.emit(fence, 'enter', id, old.position, creation.clockMs)
+        if (isOver) this.emit(fence, 'exit', id, old.position, old.expiresAtMs!)
       }
       const stays = was && !isOver
-      if (is) this.tell(fence, stays ? 'inside' : 'enter', id, position, logNowMs)
-      else if (stays) this.tell(fence, 'exit', id, position ?? old.position, logNowMs)
+      if (is) this.emit(fence, stays ? 'inside' : 'enter', id, position, logNowMs)
+      else if (stays) this.emit(fence, 'exit', id, position ?? old.position, logNowMs)
     }
   }
 
@@ -164,7 +164,7 @@ export class Fences {
     return this.entry.revision === this.keys.revision && this.entry.events >= fenceLimits.eventsMax / 2
   }
 
-  private tell(fence: Fence, event: FenceEvent, id: string, position: Position, at: number): void {
+  private emit(fence: Fence, event: FenceEvent, id: string, position: Position, at: number): void {
     const { events, name, detect } = fence
     // A stream can be deleted once no fence uses it, and this shard may learn of the fence's removal later.
     if (!detect.includes(event) || this.partitions.isGone(events.stream)) return
@@ -193,13 +193,13 @@ export class Fences {
   }
 
   /** Emits initial events for the objects after the fence's cursor, in ID order. Returns the number visited. */
-  begin(fence: Fence, things: Iterable<OldThing & { readonly id: string }>, thingsMax: number): number {
+  begin(fence: Fence, things: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
     const creation = this.creationOf(fence)
     const { area } = this.load().all.find(({ id }) => id === fence.id)!
     let visited = 0
     let after: string | null = creation.after
     for (const { id, ...thing } of things) {
-      if (visited === thingsMax || this.isBusy) {
+      if (visited === objectsMax || this.isBusy) {
         this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after }))
         return visited
       }
@@ -207,7 +207,7 @@ export class Fences {
       after = id
       const isThere = thing.expiresAtMs === null || thing.expiresAtMs > creation.clockMs
       if (isThere && isUnreported(creation, id, thing) && area.contains(thing.position))
-        this.tell(fence, 'enter', id, thing.position, creation.clockMs)
+        this.emit(fence, 'enter', id, thing.position, creation.clockMs)
     }
     this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after: null }))
     return visited
@@ -237,7 +237,7 @@ export function shapeWords(shape: Shape): readonly string[] {
 }
 
 /** True if the object predates the fence and its initial event has not been emitted yet. */
-function isUnreported({ after, revision }: Creation, id: string, thing: OldThing): boolean {
+function isUnreported({ after, revision }: Creation, id: string, thing: OldObject): boolean {
   return after !== null && id > after && thing.revision <= revision
 }
 

@@ -16,7 +16,7 @@ import { expiryIn, nameOf, positionIn } from './object-rows.ts'
  */
 export class MovementRing extends ChangeRing {
   override note(row: string, value: Bytes | null, rows: RowStore): void {
-    if (row.charCodeAt(0) !== thingCode) return
+    if (row.charCodeAt(0) !== objectCode) return
     const { timeMs, isSweep } = this.entry
     const old = rows.get(row)
     if (value === null && old === undefined) return
@@ -25,7 +25,7 @@ export class MovementRing extends ChangeRing {
     // Saving an expired object creates a new one, so it has no old position.
     const from = old === undefined || (value !== null && isOver) ? null : old
     const flags = (value === null ? 0 : 1) | (from === null ? 0 : 2)
-    const movement = `${placeText(value)}${placeText(from)}${String.fromCharCode(flags)}`
+    const movement = `${positionText(value)}${positionText(from)}${String.fromCharCode(flags)}`
     this.add(row + movement, value !== null ? 'set' : isOver ? 'expire' : 'delete', 'thing', timeMs, null)
   }
 }
@@ -36,13 +36,13 @@ export interface Movement {
   readonly from: Position | null
 }
 
-const thingCode = prefixes.thing.charCodeAt(0)
+const objectCode = prefixes.thing.charCodeAt(0)
 /** Offset of the latitude and longitude in an object's row. */
-const placeAt = 8
-const placeBytes = 16
+const positionAt = 8
+const positionBytes = 16
 
-function placeText(row: Bytes | null): string {
-  return row === null ? '' : latin1Of(row, placeAt, placeAt + placeBytes)
+function positionText(row: Bytes | null): string {
+  return row === null ? '' : latin1Of(row, positionAt, positionAt + positionBytes)
 }
 
 /** Returns the key prefix of all changes in a namespace. */
@@ -52,10 +52,11 @@ export const movementsOf = (namespace: string) => nameOf(namespace)
 export function readMovement(key: string): Movement {
   const flags = key.charCodeAt(key.length - 1)
   const count = (flags & 1) + (flags >> 1)
-  const end = key.length - 1 - placeBytes * count
+  const end = key.length - 1 - positionBytes * count
   const placeIn = (i: number) => {
-    const bytes = new Uint8Array(placeAt + placeBytes)
-    for (let at = 0; at < placeBytes; at++) bytes[placeAt + at] = key.charCodeAt(end + placeBytes * i + at)
+    const bytes = new Uint8Array(positionAt + positionBytes)
+    for (let at = 0; at < positionBytes; at++)
+      bytes[positionAt + at] = key.charCodeAt(end + positionBytes * i + at)
     return positionIn(bytes)
   }
   return {

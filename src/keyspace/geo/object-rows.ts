@@ -3,7 +3,7 @@ import { cellNumberOf } from '../../geometry/cover.ts'
 import { numberKey, prefixes, readNumber, writeNumber } from '../rows/rows.ts'
 
 /** The stored state of a geo object. See objects.ts for the row layout. */
-export interface Thing {
+export interface GeoObject {
   readonly position: Position
   readonly expiresAtMs: number | null
   /** Revision of the entry that last saved it. */
@@ -23,7 +23,7 @@ export function cellRow(name: string, id: string, position: Position): string {
 const place = new Uint8Array(16)
 const degrees = new DataView(place.buffer)
 
-export function encode({ position, expiresAtMs, revision }: Thing): Uint8Array {
+export function encode({ position, expiresAtMs, revision }: GeoObject): Uint8Array {
   const bytes = new Uint8Array(expiresAtMs === null ? 24 : 32)
   writeNumber(bytes, 0, revision)
   degrees.setFloat64(0, position.latitude)
@@ -33,7 +33,7 @@ export function encode({ position, expiresAtMs, revision }: Thing): Uint8Array {
   return bytes
 }
 
-export function decode(bytes: Uint8Array): Thing {
+export function decode(bytes: Uint8Array): GeoObject {
   return { position: positionIn(bytes), expiresAtMs: expiryIn(bytes), revision: readNumber(bytes, 0) }
 }
 

@@ -15,7 +15,7 @@ import {
   writeCount,
 } from '../rows/rows.ts'
 import type { Fence, Fences } from './fences.ts'
-import { cellRow, decode, encode, expiryIn, nameOf, positionIn, type Thing } from './object-rows.ts'
+import { cellRow, decode, encode, expiryIn, type GeoObject, nameOf, positionIn } from './object-rows.ts'
 import { type ReadView, ReadViews } from './read-views.ts'
 
 /**
@@ -33,28 +33,28 @@ import { type ReadView, ReadViews } from './read-views.ts'
  *
  * Invariants: an object's rows and its namespace's count change together. An empty namespace has no row.
  */
-export interface FoundThing {
+export interface FoundObject {
   /** A latin1 string. */
   readonly id: string
   readonly position: Position
 }
 
-export interface NearThing extends FoundThing {
+export interface NearThing extends FoundObject {
   readonly meters: number
 }
 
 export interface PageRequest {
   /** The page starts after this ID, or at the first object if null. */
   readonly after: string | null
-  readonly thingsMax: number
+  readonly objectsMax: number
   readonly bytesMax: number
   /** The revision of the previous pages, 0 to open a view if more pages follow, or null to read without a view. */
   readonly view: number | null
 }
 
 /** `after` is the cursor for the next page, or null on the last page. `view` is the page's revision, if requested. */
-export interface ThingPage {
-  readonly things: readonly FoundThing[]
+export interface ObjectPage {
+  readonly things: readonly FoundObject[]
   readonly after: string | null
   readonly view: number | null
 }
@@ -69,11 +69,11 @@ const [fewRanges, fewRows, manyRanges] = [12, 64, 96]
 /** The most rows that a page visits in ID order. */
 const pageRowsMax = 100_000
 /** Approximate size of an object in a reply, excluding its ID. */
-const thingBytes = 48
+const objectBytes = 48
 /** Factor by which the search radius grows while the circle holds too few objects. */
 const widening = 8
 
-export class Places {
+export class GeoObjects {
   private readonly keys: Keys
   private readonly fences: Fences
   private readonly views = new ReadViews()
@@ -83,7 +83,7 @@ export class Places {
     this.fences = fences
   }
 
-  get(namespace: string, id: string): Thing | undefined {
+  get(namespace: string, id: string): GeoObject | undefined {
     const thing = this.load(nameOf(namespace) + id)
     return thing !== undefined && !this.keys.isExpired(thing.expiresAtMs) ? thing : undefined
   }
@@ -151,7 +151,7 @@ export class Places {
    * view, an object that stays in the area is returned exactly once however it moves, because each page covers a range
    * of IDs.
    */
-  within(namespace: string, area: Area, { after, thingsMax, bytesMax, view }: PageRequest): ThingPage {
+  within(namespace: string, area: Area, { after, objectsMax, bytesMax, view }: PageRequest): ObjectPage {
     const { keys, views } = this
     const past = view === null ? undefined : views.find(namespace, view, keys.nowMs)
     const pageView = view === null ? null : (past?.revision ?? keys.revision)
@@ -164,7 +164,7 @@ export class Places {
     }
     const { found, upTo } =
       this.inCells(namespace, area, after, cellRowsMax, seen, past) ??
-      this.inOrder(namespace, after, thingsMax, bytesMax, seen, past)
+      this.inOrder(namespace, after, objectsMax, bytesMax, seen, past)
     for (const [id, row] of past?.old ?? []) {
       if (row === null || (after !== null && id <= after) || (upTo !== null && id > upTo)) continue
       const position = seen(row)
@@ -173,8 +173,8 @@ export class Places {
     found.sort((a, b) => (a.id < b.id ? -1 : 1))
     let count = 0
     // Return at least one object, or the cursor would not advance.
-    for (let bytes = 0; count < found.length && (count === 0 || (count < thingsMax && bytes <= bytesMax)); )
-      bytes += found[count++]!.id.length + thingBytes
+    for (let bytes = 0; count < found.length && (count === 0 || (count < objectsMax && bytes <= bytesMax)); )
+      bytes += found[count++]!.id.length + objectBytes
     const isCut = count < found.length
     const next = isCut ? found[count - 1]!.id : upTo
     // A read that set `clockWanted` is discarded and retried, so it must not open a view.
@@ -207,7 +207,7 @@ export class Places {
     past?: ReadView,
   ): FoundPart | null {
     const prefix = prefixes.cell + nameOf(namespace)
-    const found: FoundThing[] = []
+    const found: FoundObject[] = []
     let visited = 0
     for (const [from, to] of ranges)
       for (const [row, value] of this.keys.rows.range(prefix + numberKey(from), prefix + numberKey(to))) {
@@ -224,36 +224,36 @@ export class Places {
   private inOrder(
     namespace: string,
     after: string | null,
-    thingsMax: number,
+    objectsMax: number,
     bytesMax: number,
     seen: (value: Uint8Array) => Position | null,
     past?: ReadView,
   ): FoundPart {
     const prefix = prefixes.thing + nameOf(namespace)
-    const found: FoundThing[] = []
+    const found: FoundObject[] = []
     let visited = 0
     let bytes = 0
     let upTo: string | null = null
     const from = after === null ? prefix : `${prefix}${after}\0`
     for (const [row, value] of this.keys.rows.range(from, endOf(prefix))) {
-      if (visited++ >= pageRowsMax || found.length === thingsMax || bytes > bytesMax) return { found, upTo }
+      if (visited++ >= pageRowsMax || found.length === objectsMax || bytes > bytesMax) return { found, upTo }
       upTo = row.slice(prefix.length)
       const position = seen(value)
       if (position === null || past?.old.has(upTo) === true) continue
       found.push({ id: upTo, position })
-      bytes += upTo.length + thingBytes
+      bytes += upTo.length + objectBytes
     }
     return { found, upTo: null }
   }
 
   /** Returns the nearest objects within `metersMax`, nearest first. Ties are broken by ID. */
-  nearest(namespace: string, centre: Position, thingsMax: number, metersMax: number): NearThing[] {
+  nearest(namespace: string, centre: Position, objectsMax: number, metersMax: number): NearThing[] {
     const stored = this.stored(namespace)
     if (stored === 0) return []
     const halfway = Math.PI * earthRadiusMeters
     const farthest = Math.min(metersMax, halfway)
     // Start well below the radius that a uniform distribution would need, because real objects are clustered.
-    let radius = (halfway * Math.sqrt(thingsMax / stored)) / widening ** 2
+    let radius = (halfway * Math.sqrt(objectsMax / stored)) / widening ** 2
     for (;;) {
       const isLast = radius >= farthest
       const circle = circleArea(centre, isLast ? metersMax : radius)
@@ -262,11 +262,11 @@ export class Places {
         return circle.contains(position) && !this.keys.isExpired(expiryIn(value)) ? position : null
       }
       const { found } = this.inCells(namespace, circle, null, Number.POSITIVE_INFINITY, seen)!
-      if (found.length >= thingsMax || isLast)
+      if (found.length >= objectsMax || isLast)
         return found
           .map(thing => ({ ...thing, meters: distanceBetween(centre, thing.position) }))
           .sort(byDistance)
-          .slice(0, thingsMax)
+          .slice(0, objectsMax)
       radius *= widening
     }
   }
@@ -279,16 +279,16 @@ export class Places {
     namespace: string,
     after: string | null,
     revisionMax: number,
-    thingsMax: number,
+    objectsMax: number,
   ): { readonly dropped: number; readonly after: string | null } {
     const prefix = prefixes.thing + nameOf(namespace)
     const from = after === null ? prefix : `${prefix}${after}\0`
-    const gone: (readonly [id: string, thing: Thing])[] = []
+    const gone: (readonly [id: string, thing: GeoObject])[] = []
     let last: string | null = null
     let before = after
     let visited = 0
     for (const [row, value] of this.keys.rows.range(from, endOf(prefix))) {
-      if (visited++ === thingsMax) break
+      if (visited++ === objectsMax) break
       last = row.slice(prefix.length)
       const thing = decode(value)
       if (thing.revision <= revisionMax) gone.push([last, thing])
@@ -301,20 +301,20 @@ export class Places {
       if (!this.keys.isExpired(thing.expiresAtMs)) dropped++
       this.remove(namespace, id, thing)
     }
-    return { dropped, after: visited > thingsMax ? last : null }
+    return { dropped, after: visited > objectsMax ? last : null }
   }
 
   /** Emits the initial events of new fences for objects that already existed. Returns the number of objects visited. */
-  beginFences(thingsMax: number): number {
+  beginFences(objectsMax: number): number {
     let visited = 0
     for (const fence of this.fences.unfinished()) {
-      if (visited >= thingsMax || this.fences.isBusy) break
-      visited += 1 + this.fences.begin(fence, this.behind(fence), thingsMax - visited)
+      if (visited >= objectsMax || this.fences.isBusy) break
+      visited += 1 + this.fences.begin(fence, this.behind(fence), objectsMax - visited)
     }
     return visited
   }
 
-  private *behind(fence: Fence): Generator<Thing & { readonly id: string }> {
+  private *behind(fence: Fence): Generator<GeoObject & { readonly id: string }> {
     const prefix = prefixes.thing + nameOf(fence.namespace)
     for (const [row, value] of this.keys.rows.range(
       `${prefix}${this.fences.placeOf(fence)}\0`,
@@ -330,7 +330,7 @@ export class Places {
     this.remove(namespace, id, this.loadToChange(namespace, id)!)
   }
 
-  private remove(namespace: string, id: string, thing: Thing): void {
+  private remove(namespace: string, id: string, thing: GeoObject): void {
     const { rows } = this.keys
     const name = nameOf(namespace)
     const { position, expiresAtMs } = thing
@@ -349,19 +349,19 @@ export class Places {
   }
 
   /** Yields all objects of this shard, including expired ones not yet swept. */
-  *all(): Generator<Thing & { readonly namespace: string; readonly id: string }> {
+  *all(): Generator<GeoObject & { readonly namespace: string; readonly id: string }> {
     for (const [row, bytes] of this.keys.rows.range(prefixes.thing, endOf(prefixes.thing))) {
       const idAt = 3 + row.charCodeAt(1) * 256 + row.charCodeAt(2)
       yield { namespace: row.slice(3, idAt), id: row.slice(idAt), ...decode(bytes) }
     }
   }
 
-  private load(name: string): Thing | undefined {
+  private load(name: string): GeoObject | undefined {
     const value = this.keys.rows.get(prefixes.thing + name)
     return value && decode(value)
   }
 
-  private loadToChange(namespace: string, id: string): Thing | undefined {
+  private loadToChange(namespace: string, id: string): GeoObject | undefined {
     const value = this.keys.rows.get(prefixes.thing + nameOf(namespace) + id)
     this.views.note(namespace, id, value, this.keys.logNowMs)
     return value && decode(value)
@@ -374,7 +374,7 @@ export class Places {
 }
 
 interface FoundPart {
-  readonly found: FoundThing[]
+  readonly found: FoundObject[]
   /** `found` is complete up to this ID, or to the end if null. */
   readonly upTo: string | null
 }

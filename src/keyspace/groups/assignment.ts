@@ -141,7 +141,7 @@ class Balance {
     const home = moved.findIndex(partition => this.before[partition] === to)
     const [taken] = home === -1 ? [] : moved.splice(home, 1)
     const partition = taken ?? moved.pop() ?? this.kept[from]![stream]!.pop()
-    assert(partition !== undefined, 'a chain of moves goes over partitions that are held')
+    assert(partition !== undefined, 'each member in a chain of moves must own a partition')
     this.loads[from]!--
     return partition
   }

@@ -4,7 +4,7 @@ import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import type { Keys } from '../keys.ts'
 import { limits } from '../limits.ts'
 import type { Strategy } from './assignment.ts'
-import { isGivingUp, rebalance, release } from './rebalance.ts'
+import { hasRevocation, rebalance, release } from './rebalance.ts'
 import {
   type Beat,
   type GroupRow,
@@ -15,8 +15,8 @@ import {
   type OffsetRow,
   type Partition,
   partitionKey,
-  refuseFull,
   type Subscription,
+  throwFull,
 } from './rows.ts'
 import { GroupStore } from './store.ts'
 
@@ -122,7 +122,7 @@ export class Groups {
     const members = this.store.loadMembers(name)
     const old = members.get(id)
     if (old === undefined && row.members >= limits.groupMembersMax)
-      refuseFull('members of this group', limits.groupMembersMax)
+      throwFull('members of this group', limits.groupMembersMax)
     members.set(id, {
       generation: row.generation + 1,
       joinedMs: old?.joinedMs ?? this.store.nowMs,
@@ -151,7 +151,7 @@ export class Groups {
     this.store.beat(name, id, this.store.beatOf(name, id).timeoutMs)
     if (generation === found.generation) return membershipOf(row, found)
     found.generation = generation
-    if (isGivingUp(found, generation)) {
+    if (hasRevocation(found, generation)) {
       const members = this.store.loadMembers(name)
       members.set(id, found)
       release(row, members, found)
@@ -189,7 +189,7 @@ export class Groups {
     for (const { stream, partition } of offsets) {
       const holding = found.holds.get(partitionKey({ stream, partition }))
       if (holding === undefined || generation < holding.from || generation >= (holding.to ?? Infinity))
-        refuseStale(group, member, generation, row.generation, whose(holding, { stream, partition }))
+        throwStale(group, member, generation, row.generation, whose(holding, { stream, partition }))
     }
     const before = row.offsets
     for (const { stream, partition, offset } of offsets) {
@@ -212,7 +212,7 @@ export class Groups {
     const holders: string[] = []
     for (const [id, { holds }] of this.store.loadMembers(name))
       if ([...holds.keys()].some(key => wanted.has(key))) holders.push(id)
-    if (holders.length > 0 && !isForced) refuseActive(group, holders.length)
+    if (holders.length > 0 && !isForced) throwActive(group, holders.length)
     if (holders.length > 0) this.remove(name, row, holders)
     // Offsets never decrease within a generation, so start a new one.
     row.generation++
@@ -272,7 +272,7 @@ export class Groups {
     const name = toLatin1(group)
     const row = this.store.load(name)
     if (row === undefined) return false
-    if (row.members > 0 && !isForced) refuseActive(group, row.members)
+    if (row.members > 0 && !isForced) throwActive(group, row.members)
     this.store.drop(name, row)
     return true
   }
@@ -286,7 +286,7 @@ export class Groups {
    */
   sweep(name: string, dueMs: number): number {
     const row = this.store.load(name)
-    assert(row?.filedMs === dueMs, `due row at ${dueMs} of a group that is filed otherwise`)
+    assert(row?.filedMs === dueMs, `due row at ${dueMs} does not match the schedule of its group`)
     const { nowMs } = this.store
     if (row.emptySinceMs !== null) {
       const endsMs = row.emptySinceMs + limits.groupEmptyMs
@@ -333,8 +333,8 @@ export class Groups {
     if (found === undefined)
       throw new RoundhouseError('NO_SUCH_MEMBER', { group: quote(group), member: quote(member) })
     if (generation < found.generation)
-      refuseStale(group, member, generation, found.generation, 'it was over for this member')
-    if (generation > row.generation) refuseStale(group, member, generation, row.generation, 'it never was')
+      throwStale(group, member, generation, found.generation, 'it was over for this member')
+    if (generation > row.generation) throwStale(group, member, generation, row.generation, 'it never was')
     return { row, found }
   }
 
@@ -376,7 +376,7 @@ function whose(holding: Holding | undefined, { stream, partition }: Partition): 
   return `${what} is this member's from generation ${from}${to === null ? '' : ` to ${to - 1}`}`
 }
 
-function refuseStale(group: Bytes, member: Bytes, generation: number, current: number, why: string): never {
+function throwStale(group: Bytes, member: Bytes, generation: number, current: number, why: string): never {
   const facts: FactsOf<'STALE_GENERATION'> = {
     group: quote(group),
     member: quote(member),
@@ -387,6 +387,6 @@ function refuseStale(group: Bytes, member: Bytes, generation: number, current: n
   throw new RoundhouseError('STALE_GENERATION', facts)
 }
 
-function refuseActive(group: Bytes, members: number): never {
+function throwActive(group: Bytes, members: number): never {
   throw new RoundhouseError('GROUP_ACTIVE', { group: quote(group), members })
 }

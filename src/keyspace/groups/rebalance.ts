@@ -1,6 +1,6 @@
 import { limits } from '../limits.ts'
 import { assign } from './assignment.ts'
-import { type GroupRow, type MemberRow, type Members, partitionKey, refuseFull } from './rows.ts'
+import { type GroupRow, type MemberRow, type Members, partitionKey, throwFull } from './rows.ts'
 
 /**
  * Starts a new generation: computes the target assignment and the revocations that it needs. Returns true if a member
@@ -15,7 +15,7 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
   const streams = [...sizes].sort(([a], [b]) => a - b).map(([stream, partitions]) => ({ stream, partitions }))
   const total = streams.reduce((sum, { partitions }) => sum + partitions, 0)
   if (total > limits.groupPartitionsMax)
-    refuseFull('partitions that this group reads', limits.groupPartitionsMax)
+    throwFull('partitions that this group reads', limits.groupPartitionsMax)
   const partitions = streams.flatMap(({ stream, partitions }) =>
     Array.from({ length: partitions }, (_, partition) => ({ stream, partition })),
   )
@@ -34,7 +34,7 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
   const targets = assign(row.strategy, { streams: streamOf, readers, members: ids.length }, before)
 
   row.generation++
-  let isAsked = false
+  let hasNewRevocation = false
   const held = new Set<string>()
   for (const [place, id] of ids.entries()) {
     const member = members.get(id)!
@@ -45,10 +45,10 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
       else holding.to ??= row.generation
     }
     member.awaits.clear()
-    if (!isGivingUp(member, row.generation)) member.revokedMs = null
+    if (!hasRevocation(member, row.generation)) member.revokedMs = null
     else if (member.revokedMs === null) {
       member.revokedMs = nowMs
-      isAsked = true
+      hasNewRevocation = true
     }
   }
   for (const [key, place] of places) {
@@ -60,10 +60,10 @@ export function rebalance(row: GroupRow, members: Members, nowMs: number): boole
   row.streams = streams
   row.members = members.size
   row.emptySinceMs = null
-  return isAsked
+  return hasNewRevocation
 }
 
-export function isGivingUp({ holds }: MemberRow, generation: number): boolean {
+export function hasRevocation({ holds }: MemberRow, generation: number): boolean {
   for (const { to } of holds.values()) if (to !== null && to <= generation) return true
   return false
 }

@@ -122,7 +122,7 @@ export function decodeGroup(bytes: Bytes): GroupRow {
   const reader = new ByteReader(bytes)
   const life = String.fromCharCode(...reader.raw(12))
   const strategy = strategies[reader.byte()]
-  assert(strategy !== undefined, 'group with a strategy that is not known')
+  assert(strategy !== undefined, 'a group has an unknown strategy')
   const flags = reader.byte()
   const row: GroupRow = {
     life,
@@ -231,6 +231,6 @@ function readSubscriptions(reader: ByteReader): Subscription[] {
   return streams
 }
 
-export function refuseFull(what: string, max: number): never {
+export function throwFull(what: string, max: number): never {
   throw new RoundhouseError('GROUP_FULL', { what, max })
 }

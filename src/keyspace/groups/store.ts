@@ -31,7 +31,7 @@ import {
   type Partition,
   partitionKey,
   readPartitionKey,
-  refuseFull,
+  throwFull,
 } from './rows.ts'
 
 /** Reads and writes the rows of consumer groups. Names are latin1 strings. */
@@ -57,7 +57,7 @@ export class GroupStore {
   }
 
   create(name: string, strategy: Strategy): GroupRow {
-    if (this.count >= limits.groupsMax) refuseFull('groups in this shard', limits.groupsMax)
+    if (this.count >= limits.groupsMax) throwFull('groups in this shard', limits.groupsMax)
     writeCount(this.keys.rows, systemRows.groups, this.count + 1)
     const row: GroupRow = {
       life: this.keys.birth(),
@@ -158,7 +158,7 @@ export class GroupStore {
 
   putOffset(row: GroupRow, { offset, ...partition }: Partition & { readonly offset: number }): void {
     if (this.offsetOf(row, partition) === undefined && ++row.offsets > limits.groupOffsetsMax)
-      refuseFull('offsets of this group', limits.groupOffsetsMax)
+      throwFull('offsets of this group', limits.groupOffsetsMax)
     this.keys.rows.put(
       groupKeys.offsets(row.life) + partitionKey(partition),
       encodeOffset({ offset, generation: row.generation, committedMs: this.nowMs }),

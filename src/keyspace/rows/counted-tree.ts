@@ -220,10 +220,7 @@ export class CountedTree {
     const node = this.node(number)
     if (isLeaf(node)) {
       const { at, index } = entryFor(node, entry)
-      assert(
-        index < countOf(node) && compareAt(node, at, entry) === 0,
-        'a member that its tree does not have',
-      )
+      assert(index < countOf(node) && compareAt(node, at, entry) === 0, 'a member is missing from its tree')
       splice(node, at, keyEnd(node, at) - at, nothing, -1)
       return
     }
@@ -281,7 +278,7 @@ export class CountedTree {
     let node = this.nodes.get(number)
     if (node === undefined) {
       const bytes = this.rows.get(this.prefix + numberKey(number))
-      assert(bytes !== undefined, () => `a tree without its node ${number}`)
+      assert(bytes !== undefined, () => `tree node ${number} is missing`)
       node = { bytes, view: viewOf(bytes), isChanged: false }
       this.nodes.set(number, node)
     }

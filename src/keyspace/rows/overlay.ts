@@ -15,7 +15,7 @@ export class Overlay implements RowStore {
   private values: (Bytes | null)[] = []
   private count = 0
   /** Index into `keys`, built once there are more than `listedMax`. */
-  private places: Map<string, number> | null = null
+  private indexes: Map<string, number> | null = null
   /** State at the last `mark`: the number of buffered rows, and the earlier values of those overwritten since. */
   private undo: {
     readonly count: number
@@ -48,7 +48,7 @@ export class Overlay implements RowStore {
   }
 
   get(key: string, isGlance = false): Bytes | undefined {
-    const at = this.placeOf(key)
+    const at = this.indexOf(key)
     return at === -1 ? this.base.get(key, isGlance) : (this.values[at] ?? undefined)
   }
 
@@ -60,20 +60,20 @@ export class Overlay implements RowStore {
     this.write(key, null)
   }
 
-  private placeOf(key: string): number {
-    if (this.places !== null) return this.places.get(key) ?? -1
+  private indexOf(key: string): number {
+    if (this.indexes !== null) return this.indexes.get(key) ?? -1
     for (let at = 0; at < this.count; at++) if (this.keys[at] === key) return at
     return -1
   }
 
   private write(key: string, value: Bytes | null): void {
     const { undo } = this
-    const at = this.placeOf(key)
+    const at = this.indexOf(key)
     if (at === -1) {
       this.keys[this.count] = key
       this.values[this.count++] = value
-      if (this.places !== null) this.places.set(key, this.count - 1)
-      else if (this.count > listedMax) this.places = new Map(this.keys.map((each, place) => [each, place]))
+      if (this.indexes !== null) this.indexes.set(key, this.count - 1)
+      else if (this.count > listedMax) this.indexes = new Map(this.keys.map((each, index) => [each, index]))
       return
     }
     if (undo !== null && at < undo.count && !undo.values.has(at)) undo.values.set(at, this.values[at]!)
@@ -133,7 +133,7 @@ export class Overlay implements RowStore {
   }
 
   private *row(key: string): Generator<readonly [string, Bytes]> {
-    const value = this.values[this.placeOf(key)]
+    const value = this.values[this.indexOf(key)]
     if (value != null) yield [key, value]
   }
 
@@ -141,7 +141,7 @@ export class Overlay implements RowStore {
    * Applies the writes to the base. Calls `before` once per row, in order of first write, with the new value (null for
    * a deletion) while the base still holds the old one.
    */
-  commit(before: (key: string, value: Bytes | null) => void = nobody): void {
+  commit(before: (key: string, value: Bytes | null) => void = noop): void {
     for (let at = 0; at < this.count; at++) {
       const key = this.keys[at]!
       const value = this.values[at]!
@@ -164,16 +164,16 @@ export class Overlay implements RowStore {
   }
 
   private truncate(count: number): void {
-    if (this.places === null) {
+    if (this.indexes === null) {
       // Reuse the arrays for the next entry, but release the values, which may be large.
       for (let at = count; at < this.count; at++) this.values[at] = null
     } else {
       this.keys = this.keys.slice(0, count)
       this.values = this.values.slice(0, count)
-      this.places = count > listedMax ? new Map(this.keys.map((each, place) => [each, place])) : null
+      this.indexes = count > listedMax ? new Map(this.keys.map((each, index) => [each, index])) : null
     }
     this.count = count
   }
 }
 
-const nobody = () => {}
+const noop = () => {}

@@ -129,7 +129,7 @@ export class Partitions {
   /** Appends all `records` (record.ts) and returns the offset of the first. Throws NO_SUCH_STREAM. */
   append(id: PartitionId, key: Bytes, records: readonly Packed[]): number {
     const { term, logNowMs } = this.keys
-    const found = this.find(id) ?? this.born(id, key)
+    const found = this.find(id) ?? this.create(id, key)
     const stamp = recordStamp(logNowMs, term)
     this.keys.rows.records.append(partitionLog(id, found.birth), found.end, records, stamp)
     this.store(id, {
@@ -155,7 +155,7 @@ export class Partitions {
   ): number {
     checkCopiedOffset(at)
     const { term, logNowMs, revision, rows } = this.keys
-    let found = this.find(id) ?? this.born(id, key)
+    let found = this.find(id) ?? this.create(id, key)
     if (at !== found.end) {
       if (at < found.end || found.start !== found.end) throw outOfRange(id, at, found.start, found.end)
       // A log cannot have gaps, so start a new one at `at`.
@@ -181,7 +181,7 @@ export class Partitions {
    * row, so it survives snapshots, restarts and leader changes, and it is never undone. A retry of an append that was
    * applied before the deletion does not get here, because its session has the reply.
    */
-  private born(id: PartitionId, key: Bytes): Partition {
+  private create(id: PartitionId, key: Bytes): Partition {
     if (isGone(this.gone(), id.stream))
       throw new RoundhouseError('NO_SUCH_STREAM', { stream: toUtf8(key).replace(/\/\d+$/, '') })
     return { ...empty, birth: this.keys.revision, key }
@@ -300,7 +300,7 @@ export class Partitions {
    */
   place(id: PartitionId, key: Bytes, at: number, records: readonly PlacedRecord[]): number {
     const { term, logNowMs, revision, rows } = this.keys
-    let found = this.find(id) ?? this.born(id, key)
+    let found = this.find(id) ?? this.create(id, key)
     checkCopiedOffset(records.at(-1)!.offset)
     if (at !== found.end) {
       if (at < found.end || found.start !== found.end) throw outOfRange(id, at, found.start, found.end)

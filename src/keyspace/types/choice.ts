@@ -6,7 +6,7 @@ import { endOf } from '../rows/rows.ts'
 /** The most rows that one random descent visits. */
 const probesMax = 500
 /** The number of rows after a random position from which one is picked. */
-const neighboursMax = 64
+const neighborsMax = 64
 /** A collection up to this size is read in full, so that the choice is uniform. */
 const fairMax = 1_000
 
@@ -15,7 +15,7 @@ const fairMax = 1_000
  * that occur at each depth. Every row is reachable, but rows with few neighbors are more likely. A uniform choice would
  * need an index of counts, which would slow down every write.
  */
-export function randomPlace(rows: RowStore, start: string, random: Random): string {
+export function randomPosition(rows: RowStore, start: string, random: Random): string {
   let probes = 0
   let place = start
   while (probes < probesMax) {
@@ -75,7 +75,7 @@ export function chooseRows(
   const found: Row[] = []
   // Some positions repeat and some have only expired rows, so the tries are bounded. The rest is filled in key order.
   for (let tries = 0; found.length < count && tries < 8 * count; tries++) {
-    const near = neighbours(rows, randomPlace(rows, prefix, random), prefix, isLive)
+    const near = neighbors(rows, randomPosition(rows, prefix, random), prefix, isLive)
     if (near.length === 0) continue
     const row = near[random.below(near.length)]!
     if (!mayRepeat && chosen.has(row[0])) continue
@@ -91,11 +91,11 @@ export function chooseRows(
 }
 
 /** Returns the first live rows at or after a position. The result may be empty near the end. */
-function neighbours(rows: RowStore, place: string, prefix: string, isLive: (value: Bytes) => boolean): Row[] {
+function neighbors(rows: RowStore, place: string, prefix: string, isLive: (value: Bytes) => boolean): Row[] {
   const found: Row[] = []
   for (const row of rows.range(place, endOf(prefix))) {
     if (isLive(row[1])) found.push(row)
-    if (found.length >= neighboursMax) break
+    if (found.length >= neighborsMax) break
   }
   return found
 }

@@ -197,5 +197,5 @@ function newSortedSet(generation: string): SortedSetHeader {
 }
 
 function neverSummed(): never {
-  throw new BrokenInvariant('a sum of scores that replace others')
+  throw new BrokenInvariant('replacing a score cannot yield NaN')
 }

@@ -81,7 +81,7 @@ export class ShardCopies implements CopyService {
         members.map(({ nodeId }) =>
           nodeId === this.options.nodeId
             ? this.cutHere(step)
-            : this.askOther(nodeId, 'cut', { step }, step === 'prepare' ? 2 * prepareMsMax : holdMsMax),
+            : this.callOther(nodeId, 'cut', { step }, step === 'prepare' ? 2 * prepareMsMax : holdMsMax),
         ),
       )
     await all('prepare')
@@ -110,7 +110,8 @@ export class ShardCopies implements CopyService {
     else if (step === 'hold') host.hold(holdMsMax)
     else if (step === 'release') host.release()
     if (step !== 'mark') return []
-    if (!host.isHolding) throw new RoundhouseError('NOT_READY', { why: 'writes were held for too long' })
+    if (!host.isHolding)
+      throw new RoundhouseError('NOT_READY', { why: 'the write pause for the backup timed out' })
     return [...host.all()].flatMap(replica => {
       if (replica.group === metaGroup) return []
       const index = replica.proposeVerify()
@@ -133,10 +134,10 @@ export class ShardCopies implements CopyService {
       })
     if (cut !== null) {
       if (cut.node === this.options.nodeId) return this.makeHere(shard, cut.index)
-      return this.askOther(cut.node, 'copy-shard', { shard, index: cut.index }, copyMsMax)
+      return this.callOther(cut.node, 'copy-shard', { shard, index: cut.index }, copyMsMax)
     }
     if (this.options.host.group(shard)?.isLeader) return this.makeHere(shard)
-    return this.askOther(this.options.leaderOf(shard), 'copy-shard', { shard }, copyMsMax, shard)
+    return this.callOther(this.options.leaderOf(shard), 'copy-shard', { shard }, copyMsMax, shard)
   }
 
   async read(node: string, { snapshot, part, position, length }: Omit<Transfer, 'shard'>): Promise<Bytes> {
@@ -159,7 +160,7 @@ export class ShardCopies implements CopyService {
 
   async drop(node: string, id: string): Promise<void> {
     if (node !== this.options.nodeId)
-      await this.askOther(node, 'drop-copy', { id }, 2 * this.options.timeoutMsMax)
+      await this.callOther(node, 'drop-copy', { id }, 2 * this.options.timeoutMsMax)
     else this.release(id)
   }
 
@@ -181,7 +182,7 @@ export class ShardCopies implements CopyService {
     if (known === undefined || position + length > known.bytes)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `part ${JSON.stringify(part)} from ${position}`,
-        accepted: 'bytes of the parts that the copy was announced with',
+        accepted: 'a range within a part listed in the manifest',
       })
     held.usedAtMs = this.options.clock.now()
     return held.snapshot.read(part, position, length)
@@ -208,7 +209,7 @@ export class ShardCopies implements CopyService {
     if (replica === undefined || (at === null && !replica.isLeader))
       throw new RoundhouseError('NOT_LEADER', { shard, leader: this.options.leaderOf(shard), address: null })
     if (this.copies.size + this.making >= copiesMax)
-      throw new RoundhouseError('OVERLOADED', { what: 'copies of shards', max: copiesMax })
+      throw new RoundhouseError('OVERLOADED', { what: 'shard copies', max: copiesMax })
     this.making++
     try {
       await this.checkpointed(replica, at ?? (await this.confirmed(replica)))
@@ -253,12 +254,14 @@ export class ShardCopies implements CopyService {
     while ((replica.state.checkpointed?.index ?? 0) < index) {
       const isGone = replica.halted !== null || host.replica(replica.id) !== replica
       if (isGone || clock.now() > untilMs || this.isStopped)
-        throw new RoundhouseError('NOT_READY', { why: `shard ${replica.group} has made no checkpoint` })
+        throw new RoundhouseError('NOT_READY', {
+          why: `shard ${replica.group} did not complete a checkpoint`,
+        })
       await sleep(clock, pollMs)
     }
   }
 
-  private async askOther<Name extends PeerMethod>(
+  private async callOther<Name extends PeerMethod>(
     node: string | null,
     method: Name,
     request: PeerRequest<Name>,

@@ -2,7 +2,7 @@ import { RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
 import type { RowsDigest } from '../../shard/ports.ts'
 import type { Replica } from '../../shard/replica.ts'
-import { callPeer, type DigestAnswer, type DigestRequest } from '../peer-methods.ts'
+import { callPeer, type DigestRequest, type DigestResponse } from '../peer-methods.ts'
 import type { ReplicaDigest, VerifyResult } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 
@@ -76,7 +76,7 @@ export class Verifier {
   }
 
   /** The local replica's digest at an entry, or the reason why there is none. */
-  digestAt({ group, replica: id, index }: DigestRequest): DigestAnswer {
+  digestAt({ group, replica: id, index }: DigestRequest): DigestResponse {
     const replica = this.options.host.replica(id)
     if (replica === undefined || replica.group !== group) return { state: 'unknown' }
     if (replica.halted !== null) return { state: 'quarantined' }
@@ -109,11 +109,11 @@ export class Verifier {
     return result
   }
 
-  private async digestOf(node: string, request: DigestRequest, untilMs: number): Promise<DigestAnswer> {
+  private async digestOf(node: string, request: DigestRequest, untilMs: number): Promise<DigestResponse> {
     const { nodeId, peers, clock, addressOf, isDown } = this.options
     let respondedAtMs = clock.now()
     for (;;) {
-      let response: DigestAnswer = { state: 'silent' }
+      let response: DigestResponse = { state: 'silent' }
       if (node === nodeId) response = this.digestAt(request)
       else {
         const address = addressOf(node)

@@ -19,7 +19,7 @@ function isUnavailable(error: Error): boolean {
  * True if the call was rejected before the shard's session table, which reveals nothing about an earlier attempt. This
  * includes rejections by a node of an older release.
  */
-export function isRefusedEarly(error: Error): boolean {
+export function isRejectedEarly(error: Error): boolean {
   return isUnavailable(error) || hasCode(error, 'QUARANTINED', 'UNKNOWN_COMMAND', 'LEVEL_TOO_LOW')
 }
 

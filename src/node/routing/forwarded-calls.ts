@@ -50,7 +50,7 @@ export class ForwardedCalls {
       const forget = () => waiting.delete(id)
       const giveUp = () => {
         forget()
-        const why = `${node} does not answer, and does not lead shard ${shard} any more`
+        const why = `${node} did not respond and no longer leads shard ${shard}`
         reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))
       }
       const leaderTerm = this.options.leaderTerm(shard)

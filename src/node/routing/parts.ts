@@ -52,7 +52,7 @@ export function decodePart(bytes: Bytes): NamedPart {
 }
 
 /** Runs the parts concurrently. */
-export async function answerParts(
+export async function serveParts(
   args: readonly Bytes[],
   execute: (part: NamedPart) => Promise<CallResult>,
 ): Promise<CallResult> {

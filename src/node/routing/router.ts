@@ -12,7 +12,7 @@ import { Durations } from '../../lib/durations.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { mayResend } from './failed-calls.ts'
-import { answerParts, encodePart, type Part, partsCommand, readParts } from './parts.ts'
+import { encodePart, type Part, partsCommand, readParts, serveParts } from './parts.ts'
 import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
 
 /**
@@ -55,8 +55,8 @@ export class Router {
     const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked)
     checkSession(call)
     const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
-    if (this.underWay >= callsMax) this.overloaded('calls under way', callsMax)
-    if (this.bytesUnderWay + bytes > callBytesMax) this.overloaded('bytes under way', callBytesMax)
+    if (this.underWay >= callsMax) this.overloaded('calls in flight', callsMax)
+    if (this.bytesUnderWay + bytes > callBytesMax) this.overloaded('bytes in flight', callBytesMax)
     this.counters.calls++
     this.underWay++
     this.bytesUnderWay += bytes
@@ -227,7 +227,7 @@ export class Router {
     const answers = new Map<Part, Promise<CallResult | null>>()
     for (const [node, several] of byNode) {
       if (several.length === 1) continue
-      const answer = this.askTogether(node, several, call).catch(() => [])
+      const answer = this.sendTogether(node, several, call).catch(() => [])
       for (const [i, part] of several.entries())
         answers.set(
           part,
@@ -244,7 +244,7 @@ export class Router {
     )
   }
 
-  private async askTogether(
+  private async sendTogether(
     node: string,
     parts: readonly Part[],
     call: Call,
@@ -264,9 +264,9 @@ export class Router {
   }
 
   /** Serves a combined request from another node's `sendParts`. */
-  answerParts(call: Call): Promise<CallResult> {
+  serveParts(call: Call): Promise<CallResult> {
     const { read, hops, timeoutMs } = call
-    return answerParts(call.args, ({ command, args, shard }) =>
+    return serveParts(call.args, ({ command, args, shard }) =>
       this.execute({ command, args, session: null, read, forward: false, hops, shard, timeoutMs }),
     )
   }
@@ -274,7 +274,7 @@ export class Router {
   private partly(command: Command, error: Error, parts: number): Error {
     if (command.access === 'read' || parts === 1) return error
     return new RoundhouseError('OUTCOME_UNKNOWN', {
-      why: `a part of ${command.name}, which is not atomic over ${parts} shards, failed: ${error.message}`,
+      why: `${command.name} is not atomic across its ${parts} shards, and one part failed: ${error.message}`,
     })
   }
 }
@@ -291,6 +291,6 @@ function checkSession({ session }: Call): void {
   if (id.length !== 16 || !isSequence || !Number.isSafeInteger(ackedBelow) || ackedBelow < 0)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: 'session',
-      accepted: '16 bytes, with a sequence from 1 up',
+      accepted: 'a 16-byte ID and a sequence of at least 1',
     })
 }

@@ -5,7 +5,7 @@ import { levelOf } from '../../commands/machine/release.ts'
 import { atomicReply } from '../../commands/server/atomic.ts'
 import { parseCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.ts'
-import { wideLevel } from '../../keyspace/limits.ts'
+import { largeLimitsLevel } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { refuseAbove } from '../../metadata/feature-level.ts'
@@ -16,7 +16,7 @@ import type { Call, CallResult } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import type { Turn } from './call-order.ts'
 import type { ShardContext } from './context.ts'
-import { isRefusedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
+import { isRejectedEarly, isUnknown, isWithoutLeader, mayResend } from './failed-calls.ts'
 import { ForwardedCalls } from './forwarded-calls.ts'
 import { type LocatedCall, locate } from './located-call.ts'
 import type { Part } from './parts.ts'
@@ -120,7 +120,7 @@ export class ShardCalls {
         if (located.outcome === null && this.isOver(located))
           throw (
             located.unknown ??
-            new RoundhouseError('NOT_READY', { why: 'the turn of the call did not come in time' })
+            new RoundhouseError('NOT_READY', { why: 'the call timed out waiting for earlier calls' })
           )
       }
       for (let attempt = 0; ; attempt++) {
@@ -135,7 +135,7 @@ export class ShardCalls {
           const { unknown } = located
           // An earlier attempt may have been applied. An early rejection of this attempt does not change that.
           const isBehind = this.isBehind(error, located)
-          const reported = unknown !== null && isRefusedEarly(error) ? unknown : error
+          const reported = unknown !== null && isRejectedEarly(error) ? unknown : error
           if (!mayResend(error, isRead || call.session !== null) && !isBehind) throw reported
           if (!call.forward && !this.leadsHere(shard)) throw reported
           if (this.isCutOff(shard))
@@ -204,7 +204,9 @@ export class ShardCalls {
       return { reply, revision: index, lagMs }
     }
     const batch =
-      turn !== null && this.level >= wideLevel ? batchOf(located, turn, each => this.isOver(each)) : [located]
+      turn !== null && this.level >= largeLimitsLevel
+        ? batchOf(located, turn, each => this.isOver(each))
+        : [located]
     if (replica?.isLeader) return this.beginAll(replica, batch).then(outcomes => shareOut(batch, outcomes))
     const leader = this.findLeader(located, search)
     if (batch.length === 1) return this.forward(leader, located, command.name, args)
@@ -252,7 +254,7 @@ export class ShardCalls {
   }
 
   /** Serves a forwarded batch. Nothing is retried here, because the sending node maintains the order. */
-  async answerBatch(call: Call): Promise<CallResult> {
+  async serveBatch(call: Call): Promise<CallResult> {
     const shard = call.shard ?? 0
     const replica = this.options.host.group(shard)
     if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
@@ -264,7 +266,7 @@ export class ShardCalls {
     if (!batch.every(mayBeBatched))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'batch',
-        accepted: 'writes of keys, with sessions',
+        accepted: 'key writes with sessions',
       })
     return encodeOutcomes(await this.beginAll(replica, batch))
   }
@@ -277,14 +279,14 @@ export class ShardCalls {
     return new Promise(resolve => {
       const outcomes = new Array<Outcome>(batch.length)
       let left = batch.length
-      let firstRefused = batch.length
+      let firstRejected = batch.length
       for (const [i, located] of batch.entries()) {
         const settle = (outcome: Outcome) => {
-          if (outcome instanceof Error) firstRefused = Math.min(firstRefused, i)
+          if (outcome instanceof Error) firstRejected = Math.min(firstRejected, i)
           outcomes[i] = outcome
           if (--left === 0) resolve(outcomes)
         }
-        this.begin(replica, located, settle, () => firstRefused < i)
+        this.begin(replica, located, settle, () => firstRejected < i)
       }
     })
   }

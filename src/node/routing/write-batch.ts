@@ -108,7 +108,9 @@ export function decodeOutcomes(reply: Reply, count: number): Outcome[] {
     while (outcomes.length < count) outcomes.push(readOutcome(reader))
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
-    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the answer to its batch ends before it' })
+    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', {
+      why: 'the batch response has no outcome for this call',
+    })
     while (outcomes.length < count) outcomes.push(unknown)
   }
   return outcomes

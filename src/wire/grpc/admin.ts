@@ -94,14 +94,14 @@ export function adminHandlers(
     }),
     leave: unary<LeaveRequest>(({ nodeId, allowUnderReplicated }, service) => {
       if (nodeId === '')
-        throw new RoundhouseError('INVALID_ARGUMENT', { what: 'node_id', accepted: 'a node id' })
+        throw new RoundhouseError('INVALID_ARGUMENT', { what: 'node_id', accepted: 'a node ID' })
       return service.leave(nodeId, allowUnderReplicated).then(() => encodeMessage(LeaveResponse, {}))
     }),
     replace: unary<ReplaceRequest>(({ nodeId, replacement }, service) => {
       if (nodeId === '' || replacement === '')
         throw new RoundhouseError('INVALID_ARGUMENT', {
           what: 'replace',
-          accepted: 'node_id and replacement, both node ids',
+          accepted: 'node IDs in both node_id and replacement',
         })
       return service.replace(nodeId, replacement).then(() => encodeMessage(ReplaceResponse, {}))
     }),

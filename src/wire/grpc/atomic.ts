@@ -37,7 +37,7 @@ export async function readAtomic(
       const { command, args, session, read, forward, hops } = readRequest(operation.value, isKeyed)
       if (session !== null || read !== 'linearizable' || !forward || hops > 0)
         throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `${command} in an atomic entry with a session, read, no_forward or hops of its own`,
+          what: `${command} with its own session, read, no_forward or hops in an atomic entry`,
           accepted: 'no options on an operation; set the session on the atomic request',
         })
       operations.push({ command, args })

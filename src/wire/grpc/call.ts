@@ -217,7 +217,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
         this.deliver()
         return
       }
-      const accepted = `${this.encoding}, of at most ${max} bytes`
+      const accepted = `${this.encoding} data of at most ${max} bytes`
       this.fail(statusOf(new RoundhouseError('INVALID_ARGUMENT', { what: 'compressed request', accepted })))
     })
   }

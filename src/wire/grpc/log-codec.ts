@@ -83,7 +83,7 @@ function readRecord(reader: BinaryReader, end: number): ProducedRecord {
     } else if (next === tag.crc) crc = reader.fixed32()
     else skip(reader, next)
   }
-  if (reader.pos !== end) throw new RangeError('a record that ends in the middle of a field')
+  if (reader.pos !== end) throw new RangeError('a record ends in the middle of a field')
   return crc === undefined ? { value, key, headers, type } : { value, key, headers, type, crc }
 }
 
@@ -96,7 +96,7 @@ function readHeader(reader: BinaryReader, end: number): RecordHeader {
     else if (next === tag.headerValue) value = reader.bytes()
     else skip(reader, next)
   }
-  if (reader.pos !== end) throw new RangeError('a header that ends in the middle of a field')
+  if (reader.pos !== end) throw new RangeError('a header ends in the middle of a field')
   return { name, value }
 }
 
@@ -107,7 +107,7 @@ function skip(reader: BinaryReader, next: number): void {
 }
 
 function skipTo(reader: BinaryReader, end: number): void {
-  if (end > reader.len) throw new RangeError('a field that is longer than its message')
+  if (end > reader.len) throw new RangeError('a field is longer than its message')
   reader.pos = end
 }
 

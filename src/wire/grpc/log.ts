@@ -305,7 +305,7 @@ function readSession({ session: id, sequence, ackedBelow }: ArrivedBatch): Sessi
     throw new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
   }
   if (id.length !== sessionBytes) refuse(`session of ${id.length} bytes`, `${sessionBytes} bytes`)
-  if (sequence === 0n) refuse('sequence 0', 'an integer from 1 up')
+  if (sequence === 0n) refuse('sequence 0', 'an integer of at least 1')
   return {
     id,
     sequence: toSafeInteger(sequence, 'sequence'),

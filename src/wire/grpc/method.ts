@@ -66,7 +66,7 @@ function arrive<Message>(
   } catch {
     const error = new RoundhouseError('INVALID_ARGUMENT', {
       what: 'request',
-      accepted: `the protobuf message of ${path}, its strings in UTF-8`,
+      accepted: `the protobuf message of ${path}, with valid UTF-8 strings`,
     })
     return { message: null, error, bytes: bytes.length }
   }

@@ -53,7 +53,10 @@ export class PeerCalls {
     try {
       const calls = decodeCalls(message)
       if (this.unanswered + calls.length > inFlightCallsMax)
-        throw new RoundhouseError('OVERLOADED', { what: 'calls of one stream', max: inFlightCallsMax })
+        throw new RoundhouseError('OVERLOADED', {
+          what: 'calls in flight on one stream',
+          max: inFlightCallsMax,
+        })
       for (const { id, call, bytes } of calls) this.begin(id, call, bytes)
     } catch (error) {
       if (!isExpected(error)) this.options.onUnexpected(error)

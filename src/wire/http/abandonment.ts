@@ -2,7 +2,7 @@
 import { setMaxListeners } from 'node:events'
 
 /** Shared, because capturing a stack trace per abort costs more than a whole request. */
-const gone = new Error('the client is gone')
+const gone = new Error('the client disconnected')
 
 export class Abandonment {
   private controller: AbortController | null = null

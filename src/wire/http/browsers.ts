@@ -7,7 +7,7 @@
  */
 import { isIP } from 'node:net'
 import { hostname } from 'node:os'
-import type { HttpAnswer, IncomingRequest } from './exchange.ts'
+import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { refusal } from './failure.ts'
 
 const ownName = hostname().toLowerCase()
@@ -20,13 +20,13 @@ export interface HostNames {
 }
 
 /** Returns the error response, or null if the request is allowed. */
-export function refusalOf(request: IncomingRequest, names: HostNames): HttpAnswer | null {
+export function refusalOf(request: IncomingRequest, names: HostNames): HttpResponse | null {
   const host = request.header('host') ?? ''
   if (!isOurs(nameOf(host), names))
     return refusal(
       421,
       'HOST_NOT_ALLOWED',
-      `${host || 'a request without a host'} is no name of this cluster: allow it with --http-allowed-host`,
+      `${host || 'an empty host'} is not a known host name of this cluster: allow it with --http-allowed-host`,
     )
   if (isLink(request)) return null
   const origin = request.header('origin')

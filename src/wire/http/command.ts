@@ -56,7 +56,7 @@ function wordsOf(command: unknown): Bytes[] {
     if (error instanceof UnfinishedLine)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: 'command',
-        accepted: `a whole line; it has ${error.message}`,
+        accepted: `a complete line, but it has ${error.message}`,
       })
     throw error
   }

@@ -14,7 +14,7 @@ import { offsetAt, type PartitionPlace } from '../../node/ports.ts'
 import { type FollowOptions, follow, type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom, wantsEvents } from './events.ts'
-import type { HttpAnswer, HttpRequest } from './exchange.ts'
+import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { integerOf } from './query.ts'
 import type { Route } from './service.ts'
 import { nameOf } from './streams.ts'
@@ -74,7 +74,7 @@ async function page(
   { messageTimeoutMs: timeoutMs }: ProtocolOptions,
   { query, path, signal, principal }: HttpRequest,
   starts: readonly Start[],
-): Promise<HttpAnswer> {
+): Promise<HttpResponse> {
   const { streams } = principal.service
   const max = integerOf(query, 'max', consumeLimits.records, 1, consumeLimits.recordsMax)
   const lines: string[] = []
@@ -89,7 +89,7 @@ async function page(
       const from = at
       for (const [i, each] of found.kept.slice(0, max - lines.length).entries()) {
         const offset = offsetAt(found, from, i)
-        lines.push(`${JSON.stringify(jsonOfKept(place, offset, each))}\n`)
+        lines.push(`${JSON.stringify(jsonOfStored(place, offset, each))}\n`)
         at = offset + 1
         bytesLeft -= each.length
       }
@@ -119,12 +119,12 @@ async function sendRecords(
     } else {
       const { found, offsetOf } = next
       cursor.set(partition, offsetOf(found.kept.length - 1) + 1)
-      await events.send(found.kept.map((each, i) => ({ data: jsonOfKept(place, offsetOf(i), each) })))
+      await events.send(found.kept.map((each, i) => ({ data: jsonOfStored(place, offsetOf(i), each) })))
     }
   }
 }
 
-export function jsonOfKept(
+export function jsonOfStored(
   { partition }: PartitionPlace,
   offset: number,
   kept: Bytes,

@@ -5,7 +5,7 @@
 import { toUtf8 } from '../../lib/bytes.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { factsOf } from '../../net/grpc/status.ts'
-import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
+import type { HttpRequest, HttpResponse, IncomingRequest, Outlet } from './exchange.ts'
 
 const eventLimits = {
   /** Keep-alive interval. It stops proxies from closing an idle stream and detects disconnected clients. */
@@ -35,8 +35,8 @@ const temporaryStatuses: ReadonlySet<number> = new Set([429, 503, 504])
  */
 export function keepingEventSource(
   request: Pick<IncomingRequest, 'header' | 'method'>,
-  answer: HttpAnswer,
-): HttpAnswer {
+  answer: HttpResponse,
+): HttpResponse {
   if (!temporaryStatuses.has(answer.status) || request.method !== 'GET' || !wantsEvents(request))
     return answer
   const { error } = JSON.parse(toUtf8(answer.body!)) as { readonly error: unknown }
@@ -62,7 +62,7 @@ export function eventStream(
   clock: Clock,
   cursor: () => string,
   run: (events: EventWriter) => Promise<void>,
-): HttpAnswer {
+): HttpResponse {
   return {
     status: 200,
     headers: { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' },

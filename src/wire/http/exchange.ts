@@ -22,7 +22,7 @@ export interface IncomingRequest {
   body(bytesMax: number): Promise<Buffer>
 }
 
-export interface HttpAnswer {
+export interface HttpResponse {
   readonly status: number
   readonly headers?: Readonly<Record<string, string>>
   readonly body?: Bytes
@@ -41,11 +41,11 @@ export function json(
   value: unknown,
   status = 200,
   headers: Readonly<Record<string, string>> = {},
-): HttpAnswer {
+): HttpResponse {
   const body = Buffer.from(`${JSON.stringify(value)}\n`)
   return { status, headers: { 'content-type': 'application/json', ...headers }, body }
 }
 
-export function text(lines: string, status = 200): HttpAnswer {
+export function text(lines: string, status = 200): HttpResponse {
   return { status, headers: { 'content-type': 'text/plain; charset=utf-8' }, body: Buffer.from(lines) }
 }

@@ -4,7 +4,7 @@
  */
 import { type ErrorCode, type ErrorKind, RoundhouseError } from '../../errors.ts'
 import { factsOf } from '../../net/grpc/status.ts'
-import { type HttpAnswer, json } from './exchange.ts'
+import { type HttpResponse, json } from './exchange.ts'
 
 const statusOfKind = {
   invalid: 400,
@@ -31,7 +31,7 @@ const statusOfCode: Partial<Record<ErrorCode, number>> = {
 }
 
 /** `more` adds fields to the body, such as what succeeded before the error. */
-export function failure(error: unknown, more: object = {}): HttpAnswer {
+export function failure(error: unknown, more: object = {}): HttpResponse {
   const { code, text: message, leader } = factsOf(error)
   if (code === '') return json({ error: { code: 'INTERNAL', message }, ...more }, 500)
   const known = error as { readonly code: ErrorCode; readonly kind: ErrorKind }
@@ -51,6 +51,6 @@ export function refusal(
   code: string,
   message: string,
   headers?: Record<string, string>,
-): HttpAnswer {
+): HttpResponse {
   return json({ error: { code, message } }, status, headers)
 }

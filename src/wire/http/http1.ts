@@ -6,10 +6,10 @@ import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { Session, Wire } from '../shared/listener.ts'
 import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
-import type { HttpAnswer, IncomingRequest } from './exchange.ts'
+import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
 import { outletOf } from './outlet.ts'
-import type { Answering } from './service.ts'
+import type { Responder } from './service.ts'
 
 export const http1Limits = {
   /** `Last-Event-ID` may hold a cursor for thousands of shards. */
@@ -34,13 +34,13 @@ export class Http1Wire implements Wire {
   readonly name = 'http'
   readonly alpn = ['http/1.1']
   readonly admitsPerRequest = true
-  private readonly service: Answering
+  private readonly service: Responder
   private readonly messageTimeoutMs: number
   private readonly server: Server
   private readonly sessions = new WeakMap<object, Http1Session>()
 
   constructor(
-    service: Answering,
+    service: Responder,
     messageTimeoutMs: number,
     limits: Partial<Record<keyof typeof http1Limits, number>> = {},
   ) {
@@ -195,7 +195,7 @@ class Http1Exchange implements IncomingRequest {
     return parts.length === 1 ? parts[0]! : Buffer.concat(parts)
   }
 
-  respond({ status, headers = {}, body, follow }: HttpAnswer): void {
+  respond({ status, headers = {}, body, follow }: HttpResponse): void {
     const { response } = this
     if (this.isOver || response.headersSent) return
     // The unread rest of a request would be parsed as the next request.

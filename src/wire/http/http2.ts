@@ -10,20 +10,20 @@ import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
 import { Abandonment } from './abandonment.ts'
 import { keepingEventSource } from './events.ts'
-import type { HttpAnswer, IncomingRequest } from './exchange.ts'
+import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { failure } from './failure.ts'
 import { outletOf } from './outlet.ts'
-import type { Answering } from './service.ts'
+import type { Responder } from './service.ts'
 
 const grpcPath = /^\/\w+(\.\w+)+\/\w+$/
 
 export class Http2Requests implements RequestService {
-  private readonly service: Answering
+  private readonly service: Responder
   private readonly messageTimeoutMs: number
   /** The streaming responses in progress. */
   private readonly followed = new Set<Abandonment>()
 
-  constructor(service: Answering, messageTimeoutMs: number) {
+  constructor(service: Responder, messageTimeoutMs: number) {
     this.service = service
     this.messageTimeoutMs = messageTimeoutMs
   }
@@ -117,7 +117,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     }
   }
 
-  respond({ status, headers = {}, body, follow }: HttpAnswer): void {
+  respond({ status, headers = {}, body, follow }: HttpResponse): void {
     const { stream, memory } = this
     const list = [':status', String(status), ...Object.entries(headers).flat()]
     if (follow !== undefined) {

@@ -5,7 +5,7 @@ import { isError, RemoteError } from '../../errors.ts'
 import { wideLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
-import type { HttpAnswer, HttpRequest } from './exchange.ts'
+import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { refusal } from './failure.ts'
 import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'
 import { idempotency, type Run } from './run.ts'
@@ -178,4 +178,4 @@ function isOn(query: URLSearchParams, name: string): boolean {
   return value !== null && !/^(0|false|no)$/i.test(value)
 }
 
-const noSuchKey = (): HttpAnswer => refusal(404, 'NO_SUCH_KEY', 'there is no such key')
+const noSuchKey = (): HttpResponse => refusal(404, 'NO_SUCH_KEY', 'there is no such key')

@@ -3,7 +3,7 @@
  * so If-Modified-Since, If-Unmodified-Since and If-Range are ignored, as sections 13.1.3 to 13.1.5 require.
  */
 import { RoundhouseError } from '../../errors.ts'
-import type { HttpAnswer, IncomingRequest } from './exchange.ts'
+import type { HttpResponse, IncomingRequest } from './exchange.ts'
 import { refusal } from './failure.ts'
 
 /** `*`, or the opaque parts of the listed tags that can match. */
@@ -58,7 +58,7 @@ export function failedCondition(
 }
 
 /** Applies the conditions of a GET or HEAD to the response that it would get without them. */
-export function conditionalRead(conditions: Preconditions, answer: HttpAnswer): HttpAnswer {
+export function conditionalRead(conditions: Preconditions, answer: HttpResponse): HttpResponse {
   // Errors and redirects take precedence (section 13.2.1).
   if (answer.status >= 300) return answer
   const { 'content-type': _type, 'content-encoding': _encoding, ...headers } = answer.headers ?? {}
@@ -67,6 +67,6 @@ export function conditionalRead(conditions: Preconditions, answer: HttpAnswer): 
   return failed === 'If-Match' ? preconditionFailed() : { status: 304, headers }
 }
 
-export function preconditionFailed(): HttpAnswer {
+export function preconditionFailed(): HttpResponse {
   return refusal(412, 'CONDITION_NOT_MET', 'the condition is not met: nothing was changed')
 }

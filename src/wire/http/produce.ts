@@ -10,7 +10,7 @@ import { isBlank } from '../../lib/saved-text.ts'
 import type { Produced, StreamService } from '../../node/ports.ts'
 import { packBatch, partitionOfKey, produceLimits } from '../../node/streams/batch.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { type HttpAnswer, type HttpRequest, json } from './exchange.ts'
+import { type HttpRequest, type HttpResponse, json } from './exchange.ts'
 import { failure } from './failure.ts'
 import { integerOf } from './query.ts'
 import { idempotency, sessionOf } from './run.ts'
@@ -65,7 +65,7 @@ export function produceRoute({ messageTimeoutMs }: ProtocolOptions): Route {
 
 const bodyOf = ({ key, ...record }: GivenRecord) => ({ ...record, key: key ?? null })
 
-function answerOf(stream: string, settled: readonly PromiseSettledResult<Produced>[]): HttpAnswer {
+function answerOf(stream: string, settled: readonly PromiseSettledResult<Produced>[]): HttpResponse {
   const done = settled.flatMap(each => (each.status === 'fulfilled' ? [each.value] : []))
   const partitions = done
     .map(({ partition, offset, count }) => ({

@@ -10,7 +10,7 @@ import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { json, text } from './exchange.ts'
-import { pageAnswer } from './page/files.ts'
+import { pageResponse } from './page/files.ts'
 import { idempotency, sessionOf } from './run.ts'
 import type { Route } from './service.ts'
 
@@ -59,7 +59,7 @@ export function proglogRoutes(
         const body = await request.body(bodyBytesMax)
         if (body.length === 0) {
           const isBrowser = /\btext\/html\b/i.test(request.header('accept') ?? '')
-          return isBrowser ? pageAnswer(request) : text(help)
+          return isBrowser ? pageResponse(request) : text(help)
         }
         const { offset } = parse(body) as { readonly offset?: unknown }
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
@@ -94,7 +94,7 @@ function parse(body: Buffer): object {
   } catch {
     given = null
   }
-  if (typeof given !== 'object' || given === null) throw refusal('body', 'an object of JSON')
+  if (typeof given !== 'object' || given === null) throw refusal('body', 'a JSON object')
   return given
 }
 

@@ -5,7 +5,7 @@ import { isExpected } from '../../net/grpc/status.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, refusalOf } from './browsers.ts'
 import { keepingEventSource } from './events.ts'
-import type { HttpAnswer, HttpRequest, IncomingRequest, Outlet } from './exchange.ts'
+import type { HttpRequest, HttpResponse, IncomingRequest, Outlet } from './exchange.ts'
 import { failure, refusal } from './failure.ts'
 import {
   conditionalRead,
@@ -33,7 +33,7 @@ export interface Route {
   /** What the route requires of its caller. */
   readonly need: Need
   /** `parts` are the matches of `:name` and `*`, still percent-encoded. */
-  readonly serve: (request: HttpRequest, parts: readonly string[]) => Promise<HttpAnswer> | HttpAnswer
+  readonly serve: (request: HttpRequest, parts: readonly string[]) => Promise<HttpResponse> | HttpResponse
 }
 
 /** Stored content must not run as a page of this origin, and other origins must not embed responses. */
@@ -48,7 +48,7 @@ const always = {
 const challenge = { 'www-authenticate': 'Basic realm="Roundhouse", charset="UTF-8"' }
 
 /** The interface that the HTTP/1.1 and HTTP/2 servers use. */
-export type Answering = Pick<HttpService, 'answer'>
+export type Responder = Pick<HttpService, 'answer'>
 
 export class HttpService {
   /** Keyed by the first path segment. */
@@ -65,15 +65,15 @@ export class HttpService {
     this.options = options
   }
 
-  private refuse(error: unknown, { connection }: IncomingRequest): HttpAnswer {
+  private refuse(error: unknown, { connection }: IncomingRequest): HttpResponse {
     if (!isExpected(error)) this.options.onUnexpected(error)
     const { headers, ...rest } = failure(error)
-    const asksPassword = connection.credentials.hasUsers && isError(error, 'UNAUTHENTICATED')
-    return { ...rest, headers: { ...headers, ...(asksPassword ? challenge : {}) } }
+    const needsPassword = connection.credentials.hasUsers && isError(error, 'UNAUTHENTICATED')
+    return { ...rest, headers: { ...headers, ...(needsPassword ? challenge : {}) } }
   }
 
   /** Never rejects. */
-  async answer(request: IncomingRequest): Promise<HttpAnswer> {
+  async answer(request: IncomingRequest): Promise<HttpResponse> {
     const { status, headers, follow, ...rest } = await this.find(request).catch((error: unknown) =>
       keepingEventSource(request, this.refuse(error, request)),
     )
@@ -86,7 +86,7 @@ export class HttpService {
     return { ...answer, follow: settled }
   }
 
-  private async find(request: IncomingRequest): Promise<HttpAnswer> {
+  private async find(request: IncomingRequest): Promise<HttpResponse> {
     const { path, connection } = request
     // HEAD runs as GET, and its body is not sent.
     const method = request.method === 'HEAD' ? 'GET' : request.method
@@ -108,10 +108,11 @@ export class HttpService {
       need === 'anyone' ? undefined : request.header('authorization'),
     )
     connection.admit(principal, need, `${method} ${found?.route.path ?? path}`)
-    if (there.length === 0) return refusal(404, 'NO_SUCH_PATH', `${path} is no path of this node`)
+    if (there.length === 0)
+      return refusal(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
     if (found === undefined) {
       const allow = there.map(({ route }) => route.method).join(', ')
-      return refusal(405, 'METHOD_NOT_ALLOWED', `${path} takes ${allow}`, { allow })
+      return refusal(405, 'METHOD_NOT_ALLOWED', `${path} supports only ${allow}`, { allow })
     }
     // The connection may have closed while the password was checked.
     if (connection.socket.destroyed) return refusal(400, 'CLOSED', 'the connection is closed')
@@ -136,7 +137,7 @@ async function serveIf(
   request: HttpRequest,
   parts: readonly string[],
   exists: boolean,
-): Promise<HttpAnswer> {
+): Promise<HttpResponse> {
   if (route.method === 'GET') return conditionalRead(conditions, await route.serve(request, parts))
   if (failedCondition(conditions, { exists }) === null) return route.serve(request, parts)
   // A 404 takes precedence over a 412.

@@ -110,7 +110,7 @@ export function nameOf(part: string): string {
   const bytes = bytesOfPart(part)
   const name = bytes.toString()
   if (Buffer.from(name).equals(bytes)) return name
-  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'name of a stream', accepted: 'UTF-8' })
+  throw new RoundhouseError('INVALID_ARGUMENT', { what: 'stream name', accepted: 'UTF-8' })
 }
 
 /** Returns null for no limit. */

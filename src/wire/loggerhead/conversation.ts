@@ -12,7 +12,7 @@ import { invalidQuery, type PortKind, type Query, readQuery } from './queries.ts
 import { Subscriptions } from './subscriptions.ts'
 
 /** Objects of an area that are held for a client at a time. */
-const areaThingsMax = 10_000
+const areaObjectsMax = 10_000
 /** The memory that a parsed query holds besides its line. */
 const queryOverheadBytes = 256
 const objectLane: Lane = { group: 'objects', returnsData: false }
@@ -164,10 +164,11 @@ export class Conversation implements PipelineProtocol<Request> {
   /** Sends each page after the client has taken the previous one. Returns the last line. */
   private async sendArea({ namespace, box }: Query & { readonly kind: 'area' }): Promise<Buffer> {
     try {
-      const words = [...box, 'LIMIT', String(areaThingsMax), 'CURSOR'].map(word => Buffer.from(word))
+      const words = [...box, 'LIMIT', String(areaObjectsMax), 'CURSOR'].map(word => Buffer.from(word))
       for (let cursor: Uint8Array = Buffer.from('0'); ; ) {
         const { reply } = await this.execute('GEO.WITHIN', [namespace, ...words, cursor])
-        if (reply.kind !== 'list' || reply.cursor === undefined) throw new Error('an area comes in pages')
+        if (reply.kind !== 'list' || reply.cursor === undefined)
+          throw new Error('expected a paginated reply to an area query')
         await this.pipeline.send(areaLines(namespace, reply.items))
         cursor = reply.cursor
         if (this.connection.socket.destroyed || (cursor.length === 1 && cursor[0] === 48))

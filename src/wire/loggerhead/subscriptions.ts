@@ -49,7 +49,7 @@ export class Subscriptions {
     this.remove(name)
     if (this.watches.size >= subscriptionsMax)
       throw new RoundhouseError('OVERLOADED', {
-        what: 'subscriptions of a connection',
+        what: 'subscriptions per connection',
         max: subscriptionsMax,
       })
     const watch = await this.things.open({

@@ -6,7 +6,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { firstReady, splitPop } from '../../node/pubsub/commands.ts'
 import { lengthCommands } from '../../node/pubsub/waiting-pops.ts'
 import { describe, type OwnCommand, type Run } from './own-command.ts'
-import { array, RedisRefusal } from './values.ts'
+import { array, RespError } from './values.ts'
 
 /** The command that removes an element, and the conversion of its reply. */
 export interface PlainPop {
@@ -59,7 +59,7 @@ const run =
         waitMs,
         signal,
       )
-      if (taken === null && signal.reason instanceof RedisRefusal) throw signal.reason
+      if (taken === null && signal.reason instanceof RespError) throw signal.reason
       return taken ?? { kind: 'null-array' }
     })
   }

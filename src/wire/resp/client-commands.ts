@@ -4,7 +4,7 @@ import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
-import { array, integer, ok, RedisRefusal, redisVersion, text } from './values.ts'
+import { array, integer, ok, RespError, redisVersion, text } from './values.ts'
 
 const noPassword =
   'ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?'
@@ -14,8 +14,8 @@ const hello: Run<RedisValue> = (conversation, args) => {
   const [wanted] = args
   const version = wanted === undefined ? conversation.version : Number(toLatin1(wanted))
   if (!Number.isInteger(version))
-    throw new RedisRefusal('ERR Protocol version is not an integer or out of range')
-  if (version !== 2 && version !== 3) throw new RedisRefusal('NOPROTO unsupported protocol version')
+    throw new RespError('ERR Protocol version is not an integer or out of range')
+  if (version !== 2 && version !== 3) throw new RespError('NOPROTO unsupported protocol version')
   let name: string | null = null
   for (let i = 1; i < args.length; ) {
     const option = toLatin1(args[i]!).toUpperCase()
@@ -26,7 +26,7 @@ const hello: Run<RedisValue> = (conversation, args) => {
       const [user, password] = args.slice(i + 1) as [Buffer, Buffer]
       login = () => logIn(conversation, user, password)
       i += 3
-    } else throw new RedisRefusal(`ERR Syntax error in HELLO option '${toLatin1(args[i]!)}'`)
+    } else throw new RespError(`ERR Syntax error in HELLO option '${toLatin1(args[i]!)}'`)
   }
   const begin = () => begun(conversation, version, name)
   if (login === null) {
@@ -57,7 +57,7 @@ const wrongPassword = 'WRONGPASS invalid username-password pair or user is disab
 async function logIn(conversation: Conversation, user: Buffer, password: Buffer): Promise<void> {
   const { credentials } = conversation.connection
   if (!credentials.hasUsers) {
-    if (toLatin1(user) !== 'default') throw new RedisRefusal(wrongPassword)
+    if (toLatin1(user) !== 'default') throw new RespError(wrongPassword)
     return
   }
   try {
@@ -66,14 +66,14 @@ async function logIn(conversation: Conversation, user: Buffer, password: Buffer)
     conversation.subscriptions.clear()
     conversation.principal = principal
   } catch (error) {
-    throw isError(error, 'UNAUTHENTICATED') ? new RedisRefusal(wrongPassword) : error
+    throw isError(error, 'UNAUTHENTICATED') ? new RespError(wrongPassword) : error
   }
 }
 
 function nameOf(bytes: Buffer): string {
   const name = toUtf8(bytes)
   if (/[^!-~]/.test(name))
-    throw new RedisRefusal('ERR Client names cannot contain spaces, newlines or special characters.')
+    throw new RespError('ERR Client names cannot contain spaces, newlines or special characters.')
   return name
 }
 
@@ -105,7 +105,7 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
       return kill(conversation, args.map(toLatin1))
     case 'REPLY': {
       const wanted = toLatin1(args[0] ?? Buffer.alloc(0)).toLowerCase()
-      if (wanted !== 'on' && wanted !== 'off' && wanted !== 'skip') throw new RedisRefusal('ERR syntax error')
+      if (wanted !== 'on' && wanted !== 'off' && wanted !== 'skip') throw new RespError('ERR syntax error')
       if (wanted !== 'skip' || conversation.replies !== 'off') conversation.replies = wanted
       return ok
     }
@@ -124,13 +124,13 @@ function unblock(
   [id, reason = 'TIMEOUT', ...more]: readonly string[],
 ): RedisValue {
   if (id === undefined || more.length > 0)
-    throw new RedisRefusal("ERR wrong number of arguments for 'client|unblock' command")
+    throw new RespError("ERR wrong number of arguments for 'client|unblock' command")
   if (!['TIMEOUT', 'ERROR'].includes(reason.toUpperCase()))
-    throw new RedisRefusal('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
-  if (!/^-?\d+$/.test(id)) throw new RedisRefusal('ERR value is not an integer or out of range')
+    throw new RespError('ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR')
+  if (!/^-?\d+$/.test(id)) throw new RespError('ERR value is not an integer or out of range')
   const error =
     reason.toUpperCase() === 'ERROR'
-      ? new RedisRefusal('UNBLOCKED client unblocked via CLIENT UNBLOCK')
+      ? new RespError('UNBLOCKED client unblocked via CLIENT UNBLOCK')
       : undefined
   return integer(dispatcher.conversations.get(Number(id))?.unblock(error) === true ? 1 : 0)
 }
@@ -162,10 +162,10 @@ const clientTypes = ['normal', 'pubsub', 'master', 'replica', 'slave']
 /** `KILL address`, or a list of filters that must all match. */
 function kill(conversation: Conversation, args: readonly string[]): RedisValue {
   const others = [...conversation.dispatcher.conversations.values()]
-  if (args.length === 0) throw new RedisRefusal("ERR wrong number of arguments for 'client|kill' command")
+  if (args.length === 0) throw new RespError("ERR wrong number of arguments for 'client|kill' command")
   if (args.length === 1) {
     const found = others.find(({ connection }) => connection.from === args[0])
-    if (found === undefined) throw new RedisRefusal('ERR No such client')
+    if (found === undefined) throw new RespError('ERR No such client')
     found.end()
     return ok
   }
@@ -173,13 +173,13 @@ function kill(conversation: Conversation, args: readonly string[]): RedisValue {
   for (let i = 0; i < args.length; i += 2) {
     const name = args[i]!.toUpperCase()
     const value = args[i + 1]
-    if (value === undefined || !killFilters.includes(name)) throw new RedisRefusal('ERR syntax error')
+    if (value === undefined || !killFilters.includes(name)) throw new RespError('ERR syntax error')
     if (name === 'ID' && !/^0*[1-9]\d*$/.test(value))
-      throw new RedisRefusal('ERR client-id should be greater than 0')
+      throw new RespError('ERR client-id should be greater than 0')
     if (name === 'TYPE' && !clientTypes.includes(value.toLowerCase()))
-      throw new RedisRefusal(`ERR Unknown client type '${value}'`)
+      throw new RespError(`ERR Unknown client type '${value}'`)
     if (name === 'SKIPME' && !['yes', 'no'].includes(value.toLowerCase()))
-      throw new RedisRefusal('ERR syntax error')
+      throw new RespError('ERR syntax error')
     filters.set(name, ['TYPE', 'SKIPME'].includes(name) ? value.toLowerCase() : value)
   }
   const fits = (name: string, value: string) => (filters.get(name) ?? value) === value
@@ -199,34 +199,34 @@ const flags = 'noscript loading stale fast no_auth'
 const of = (line: string, summary: string) => describe(line, 'connection', summary)
 
 export const clientCommands: readonly OwnCommand[] = [
-  { info: of(`hello -1 0 0 0 ${flags}`, 'Begins to speak RESP2 or RESP3'), run: hello },
-  plain(of(`auth -2 0 0 0 ${flags}`, 'Names a user'), (conversation, args) => {
-    if (args.length > 2) throw new RedisRefusal('ERR syntax error')
-    if (args.length === 1 && !conversation.connection.credentials.hasUsers) throw new RedisRefusal(noPassword)
+  { info: of(`hello -1 0 0 0 ${flags}`, 'Selects RESP2 or RESP3'), run: hello },
+  plain(of(`auth -2 0 0 0 ${flags}`, 'Authenticates the connection'), (conversation, args) => {
+    if (args.length > 2) throw new RespError('ERR syntax error')
+    if (args.length === 1 && !conversation.connection.credentials.hasUsers) throw new RespError(noPassword)
     // A password without a user name is for the user `default`.
     const [user, password] =
       args.length === 1 ? [Buffer.from('default'), args[0]!] : (args as [Buffer, Buffer])
     return logIn(conversation, user, password).then(() => ok)
   }),
-  plain(of('select 2 0 0 0 loading stale fast', 'Takes a database: there is only 0'), (_, [index]) => {
+  plain(of('select 2 0 0 0 loading stale fast', 'Selects a database; only 0 exists'), (_, [index]) => {
     const text = toLatin1(index!)
-    if (!/^-?\d+$/.test(text)) throw new RedisRefusal('ERR value is not an integer or out of range')
-    if (Number(text) !== 0) throw new RedisRefusal('ERR DB index is out of range')
+    if (!/^-?\d+$/.test(text)) throw new RespError('ERR value is not an integer or out of range')
+    if (Number(text) !== 0) throw new RespError('ERR DB index is out of range')
     return ok
   }),
   {
-    info: of(`quit -1 0 0 0 ${flags}`, 'Ends the connection'),
+    info: of(`quit -1 0 0 0 ${flags}`, 'Closes the connection'),
     run: conversation => {
       conversation.end()
       return ok
     },
   },
   {
-    info: of(`reset 1 0 0 0 ${flags}`, 'Makes the connection as new'),
+    info: of(`reset 1 0 0 0 ${flags}`, 'Resets the connection'),
     run: conversation => {
       conversation.reset()
       return { kind: 'status', text: 'RESET' }
     },
   },
-  plain(of('client -2 0 0 0', 'Names connections, lists and ends them'), client),
+  plain(of('client -2 0 0 0', 'Names, lists and closes connections'), client),
 ]

@@ -7,12 +7,12 @@ import type { ClusterStatus } from '../../node/ports.ts'
 import type { ClusterMap, MapNode } from './cluster-map.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
-import { array, integer, ok, RedisRefusal, text } from './values.ts'
+import { array, integer, ok, RespError, text } from './values.ts'
 
 const cluster: Run<RedisValue> = (conversation, [first, ...args]) => {
   const { map } = conversation.dispatcher
   if (conversation.mode === 'standalone')
-    throw new RedisRefusal('ERR This instance has cluster support disabled')
+    throw new RespError('ERR This instance has cluster support disabled')
   const nodes = map.all()
   switch (toLatin1(first!).toUpperCase()) {
     case 'SLOTS':
@@ -106,8 +106,8 @@ export function hostFor({ connection: { socket } }: Conversation, { host, innerH
 const of = (text: string, summary: string) => describe(text, 'cluster', summary)
 
 export const clusterCommands: readonly OwnCommand[] = [
-  plain(of('cluster -2 0 0 0', 'Tells which node has which slots'), cluster),
-  plain(of('readonly 1 0 0 0 loading stale fast', 'Nothing: every read is linearizable'), () => ok),
-  plain(of('readwrite 1 0 0 0 loading stale fast', 'Nothing: the opposite of READONLY'), () => ok),
-  plain(of('asking 1 0 0 0 fast', 'Nothing: every node serves every slot'), () => ok),
+  plain(of('cluster -2 0 0 0', 'Returns the mapping of slots to nodes'), cluster),
+  plain(of('readonly 1 0 0 0 loading stale fast', 'No-op: every read is linearizable'), () => ok),
+  plain(of('readwrite 1 0 0 0 loading stale fast', 'No-op: the opposite of READONLY'), () => ok),
+  plain(of('asking 1 0 0 0 fast', 'No-op: every node serves every slot'), () => ok),
 ]

@@ -6,7 +6,7 @@ import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
-import { ok, RedisRefusal, text } from './values.ts'
+import { ok, RespError, text } from './values.ts'
 
 /**
  * Redis's memory layout settings for small collections. They have no effect here, so SET accepts them and GET omits
@@ -36,7 +36,7 @@ const settings: Readonly<Record<string, string>> = {
 }
 
 /** Applications enable notifications at startup. These event classes are always sent to subscribers. */
-const asksForNotifications = (name: string, value: string) =>
+const enablesNotifications = (name: string, value: string) =>
   name === 'notify-keyspace-events' && /^[AKEg$lshzxetd]+$/.test(value)
 
 /** The empty value is what a program writes back after it has saved the result of GET. */
@@ -59,18 +59,18 @@ export const config: Run<RedisValue> = ({ dispatcher, principal }, [first, ...wo
 }
 
 function set(words: readonly string[]): RedisValue {
-  if (words.length < 2) throw new RedisRefusal("ERR wrong number of arguments for 'config|set' command")
-  if (words.length % 2 !== 0) throw new RedisRefusal('ERR syntax error')
+  if (words.length < 2) throw new RespError("ERR wrong number of arguments for 'config|set' command")
+  if (words.length % 2 !== 0) throw new RespError('ERR syntax error')
   const names = words.filter((_, i) => i % 2 === 0)
   for (const name of names)
     if (!Object.hasOwn(settings, name.toLowerCase()) && !layouts.has(name.toLowerCase()))
-      throw new RedisRefusal(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
+      throw new RespError(`ERR Unknown option or number of arguments for CONFIG SET - '${name}'`)
   for (const [i, name] of names.entries()) {
     const setting = name.toLowerCase()
     const value = words[2 * i + 1]!
-    if (settings[setting] === value || isLayout(setting, value) || asksForNotifications(setting, value))
+    if (settings[setting] === value || isLayout(setting, value) || enablesNotifications(setting, value))
       continue
-    throw new RedisRefusal(`ERR CONFIG SET failed (possibly related to argument '${name}') - can't set here`)
+    throw new RespError(`ERR CONFIG SET failed (possibly related to argument '${name}') - can't set here`)
   }
   return ok
 }

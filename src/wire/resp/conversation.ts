@@ -18,7 +18,7 @@ import type { Answer } from './own-command.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
 import { Subscriptions } from './subscriptions.ts'
 import type { Transaction } from './transaction.ts'
-import { RedisRefusal } from './values.ts'
+import { RespError } from './values.ts'
 import { type RespVersion, RespWriter } from './writer.ts'
 
 /** How the node appears to a client: as one server that has all keys, or as a member of a Redis Cluster. */
@@ -133,7 +133,7 @@ export class Conversation implements PipelineProtocol<Request> {
   }
 
   /** Ends the wait of a blocking command, as a timeout or with an error. Returns false if no command is waiting. */
-  unblock(error?: RedisRefusal): boolean {
+  unblock(error?: RespError): boolean {
     if (this.blocked === null) return false
     this.blocked.abort(error)
     return true
@@ -206,7 +206,7 @@ export class Conversation implements PipelineProtocol<Request> {
     try {
       if (request.kind === 'command') return this.dispatcher.run(this, request)
       this.transaction?.abort()
-      return new RedisRefusal(
+      return new RespError(
         `ERR an argument is too large: at most ${respLimits.bulkBytesMax} bytes are accepted`,
       )
     } catch (error) {

@@ -21,7 +21,7 @@ import { type Answer, checkArity, type OwnCommand, ownKeysOf } from './own-comma
 import { pubsubCommands } from './pubsub-commands.ts'
 import { serverCommands } from './server-commands.ts'
 import { transactionCommands } from './transaction-commands.ts'
-import { RedisRefusal } from './values.ts'
+import { RespError } from './values.ts'
 import { waitCommands } from './wait-commands.ts'
 
 /** The only commands allowed on a subscribed RESP2 connection, where replies cannot be told apart from messages. */
@@ -65,7 +65,7 @@ export class Dispatcher {
     }
     const isListening = version === 2 && !subscriptions.isEmpty
     if (isListening && !whileSubscribed.test(name))
-      throw new RedisRefusal(
+      throw new RespError(
         `ERR Can't execute '${name.toLowerCase()}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
       )
     const own = this.own.get(name)
@@ -141,9 +141,9 @@ export class Dispatcher {
     if (conversation.mode === 'standalone' || keys.length === 0) return
     const slot = slotOf(keys[0]!)
     if (keys.some((key, i) => i > 0 && slotOf(key) !== slot))
-      throw new RedisRefusal("CROSSSLOT Keys in request don't hash to the same slot")
+      throw new RespError("CROSSSLOT Keys in request don't hash to the same slot")
     const node = this.map.elsewhere(slot)
-    if (node !== null) throw new RedisRefusal(`MOVED ${slot} ${hostFor(conversation, node)}:${node.port}`)
+    if (node !== null) throw new RespError(`MOVED ${slot} ${hostFor(conversation, node)}:${node.port}`)
   }
 
   /** Throws if the command is unknown or its arguments are invalid. */
@@ -151,13 +151,13 @@ export class Dispatcher {
     try {
       return redisCommand(name, args)
     } catch (error) {
-      if (isError(error, 'UNKNOWN_COMMAND')) throw new RedisRefusal(unknownCommandError(name, args))
+      if (isError(error, 'UNKNOWN_COMMAND')) throw new RespError(unknownCommandError(name, args))
       throw error
     }
   }
 
   errorText(error: Error): string {
-    if (error instanceof RedisRefusal) return error.message
+    if (error instanceof RespError) return error.message
     if (hasCode(error)) return redisError(error)
     this.options.onUnexpected(error)
     return 'ERR internal error: this node logged the cause'

@@ -4,7 +4,7 @@ import type { RedisValue } from '../../commands/redis/reply.ts'
 import { parseSafeInteger } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
-import { RedisRefusal } from './values.ts'
+import { RespError } from './values.ts'
 
 /** `pushes` is a reply of several messages. SUBSCRIBE, for example, sends one per channel. */
 export type Answer =
@@ -54,11 +54,11 @@ export function ownKeysOf(info: RedisCommandInfo, args: readonly Bytes[]): reado
 export function checkArity({ name, arity }: RedisCommandInfo, args: readonly Bytes[]): void {
   const given = args.length + 1
   if (arity >= 0 ? given === arity : given >= -arity) return
-  throw new RedisRefusal(`ERR wrong number of arguments for '${name}' command`)
+  throw new RespError(`ERR wrong number of arguments for '${name}' command`)
 }
 
 /** Throws Redis's error for an unknown subcommand. */
 export function unknownSubcommand(command: string, name: Bytes | undefined): never {
   const shown = name === undefined ? '' : Buffer.from(name).toString('latin1')
-  throw new RedisRefusal(`ERR unknown subcommand '${shown}'. Try ${command} HELP.`)
+  throw new RespError(`ERR unknown subcommand '${shown}'. Try ${command} HELP.`)
 }

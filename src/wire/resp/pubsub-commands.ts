@@ -4,7 +4,7 @@ import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
 import { type Answer, describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
-import { array, bulk, integer, RedisRefusal, text } from './values.ts'
+import { array, bulk, integer, RespError, text } from './values.ts'
 
 /** The name of each kind in the confirmation of a subscription. */
 const kinds: Readonly<Record<ChannelKind, string>> = {
@@ -66,7 +66,7 @@ const pubsub: Run<RedisValue> = async ({ principal, mode }, [first, ...args]) =>
   const kind = subcommand.startsWith('shard') ? 'sharded' : 'channel'
   const checkArity = (max: number) => {
     if (args.length > max)
-      throw new RedisRefusal(`ERR wrong number of arguments for 'pubsub|${subcommand}' command`)
+      throw new RespError(`ERR wrong number of arguments for 'pubsub|${subcommand}' command`)
   }
   switch (subcommand) {
     case 'channels':

@@ -8,7 +8,7 @@ import { toLatin1 } from '../../lib/bytes.ts'
 import { config } from './config-command.ts'
 import { infoText } from './info.ts'
 import { describe, type OwnCommand, ownKeysOf, plain, type Run, unknownSubcommand } from './own-command.ts'
-import { array, bulk, integer, ok, RedisRefusal, text } from './values.ts'
+import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
 const command: Run<RedisValue> = ({ dispatcher }, [first, ...args]) => {
   const all = (): RedisCommandInfo[] => [
@@ -44,16 +44,16 @@ const command: Run<RedisValue> = ({ dispatcher }, [first, ...args]) => {
       const own = dispatcher.own.get(upper)
       const found = commands.get(upper)
       if (own === undefined && found?.redis === undefined)
-        throw new RedisRefusal('ERR Invalid command specified')
+        throw new RespError('ERR Invalid command specified')
       const keys = own === undefined ? keysOf(found!, rest) : ownKeysOf(own.info, rest)
-      if (keys.length === 0) throw new RedisRefusal('ERR The command has no key arguments')
+      if (keys.length === 0) throw new RespError('ERR The command has no key arguments')
       return array(keys.map(bulk))
     }
   }
   return unknownSubcommand('COMMAND', first)
 }
 
-/** `[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]`. Throws RedisRefusal. */
+/** `[FILTERBY MODULE name | ACLCAT category | PATTERN pattern]`. Throws RespError. */
 function listed(words: readonly string[]): (info: RedisCommandInfo) => boolean {
   if (words.length === 0) return () => true
   const [by, kind, value, ...more] = words
@@ -68,7 +68,7 @@ function listed(words: readonly string[]): (info: RedisCommandInfo) => boolean {
         return ({ name }) => glob.matches(name)
       }
     }
-  throw new RedisRefusal('ERR syntax error')
+  throw new RespError('ERR syntax error')
 }
 
 function entryOf(info: RedisCommandInfo): RedisValue {
@@ -128,34 +128,34 @@ const of = (line: string, summary: string) => describe(line, 'server', summary)
 
 export const serverCommands: readonly OwnCommand[] = [
   plain(of('command -1 0 0 0 loading stale', 'Describes the commands'), command),
-  plain(of('config -2 0 0 0', 'Tells settings that clients ask for'), config),
+  plain(of('config -2 0 0 0', 'Returns the settings that clients check'), config),
   plain(of('info -1 0 0 0 loading stale', 'Describes the server'), async (conversation, sections) =>
     text(await infoText(conversation, sections.map(toLatin1))),
   ),
-  plain(of('time 1 0 0 0 loading stale fast', 'The time in seconds and microseconds'), ({ dispatcher }) => {
+  plain(of('time 1 0 0 0 loading stale fast', 'Returns the server time'), ({ dispatcher }) => {
     const nowMs = dispatcher.options.clock.wall()
     return array([text(String(Math.floor(nowMs / 1000))), text(String((nowMs % 1000) * 1000))])
   }),
-  plain(of('role 1 0 0 0 noscript loading stale fast', 'What kind of server it is'), () =>
+  plain(of('role 1 0 0 0 noscript loading stale fast', 'Returns the replication role'), () =>
     array([text('master'), integer(0), array([])]),
   ),
-  plain(of('acl -2 0 0 0', 'Tells who may do what: there is one user'), acl),
-  plain(of('function -2 0 0 0 noscript', 'Lists and flushes functions: there are none'), functions),
-  plain(of('slowlog -2 0 0 0', 'Slow calls: see the metrics'), noneOf('SLOWLOG', ['GET'], ['LEN'])),
+  plain(of('acl -2 0 0 0', 'Returns the current user and lists users'), acl),
+  plain(of('function -2 0 0 0 noscript', 'Lists or flushes functions; always empty'), functions),
+  plain(of('slowlog -2 0 0 0', 'Always empty; use /metrics'), noneOf('SLOWLOG', ['GET'], ['LEN'])),
   plain(
-    of('latency -2 0 0 0', 'Latencies: see the metrics'),
+    of('latency -2 0 0 0', 'Always empty; use /metrics'),
     noneOf('LATENCY', ['LATEST', 'HISTORY'], ['RESET']),
   ),
   // Every acknowledged write is already on disk.
   {
-    info: of('save 1 0 0 0 admin noscript no_multi', 'Nothing: all that is acknowledged is on disk'),
+    info: of('save 1 0 0 0 admin noscript no_multi', 'No-op: acknowledged writes are already on disk'),
     run: () => ok,
   },
-  plain(of('bgsave -1 0 0 0 admin noscript', 'As SAVE'), () => ({
+  plain(of('bgsave -1 0 0 0 admin noscript', 'No-op, like SAVE'), () => ({
     kind: 'status',
     text: 'Background saving started',
   })),
-  plain(of('lastsave 1 0 0 0 loading stale fast', 'When all was on disk: now'), ({ dispatcher }) =>
+  plain(of('lastsave 1 0 0 0 loading stale fast', 'Returns the current time'), ({ dispatcher }) =>
     integer(Math.floor(dispatcher.options.clock.wall() / 1000)),
   ),
 ]

@@ -17,7 +17,7 @@ import { plainPopOf } from './blocking-commands.ts'
 import type { Conversation } from './conversation.ts'
 import { isScan, withCursor, withPosition } from './cursors.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
-import { RedisRefusal } from './values.ts'
+import { RespError } from './values.ts'
 
 /** A command that is part of the entry. */
 interface Keyed {
@@ -87,7 +87,7 @@ export class Transaction {
     if (own !== undefined) {
       checkArity(own.info, args)
       const run = own.runQueued
-      if (run === undefined) throw new RedisRefusal('ERR Command not allowed inside a transaction')
+      if (run === undefined) throw new RespError('ERR Command not allowed inside a transaction')
       return { kind: 'single', isFlush: false, run: () => run(conversation, args) }
     }
     const keys = keysOf(dispatcher.find(name, args), args)
@@ -98,7 +98,7 @@ export class Transaction {
   }
 
   async exec(watched: ReadonlyMap<string, number>): Promise<RedisValue> {
-    if (this.isBroken) throw new RedisRefusal('EXECABORT Transaction discarded because of previous errors.')
+    if (this.isBroken) throw new RespError('EXECABORT Transaction discarded because of previous errors.')
     const { commands } = this
     const answers = new Map<Queued, RedisValue>()
     const firstKeyed = commands.findIndex(({ kind }) => kind === 'keyed')
@@ -106,7 +106,7 @@ export class Transaction {
       command.kind === 'single' && command.isFlush && i < firstKeyed
     const lastKeyed = commands.findLastIndex(({ kind }) => kind === 'keyed')
     if (commands.some((each, i) => each.kind === 'single' && each.isFlush && i > firstKeyed && i < lastKeyed))
-      throw new RedisRefusal('ERR FLUSHALL can only be at the beginning or the end of a transaction here')
+      throw new RespError('ERR FLUSHALL is supported only at the start or end of a transaction')
 
     const run = async (command: Queued) => {
       if (command.kind === 'single') answers.set(command, await this.orError(async () => command.run()))

@@ -3,8 +3,8 @@ import type { RedisValue } from '../../commands/redis/reply.ts'
 import { type Bytes, fromUtf8 } from '../../lib/bytes.ts'
 
 /** An error whose message is sent to the client verbatim. */
-export class RedisRefusal extends Error {
-  override readonly name = 'RedisRefusal'
+export class RespError extends Error {
+  override readonly name = 'RespError'
 }
 
 export const ok: RedisValue = { kind: 'status', text: 'OK' }

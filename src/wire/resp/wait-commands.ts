@@ -4,7 +4,7 @@ import { parseInt64 } from '../../commands/shared/integer.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand } from './own-command.ts'
-import { array, integer, RedisRefusal } from './values.ts'
+import { array, integer, RespError } from './values.ts'
 
 interface Wait {
   readonly replicas: number
@@ -14,13 +14,13 @@ interface Wait {
 
 function numberOf(word: Bytes, what: 'value' | 'timeout'): number {
   const value = parseInt64(word)
-  if (value === undefined) throw new RedisRefusal(`ERR ${what} is not an integer or out of range`)
+  if (value === undefined) throw new RespError(`ERR ${what} is not an integer or out of range`)
   return Number(value)
 }
 
 function timeoutOf(word: Bytes): number {
   const timeoutMs = numberOf(word, 'timeout')
-  if (timeoutMs < 0) throw new RedisRefusal('ERR timeout is negative')
+  if (timeoutMs < 0) throw new RespError('ERR timeout is negative')
   return timeoutMs === 0 ? Number.POSITIVE_INFINITY : timeoutMs
 }
 
@@ -31,7 +31,7 @@ function waitCommand(line: string, summary: string, parse: (args: readonly Bytes
     signal: AbortSignal,
   ) => {
     const found = await principal.service.replication.wait(replicas, timeoutMs, signal)
-    if (signal.reason instanceof RedisRefusal) throw signal.reason
+    if (signal.reason instanceof RespError) throw signal.reason
     return reply(found)
   }
   return {
@@ -61,7 +61,7 @@ export const waitCommands: readonly OwnCommand[] = [
     'Waits until followers have synced all acknowledged writes',
     ([local, replicas, timeout]) => {
       if (![0, 1].includes(numberOf(local!, 'value')))
-        throw new RedisRefusal('ERR value is out of range, must be between 0 and 1')
+        throw new RespError('ERR value is out of range, must be between 0 and 1')
       return {
         replicas: numberOf(replicas!, 'value'),
         timeoutMs: timeoutOf(timeout!),

@@ -280,7 +280,7 @@ export class Connections {
     if (connection.bytes > connectionBytesMax)
       this.cut(connection, `its calls hold more than ${connectionBytesMax} bytes`)
     else if (this.bytes > allBytesMax)
-      this.cut(this.largest(), `of all connections, which hold more than ${allBytesMax} bytes, it holds most`)
+      this.cut(this.largest(), `connections hold more than ${allBytesMax} bytes, and it holds the most`)
   }
 
   /** Returns null if the call started at once. */
@@ -298,7 +298,7 @@ export class Connections {
     const max = this.limits.unreadBytesMax
     const cancelTimer = this.clock.after(timeoutMs, () => {
       connection.waiting.delete(waiting)
-      const what = 'answers that this connection does not read, in bytes'
+      const what = 'bytes of unread responses on this connection'
       refuse(new RoundhouseError('OVERLOADED', { what, max }))
     })
     const waiting = { begin, cancelTimer }

@@ -207,7 +207,7 @@ export class Listener {
       if (wire === null || wire === undefined) {
         // Nodes and clients probe for TLS, so a handshake on a plaintext port is not worth a log line.
         if (head[0] !== tlsHandshake)
-          connection.reportDenied('connection', 'it speaks no protocol that is served here')
+          connection.reportDenied('connection', 'its protocol is not served on this port')
         socket.destroy()
         return
       }

@@ -1,9 +1,9 @@
 /**
- * The node's port while the node opens its data, which may take minutes: it answers liveness probes, and sends all other
- * callers to other nodes.
+ * Serves the node's port while the node opens its data, which may take minutes. It responds to liveness probes and
+ * tells all other callers to try another node.
  *
- * It opens late. Peers take a refused connection as proof that the process is down, and elect at once; a port that answers
- * would make them wait for a time-out after each quick restart.
+ * The port opens only after a delay. Peers treat a refused connection as proof that the process is down and start an
+ * election immediately, whereas an open port would make them wait for a timeout after every quick restart.
  */
 
 import type { Credentials } from '../../auth/authenticator.ts'
@@ -20,14 +20,14 @@ import { text } from '../http/exchange.ts'
 import { failure } from '../http/failure.ts'
 import { Http1Wire } from '../http/http1.ts'
 import { Http2Requests } from '../http/http2.ts'
-import type { Answering } from '../http/service.ts'
+import type { Responder } from '../http/service.ts'
 import { recognizesResp } from '../resp/wire.ts'
 import { Connections } from './connections.ts'
 import { Http2Wire, type RequestService } from './http2.ts'
 import { Listener, type Wire } from './listener.ts'
 import { connectionLimits } from './options.ts'
 
-/** Since the start. */
+/** Delay between the start of the process and opening the port. */
 const quietMs = 1_000
 const answerMsMax = 1_000
 
@@ -39,7 +39,7 @@ interface StartupPortOptions {
   readonly afterMs?: number
 }
 
-/** The answer closes it; when that resolves, the port is free for the node itself. */
+/** Returns a function that closes the port. Once it resolves, the node can listen there. */
 export function openStartupPort(options: StartupPortOptions): () => Promise<void> {
   const { host, port, clock, certificates, afterMs = quietMs } = options
   const connections = new Connections(connectionLimits, clock, new Refusals(clock, () => {}))
@@ -74,7 +74,7 @@ const noCredentials: Credentials = {
   login: rejectCaller,
 }
 
-const answers: Answering = {
+const answers: Responder = {
   async answer(request) {
     const { path } = request
     if (path === '/livez') return text('ok\n')

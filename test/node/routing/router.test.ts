@@ -314,7 +314,7 @@ describe('a call for several shards', () => {
       other.lead(shard, () => ({ ok: true, replies: [{ kind: 'count', count: shard * 10 }], index: 7 }))
     bench.forwarded = async (_, call) =>
       call.command === 'SHARD.PARTS'
-        ? other.router.answerParts(call)
+        ? other.router.serveParts(call)
         : { reply: { kind: 'count', count: call.shard! * 10 }, revision: 1, lagMs: 0 }
     const { reply, revision } = await bench.run('DBSIZE', [])
     assert.deepEqual([reply, revision], [{ kind: 'count', count: 65 }, 7])
@@ -807,7 +807,7 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
       return settled
     })
     const deliver = (call: Call) =>
-      call.command === batchCommand ? leader.router.shards.answerBatch(call) : leader.router.execute(call)
+      call.command === batchCommand ? leader.router.shards.serveBatch(call) : leader.router.execute(call)
     bench.forwarded = (_, call) => deliver(call)
     const send = (values: Iterable<string>) =>
       Promise.all(

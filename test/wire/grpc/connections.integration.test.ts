@@ -494,7 +494,7 @@ describe('a connection that holds too much', () => {
         await Promise.all(streams.map(ended)),
         streams.map(() => status.OK),
       )
-      assert.match(h.refusals[0]!.why, /it holds most/)
+      assert.match(h.refusals[0]!.why, /it holds the most/)
       modest.destroy()
     })
   })

@@ -12,7 +12,7 @@ import type { StatusResponse } from '../../../gen/roundhouse/v1/admin.ts'
 import type { Clock } from '../../../lib/clock.ts'
 import type { ClusterStatus, NodeFigures, NodeStatus, Service } from '../../../node/ports.ts'
 import { statusMessage } from '../../grpc/admin.ts'
-import type { HttpAnswer, Outlet } from '../exchange.ts'
+import type { HttpResponse, Outlet } from '../exchange.ts'
 import { GroupLags } from '../metrics/group-lag.ts'
 import { Seconds } from './seconds.ts'
 
@@ -68,7 +68,7 @@ export class Feed {
     this.lags = new GroupLags(service, clock)
   }
 
-  answer(): HttpAnswer {
+  answer(): HttpResponse {
     return {
       status: 200,
       headers: { 'content-type': 'text/event-stream', 'x-accel-buffering': 'no' },

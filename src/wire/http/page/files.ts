@@ -7,7 +7,7 @@ import { readFile } from 'node:fs/promises'
 import { dirname, extname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { gzip } from 'node:zlib'
-import type { HttpAnswer, HttpRequest } from '../exchange.ts'
+import type { HttpRequest, HttpResponse } from '../exchange.ts'
 import { text } from '../exchange.ts'
 import { refusal } from '../failure.ts'
 
@@ -64,7 +64,7 @@ async function fileAnswer(
   request: HttpRequest,
   name: string,
   more: Readonly<Record<string, string>>,
-): Promise<HttpAnswer | null> {
+): Promise<HttpResponse | null> {
   let found = files.get(name)
   if (found === undefined) {
     found = load(name)
@@ -90,7 +90,7 @@ async function fileAnswer(
   }
 }
 
-export async function pageAnswer(request: HttpRequest): Promise<HttpAnswer> {
+export async function pageResponse(request: HttpRequest): Promise<HttpResponse> {
   const found = await fileAnswer(request, 'index.html', {
     'content-security-policy': pagePolicy,
     'referrer-policy': 'no-referrer',
@@ -99,7 +99,7 @@ export async function pageAnswer(request: HttpRequest): Promise<HttpAnswer> {
   return found ?? text('The web UI is not built: run "npm run build".\n', 503)
 }
 
-export async function assetAnswer(request: HttpRequest, name: string): Promise<HttpAnswer> {
+export async function assetAnswer(request: HttpRequest, name: string): Promise<HttpResponse> {
   const found = /^[\w-]+(\.[\w-]+)+$/.test(name)
     ? await fileAnswer(request, name, { 'cache-control': 'private, max-age=31536000, immutable' })
     : null
