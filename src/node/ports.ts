@@ -146,7 +146,7 @@ export interface NodeFigures {
   readonly second: number
   /** One row per second, oldest first: reads, writes, failures, then latency buckets (lib/durations.ts). */
   readonly rows: readonly (readonly number[])[]
-  /** Operations per second for each slot (lib/heat.ts). */
+  /** Operations per second for each slot (api/heat.ts). */
   readonly heat: string
   /** How far the node's wall clock is ahead of the cluster time. */
   readonly clockAheadMs: number

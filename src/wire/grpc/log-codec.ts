@@ -111,7 +111,7 @@ function skipTo(reader: BinaryReader, end: number): void {
   reader.pos = end
 }
 
-// --- Out ------------------------------------------------------------------------------------------------------------
+// --- Encoding -------------------------------------------------------------------------------------------------------
 
 /** The facts about the partition that a response includes besides its records. */
 export interface PartitionState {

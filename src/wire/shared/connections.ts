@@ -141,7 +141,7 @@ export class CallMemory {
     )
   }
 
-  /** Of one more call on the same connection. */
+  /** Opens the account of another call on the same connection. */
   sibling(): CallMemory {
     return new CallMemory(this.connections, this.connection)
   }

@@ -7,7 +7,7 @@ export type Position =
   | { readonly kind: 'earliest' }
   | { readonly kind: 'latest' }
   | { readonly kind: 'time'; readonly timestampMs: number }
-  /** What a consumer group committed; the beginning where it did not. */
+  /** A consumer group's committed offset, or the start of the partition if it has none. */
   | { readonly kind: 'committed'; readonly offsetOf: (place: PartitionPlace) => Promise<number | null> }
 
 export async function startOf(
