@@ -7,6 +7,7 @@
 #
 # From the host, nodeN is at 127.0.0.1:808N (set PORTN to change it), and at 127.0.0.1:700N for Redis Cluster clients
 # (REDIS_PORTN). Inside the Compose network, all clients use nodeN:8080.
+# Each node stays within 1 GiB of memory (set NODE_MEMORY to change it).
 # Ports are published on 127.0.0.1 only, because without TLS or users anyone who can connect has full access.
 x-node: &node
   image: roundhouse:local
@@ -28,6 +29,7 @@ services:
     <<: *node
     environment:
       NODE_ID: node1
+      MEMORY: ${NODE_MEMORY:-1GiB}
       # node1 bootstraps only after all seeds report that they know no cluster, so losing its volume cannot create a second one.
       BOOTSTRAP: 'true'
       SEED: node2:8080,node3:8080
@@ -47,6 +49,7 @@ services:
     <<: *node
     environment:
       NODE_ID: node2
+      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node3:8080
       ADVERTISE_ADDR: node2:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT2:-8082}
@@ -59,6 +62,7 @@ services:
     <<: *node
     environment:
       NODE_ID: node3
+      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080
       ADVERTISE_ADDR: node3:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT3:-8083}
@@ -72,6 +76,7 @@ services:
     profiles: [grow, all]
     environment:
       NODE_ID: node4
+      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080,node3:8080
       ADVERTISE_ADDR: node4:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT4:-8084}
@@ -85,6 +90,7 @@ services:
     profiles: [all]
     environment:
       NODE_ID: node5
+      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080,node3:8080
       ADVERTISE_ADDR: node5:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT5:-8085}
@@ -98,6 +104,7 @@ services:
     profiles: [all]
     environment:
       NODE_ID: node6
+      MEMORY: ${NODE_MEMORY:-1GiB}
       SEED: node1:8080,node2:8080,node3:8080
       ADVERTISE_ADDR: node6:8080
       ADVERTISE_CLIENT_ADDR: 127.0.0.1:${PORT6:-8086}

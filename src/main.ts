@@ -27,7 +27,8 @@ const roomyHeapBytes = 1024 ** 3
 if (getHeapStatistics().heap_size_limit >= roomyHeapBytes) setFlagsFromString('--heap-growing-percent=300')
 
 const parts: Parts = {
-  startNode: async (...start) => (await import('./server/start-node.ts')).startNode(...start),
+  startNode: async (settings, log) =>
+    (await import('./server/start-node.ts')).startNodeProcess(settings, log),
   openSurvivors: async (...open) => (await import('./server/recover-node.ts')).openSurvivors(...open),
   openCopies: async directory => {
     const { LmdbStateStore } = await import('./storage/lmdb-state.ts')

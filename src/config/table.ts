@@ -228,6 +228,13 @@ export const table = {
     20,
     'Number of ticks without a leader before a follower starts an election. The actual timeout is randomized between this value and just under twice this value.',
   ),
+  memoryBytes: setting(
+    'memory',
+    size('256MiB', '1024GiB'),
+    0,
+    'Private memory that the node aims to stay within. It sizes all caches and queues, and clients are slowed down near the limit. The page cache is not included.',
+    { fallbackText: 'the cgroup limit, if there is one', isSafeByDefault: true },
+  ),
   journalBudgetBytes: setting(
     'journal_budget',
     size('64MiB', '1024GiB'),

@@ -20,6 +20,8 @@ export interface Libc {
   mlock2(address: Address, length: number, flags: number): number
   madvise(address: Address, length: number, advice: number): number
   statvfs(path: string, result: Uint8Array): number
+  /** Null unless the C library is glibc. */
+  readonly mallocTrim: ((padding: number) => number) | null
   /** The range as an ArrayBuffer. */
   view(address: Address, length: number): ArrayBuffer
 }
@@ -42,7 +44,14 @@ function load(): Libc | null {
     return null
   }
   const own = koffi.load(null) // the process itself: node is linked with libc, whichever it is
+  let mallocTrim: Libc['mallocTrim'] = null
+  try {
+    mallocTrim = own.func('int malloc_trim(size_t padding)')
+  } catch {
+    // musl has no such function.
+  }
   return {
+    mallocTrim,
     mmap: own.func(
       'intptr_t mmap(void *address, size_t length, int protection, int flags, int descriptor, int64_t offset)',
     ),
@@ -52,4 +61,9 @@ function load(): Libc | null {
     statvfs: own.func('int statvfs(const char *path, void *result)'),
     view: (address, length) => koffi.view(address, length),
   }
+}
+
+/** Returns the allocator's free pages to the system, where that is possible. */
+export function trimAllocator(): void {
+  libc()?.mallocTrim?.(0)
 }

@@ -37,6 +37,8 @@ export interface NodeOptions {
   readonly expected?: Partial<ClusterSettings>
   readonly raft: RaftSettings
   readonly hostLimits?: Partial<HostLimits>
+  /** Without it, each part uses its own default. */
+  readonly memory?: MemoryBudgets
   readonly tickMs: number
   readonly heartbeatIntervalMs: number
   readonly gossipPeerCount: number
@@ -80,3 +82,8 @@ export interface NodeOptions {
 export type NodeEnd =
   /** `hadLeft` is true if the node had already been removed when it started. */
   { readonly kind: 'left'; readonly hadLeft: boolean } | { readonly kind: 'failed'; readonly error: Error }
+
+/** Sizes that follow from the `memory` setting. server/memory-plan.ts describes them. */
+export type MemoryBudgets = Readonly<
+  Record<'memtablesBytes' | 'changesBytes' | 'scanCursorsBytes' | 'callsBytes' | 'uncommittedBytes', number>
+>

@@ -139,6 +139,7 @@ export class Node implements Service, PeerService {
       hasOthers: () => nodes.others.length > 0,
       ...(options.clockMemory === undefined ? {} : { memory: options.clockMemory }),
     })
+    const { memory } = options
     const host = new Host({
       nodeId,
       journal: options.journal,
@@ -149,6 +150,8 @@ export class Node implements Service, PeerService {
       log,
       raft: options.raft,
       ...(options.hostLimits === undefined ? {} : { limits: options.hostLimits }),
+      uncommittedBytesMax: memory?.uncommittedBytes,
+      memtablesBytesMax: memory?.memtablesBytes,
       schedule: options.schedule,
       tableOf: group => (group === metaGroup ? metaCommands : commands),
       clusterMs: voters => this.clusterClock.nowMs(voters),
@@ -246,6 +249,7 @@ export class Node implements Service, PeerService {
     this.administration = new Administration(options, this.controller, nodes, this.verifier)
     this.router = new Router({
       ...context,
+      callBytesMax: memory?.callsBytes,
       leaderTerm: shard => this.view.leaderOf(shard)?.term ?? 0,
       hasQuorum: shard => this.view.hasQuorum(shard),
       catalogue: (command, args) => this.fences.execute(command, args),
@@ -256,8 +260,11 @@ export class Node implements Service, PeerService {
       execute: call => this.router.execute(call),
       streamInAllShards: (name, maySpread) => this.streams.inAllShards(name, maySpread),
     })
-    this.watches = new Watches({ ...context, router: this.router })
-    this.movements = new Watches({ ...context, router: this.router }, changesOfThings)
+    this.watches = new Watches({ ...context, router: this.router, ringsBytesMax: memory?.changesBytes })
+    this.movements = new Watches(
+      { ...context, router: this.router, ringsBytesMax: memory?.changesBytes },
+      changesOfThings,
+    )
     this.things = new ThingWatches({ ...context, watches: this.movements, router: this.router })
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
@@ -284,7 +291,12 @@ export class Node implements Service, PeerService {
       stats: () => this.stats(),
     })
     this.replication = new Replication({ ...context, execute: call => this.router.execute(call) })
-    this.scanCursors = new ScanCursors({ ...context, others, execute: call => this.router.execute(call) })
+    this.scanCursors = new ScanCursors({
+      ...context,
+      others,
+      cacheBytesMax: memory?.scanCursorsBytes,
+      execute: call => this.router.execute(call),
+    })
     this.peerRequests = new PeerRequests({
       processGuard,
       host,

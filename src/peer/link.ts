@@ -54,6 +54,8 @@ export interface LinkOptions {
   readonly address: string
   readonly credentials: ChannelCredentials
   readonly proof: string | null
+  /** Overrides `linkLimits.queuedBytesMax`. */
+  readonly queuedBytesMax?: number | undefined
   /**
    * The node's other channel pools. When this link connects, their channels to the peer may still be dead or in
    * backoff, so they are renewed.
@@ -120,7 +122,10 @@ export class Link {
     const { frames, tooLarge } = encodeFrames(messages)
     counters.messagesDropped += tooLarge
     for (const frame of frames) {
-      if (this.queuedBytes + frame.bytes > linkLimits.queuedBytesMax - reserve)
+      if (
+        this.queuedBytes + frame.bytes >
+        (this.options.queuedBytesMax ?? linkLimits.queuedBytesMax) - reserve
+      )
         counters.messagesDropped += frame.messages
       else this.write(lane, frame)
     }

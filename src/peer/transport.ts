@@ -34,8 +34,10 @@ export interface GrpcPeersOptions {
   readonly random: Random
   /** Defaults to insecure credentials. */
   readonly credentials?: ChannelCredentials
-  /** Authenticates this node to peers that have access rules (proof.ts). */
+  /** Authenticates this node to peers that have access rules (auth/peer-proof.ts). */
   readonly proof?: string | null
+  /** The bytes that may be queued for one node. */
+  readonly queuedBytesMax?: number
   /** Called after each heartbeat with whether the other node accepts this one as a peer. */
   readonly onRecognized?: (address: string, isRecognized: boolean) => void
   /** Explains why an address is unreachable, or returns null if there is nothing to add to gRPC's error. */
@@ -209,6 +211,7 @@ export class GrpcPeers implements Peers {
     const onLost = (why: string) => this.options.onLost?.(node, address, why)
     const link = new Link({
       address,
+      queuedBytesMax: this.options.queuedBytesMax,
       credentials,
       proof,
       channels,

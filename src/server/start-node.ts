@@ -1,6 +1,6 @@
 import { lookup } from 'node:dns/promises'
 import { statSync } from 'node:fs'
-import { availableParallelism } from 'node:os'
+import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
 import xxhash from 'xxhash-wasm'
 import { openAccess } from '../auth/files.ts'
@@ -40,6 +40,9 @@ import { Scrubber } from '../storage/scrubber.ts'
 import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
+import { MemoryGovernor } from './memory-governor.ts'
+import { type MemoryPlan, memoryLimitOf, planMemory } from './memory-plan.ts'
+import { processMemory } from './process-memory.ts'
 import { QuarantineDirectory } from './quarantine-directory.ts'
 import { scheduleBackups } from './schedule-backups.ts'
 
@@ -54,7 +57,36 @@ const graceMs = 2_000
 const clusterNameLookMs = 10_000
 const firstLookMsMax = 2_000
 
-export const startNode: StartNode = async (settings, log) => {
+interface Memory {
+  readonly plan: MemoryPlan
+  readonly isUnderPressure: () => boolean
+  readonly privateBytes?: () => number
+}
+
+/** The memory of this process. A node that rejoins its cluster starts again in the same process. */
+let ownMemory: Memory | null = null
+
+/** Starts the only node of this process, which may therefore control the process's memory. */
+export function startNodeProcess(settings: Settings, log: Logger): Promise<RunningNode> {
+  if (ownMemory === null) {
+    const limitBytes = memoryLimitOf(settings.memoryBytes, process.constrainedMemory(), totalmem())
+    log.info('memory limit', { bytes: Number.isFinite(limitBytes) ? limitBytes : 'none' })
+    const plan = planMemory(limitBytes)
+    const measured = processMemory(limitBytes)
+    const governor = new MemoryGovernor(plan, measured, systemClock, log)
+    ownMemory = { plan, isUnderPressure: () => governor.isUnderPressure, privateBytes: measured.privateBytes }
+  }
+  return start(settings, log, ownMemory)
+}
+
+/** Starts a node that shares its process with other code. */
+export const startNode: StartNode = (settings, log) =>
+  start(settings, log, {
+    plan: planMemory(settings.memoryBytes || Number.POSITIVE_INFINITY),
+    isUnderPressure: () => false,
+  })
+
+async function start(settings: Settings, log: Logger, memory: Memory): Promise<RunningNode> {
   const directory = await openDataDirectory({
     path: settings.dataDir,
     nodeId: settings.nodeId,
@@ -75,7 +107,7 @@ export const startNode: StartNode = async (settings, log) => {
     }
   }
   try {
-    return await bind(settings, log, directory, trust, opened, close)
+    return await bind(settings, log, memory, directory, trust, opened, close)
   } catch (error) {
     const refusal = isNoSpace(error) ? directory.noRoomToStart(error as Error) : error
     await close()
@@ -86,6 +118,7 @@ export const startNode: StartNode = async (settings, log) => {
 async function bind(
   settings: Settings,
   log: Logger,
+  memory: Memory,
   directory: DataDirectory,
   trust: { isVerified: boolean },
   opened: (() => Promise<void> | void)[],
@@ -93,6 +126,7 @@ async function bind(
 ): Promise<RunningNode> {
   const { h64 } = await xxhash()
   const { path } = directory
+  const { plan } = memory
   if (isBtrfs(path))
     log.warn(
       'the data directory is on btrfs: a damaged block or a full disk can end the node, unless the directory was made with chattr +C',
@@ -135,6 +169,7 @@ async function bind(
     clock: systemClock,
     random: systemRandom,
     budgetBytes: settings.journalBudgetBytes,
+    cacheBytes: plan.journalCacheBytes,
     onNoSpace: () => space.refused(),
   })
   opened.push(
@@ -179,6 +214,7 @@ async function bind(
     clock: systemClock,
     random: systemRandom,
     ...(tls === null ? {} : { credentials: tls.channel }),
+    queuedBytesMax: plan.linkBytes,
     proof: access.peerProof ?? noPeerProof,
     ...(access.control === null ? { onRecognized } : {}),
     explain: async address => {
@@ -217,6 +253,7 @@ async function bind(
       heartbeatTicks: settings.raftHeartbeatTicks,
     },
     tickMs: settings.raftTickMs,
+    memory: plan,
     journal,
     recovered,
     state,
@@ -233,6 +270,8 @@ async function bind(
     storedBytes,
     processStats: () => ({
       ...processStats(),
+      ...(memory.privateBytes === undefined ? {} : { private_bytes: memory.privateBytes() }),
+      ...(Number.isFinite(plan.limitBytes) ? { memory_limit_bytes: plan.limitBytes } : {}),
       ...journalStats(journal),
       disk_free_bytes: space.freeBytes,
       disk_total_bytes: diskBytes,
@@ -241,7 +280,7 @@ async function bind(
       scrub_broken: scrubber.counters.statesBroken + scrubber.counters.entriesBroken,
     }),
   })
-  const { host } = node
+  const { host, router } = node
   const scrubber = new Scrubber({
     directory: path,
     clock: systemClock,
@@ -271,6 +310,8 @@ async function bind(
     messageTimeoutMs: settings.messageTimeoutMs,
     clock: systemClock,
     openFilesMax: openFiles,
+    limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },
+    isShortOfMemory: () => router.callBytes > plan.busyCallsBytes || memory.isUnderPressure(),
     allowedHosts: settings.httpAllowedHost,
     loggerhead: {
       connectionsMax: settings.loggerheadConnectionsMax,

@@ -24,6 +24,8 @@ export class Applier {
   private readonly budget: BackgroundBudget
   /** Replicas whose next entry is background work, in the order in which they reached it. */
   private readonly deferred = new Set<Replica>()
+  /** Replicas whose committed entries wait until a checkpoint has freed memory. */
+  private readonly held = new Set<Replica>()
   private areLeadersFirst = true
   /** Entries since the start. */
   count = 0
@@ -43,10 +45,19 @@ export class Applier {
   }
 
   /** The end of a turn. `isDue`: what that replica has gathered may wait no longer. */
-  run(dirty: readonly Replica[], isDue: (replica: Replica) => boolean): void {
+  run(dirty: readonly Replica[], isDue: (replica: Replica) => boolean, isShortOfMemory = false): void {
     const nowMs = this.options.clock.now()
-    for (const replica of dirty) {
+    const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held]
+    for (const replica of released) this.held.delete(replica)
+    // Released replicas run in this turn. By the next one, another checkpoint could hold them again.
+    for (const replica of released.length === 0 ? dirty : new Set([...released, ...dirty])) {
       if (replica.halted !== null || replica.isInstalling) continue
+      // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
+      if (isShortOfMemory && replica.hasCommitted && this.options.room?.isOfUsers(replica.group) !== false) {
+        this.held.add(replica)
+        this.finish(replica, true)
+        continue
+      }
       const isThrough =
         (this.mayGather(replica, nowMs) && !isDue(replica)) ||
         this.apply(replica, nowMs + applyBudgetMs, null)
@@ -62,6 +73,7 @@ export class Applier {
 
   forget(replica: Replica): void {
     this.deferred.delete(replica)
+    this.held.delete(replica)
   }
 
   private applyDeferred(): void {

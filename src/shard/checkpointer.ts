@@ -56,12 +56,43 @@ export class Checkpointer {
     const nowMs = this.options.clock.now()
     if (this.isRunning || this.loop.isStopped || nowMs < this.nextMs) return
     const isWanted = (replica: Replica) => replica.markedAt !== null || this.isDue(replica, nowMs)
-    if (!isHeartbeat && !this.hasEnded && !dirty.some(isWanted)) return
+    // Checkpoints start at half of the limit, so that applying rarely has to wait for them.
+    const isCrowded = this.exceeds(0.5)
+    if (!isHeartbeat && !this.hasEnded && !isCrowded && !dirty.some(isWanted)) return
     this.hasEnded = false
     this.shares = 0
     for (const each of this.replicas.all()) this.shares += this.sharesOf(each)
-    const replica = this.candidate()
+    const replica = this.candidate() ?? (isCrowded ? this.largest() : null)
     if (replica !== null) void this.checkpoint(replica)
+  }
+
+  /**
+   * Whether applying must wait because the memtables are at their limit. It waits only for a checkpoint that is running,
+   * whose end schedules the next turn. If checkpoints fail, as on a full disk, entries that free space are still applied.
+   */
+  get holdsUpApply(): boolean {
+    return this.isRunning && this.exceeds(1)
+  }
+
+  private exceeds(fractionOfLimit: number): boolean {
+    const { memtablesBytesMax = Number.POSITIVE_INFINITY } = this.options
+    if (memtablesBytesMax === Number.POSITIVE_INFINITY) return false
+    let bytes = 0
+    for (const { state } of this.replicas.all()) bytes += state.memtableBytes
+    return bytes > fractionOfLimit * memtablesBytesMax
+  }
+
+  /** The replica whose checkpoint frees the most memory. One whose checkpoint a backup is about to copy is left alone. */
+  private largest(): Replica | null {
+    let found: Replica | null = null
+    for (const replica of this.replicas.all())
+      if (
+        this.isBehind(replica) &&
+        replica.copiedAt === null &&
+        replica.state.memtableBytes > (found?.state.memtableBytes ?? -1)
+      )
+        found = replica
+    return found
   }
 
   /** In this order: VERIFY waits for it, broken entries, a full journal, any that is due. */

@@ -17,7 +17,9 @@ export interface HostOptions {
   readonly log: Logger
   readonly raft: RaftSettings
   /** Proposed and not committed, all groups together; nodeUncommittedBytesMax if not given. */
-  readonly uncommittedBytesMax?: number
+  readonly uncommittedBytesMax?: number | undefined
+  /** The memtables of all replicas together. No limit by default. */
+  readonly memtablesBytesMax?: number | undefined
   /** In place of hostLimits: a simulation makes them small, so that it reaches them. */
   readonly limits?: Partial<HostLimits>
   /** Calls `run` soon, not within this call (setImmediate). */

@@ -334,7 +334,7 @@ export class Host implements Loop {
     }
     this.ready.sendFrames()
     this.journal.write()
-    this.applier.run(dirty, replica => isTick && this.isTickOf(replica))
+    this.applier.run(dirty, replica => isTick && this.isTickOf(replica), this.checkpointer.holdsUpApply)
     this.sweeps.collect()
     for (const replica of dirty) if (replica.hasQueued && !this.held.has(replica)) this.touch(replica)
     this.checkpointer.startNext(isTick && this.ticks % this.options.raft.heartbeatTicks === 0, dirty)

@@ -49,7 +49,7 @@ export function createServer(given: ServerOptions): Server {
   const refusals = new Refusals(clock, given.onRefused ?? (() => {}))
   const connectionsMax = connectionsWithin(given.openFilesMax ?? null)
   const limits = { ...connectionLimits, connectionsMax, ...given.limits }
-  const connections = new Connections(limits, clock, refusals)
+  const connections = new Connections(limits, clock, refusals, given.isShortOfMemory)
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
   const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
   const grpc = new GrpcService(options, connections)

@@ -24,6 +24,30 @@ describe('checkpoints of a node', () => {
     assert.ok(Math.max(...behind) < 100, behind.join())
   })
 
+  it('hold up writes that would take the memtables beyond their total limit, and lose none', async () => {
+    const peakOf = async (limit: number) => {
+      const lone = new LoneHost()
+      lone.memtablesBytesMax = limit
+      lone.start()
+      for (const id of replicas) await lone.found(id, id)
+      let peak = 0
+      const write = async (id: number, turn: number) => {
+        const replica = lone.host.all()
+        peak = Math.max(
+          peak,
+          [...replica].reduce((sum, { state }) => sum + state.memtableBytes, 0),
+        )
+        await lone.put(id, `k${turn}`, 'v'.repeat(1_000))
+      }
+      for (let turn = 0; turn < 50; turn++) for (const id of replicas) await write(id, turn)
+      for (const id of replicas)
+        for (let turn = 0; turn < 50; turn++) assert.equal(lone.get(id, `k${turn}`)?.length, 1_000)
+      return peak
+    }
+    assert.ok((await peakOf(Number.POSITIVE_INFINITY)) > 200_000)
+    assert.ok((await peakOf(2_000)) < 4_000)
+  })
+
   const put = async (lone: LoneHost, ids: readonly number[], count: number, value = 'v') => {
     for (let i = 0; i < count; i++) for (const id of ids) await lone.put(id, 'k', value)
     await lone.run(300)

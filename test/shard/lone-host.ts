@@ -37,6 +37,7 @@ export class LoneHost {
   readonly stateDisk = new MemoryDisk()
   table: CommandTable = commands
   uncommittedBytesMax = 1 << 28
+  memtablesBytesMax = Number.POSITIVE_INFINITY
   limits: Partial<HostLimits> = {}
   /** What the next life knows of room on disks; null: there always is. */
   room: FreeSpace | null = null
@@ -94,6 +95,7 @@ export class LoneHost {
       log: silentLogger,
       raft: defaultRaftSettings,
       limits: this.limits,
+      memtablesBytesMax: this.memtablesBytesMax,
       uncommittedBytesMax: this.uncommittedBytesMax,
       schedule: run => clock.soon(0, run),
       tableOf: () => this.table,

@@ -33,6 +33,7 @@ rollout:
   # Lets `helm upgrade` proceed even though it would restart a ready pod while another pod is not ready.
   force: false
 
+# The memory limit also becomes the node's `--memory` setting, which must be at least 256Mi.
 resources:
   requests: { cpu: 500m, memory: 1Gi }
   limits: { memory: 4Gi }

@@ -164,9 +164,8 @@ export class ChangeRing {
   }
 
   /** Sets the memory budget. */
-  limit(bytesMax: number): void {
-    const { bytesMin, bytesMax: most } = changeLimits
-    this.bytesMax = Math.min(most, Math.max(bytesMin, Math.floor(bytesMax)))
+  limit(bytesMax: number, bytesMin: number = changeLimits.bytesMin): void {
+    this.bytesMax = Math.min(changeLimits.bytesMax, Math.max(bytesMin, Math.floor(bytesMax)))
     this.trim()
   }
 

@@ -22,6 +22,8 @@ import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
 export interface RouterOptions extends ShardCallsOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
   readonly catalogue: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
+  /** Overrides `callBytesMax`. */
+  readonly callBytesMax?: number | undefined
 }
 
 /** The most calls in flight at this node. Further calls are rejected. */
@@ -56,7 +58,8 @@ export class Router {
     checkSession(call)
     const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
     if (this.underWay >= callsMax) this.overloaded('calls in flight', callsMax)
-    if (this.bytesUnderWay + bytes > callBytesMax) this.overloaded('bytes in flight', callBytesMax)
+    const bytesMax = this.options.callBytesMax ?? callBytesMax
+    if (this.bytesUnderWay + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
     this.counters.calls++
     this.underWay++
     this.bytesUnderWay += bytes
@@ -77,6 +80,11 @@ export class Router {
   /** The number of calls in flight. */
   get callsUnderWay(): number {
     return this.underWay
+  }
+
+  /** The size of the arguments of the calls in flight. */
+  get callBytes(): number {
+    return this.bytesUnderWay
   }
 
   private countFailure(command: Command, call: Call, error: unknown): void {

@@ -37,7 +37,7 @@ export interface ScanCursorsOptions extends Pick<NodeContext, 'hash64' | 'shardC
   /** The addresses of the other live nodes. */
   readonly others: () => readonly string[]
   readonly execute: (call: Call) => Promise<CallResult>
-  readonly cacheBytesMax?: number
+  readonly cacheBytesMax?: number | undefined
 }
 
 /** Earlier releases issued counters, which stay below this. Such a cursor restarts its scan. */

@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import { ChangeRing, type Target } from '../../keyspace/watch/changes.ts'
+import { ChangeRing, changeLimits, type Target } from '../../keyspace/watch/changes.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import type { Host } from '../../shard/host.ts'
@@ -38,6 +38,8 @@ export interface WatchesOptions
     LongPollsOptions {
   readonly host: Pick<Host, 'readable' | 'all'>
   readonly router: Pick<Router, 'execute'>
+  /** Overrides `watchLimits.nodeBytesMax`. */
+  readonly ringsBytesMax?: number | undefined
 }
 
 export const watchLimits = {
@@ -235,8 +237,13 @@ export class Watches implements WatchService, WatchOwner {
   /** Divides the memory limit among the rings of all replicas. */
   fit(): void {
     const replicas = [...this.options.host.all()]
-    for (const replica of replicas)
-      this.watched.ringOf(replica).limit(watchLimits.nodeBytesMax / replicas.length)
+    for (const replica of replicas) this.limitRing(this.watched.ringOf(replica), replicas.length)
+  }
+
+  /** Gives a ring its share. Its minimum shrinks with the total, or the minimums alone would exceed a small one. */
+  private limitRing(ring: ChangeRing, rings: number): void {
+    const total = this.options.ringsBytesMax ?? watchLimits.nodeBytesMax
+    ring.limit(total / rings, (changeLimits.bytesMin * total) / watchLimits.nodeBytesMax)
   }
 
   /** Serves a node that has no replica of the shard. */
@@ -401,7 +408,7 @@ export class Watches implements WatchService, WatchOwner {
     shard.mirror = mirror
     if (isWhole) mirror.ring.append(answer.changes)
     mirror.end = isWhole ? Math.max(mirror.end, answer.upTo) : answer.end
-    mirror.ring.limit(watchLimits.nodeBytesMax / Math.max(1, this.shards.size))
+    this.limitRing(mirror.ring, Math.max(1, this.shards.size))
     this.advance(shard)
   }
 

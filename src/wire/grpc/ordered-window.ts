@@ -162,6 +162,8 @@ export class OrderedWindow<Request extends Sized> {
   }
 
   private hasRoom(): boolean {
+    // Reading resumes when a response has been sent, so an empty window is never throttled.
+    if (this.requestsInFlight > 0 && this.memory.isThrottled) return false
     return this.requestsInFlight < this.limits.requestsMax && this.bytes < this.limits.bytesMax
   }
 }

@@ -28,6 +28,8 @@ export const callBytes = 8 * 1024
 /** The expected size of a response until the connection has seen real ones. */
 export const firstAnswerBytes = 256 * 1024
 
+const throttledRetryMs = 10
+
 /** A call that waits until there is space for its response. */
 interface Waiting {
   readonly begin: () => void
@@ -54,6 +56,7 @@ export class Connection {
   /** Oldest first. The limit of open calls bounds its size. */
   readonly waiting = new Set<Waiting>()
   isServing = false
+  isRetryDue = false
   isCut = false
   readonly credentials: Credentials
   readonly accepted: AcceptedSocket
@@ -73,6 +76,11 @@ export class Connection {
     if (need === 'node') this.accepted.isNode = true
     const error = need === 'client' ? this.capacityError() : null
     if (error !== null) throw error
+  }
+
+  /** Whether new requests should wait for those in flight. Other nodes slow down their own clients instead. */
+  get isThrottled(): boolean {
+    return !this.accepted.isNode && this.connections.isShortOfMemory()
   }
 
   /** Returns OVERLOADED if this connection is in the reserve, which clients may not use. */
@@ -139,6 +147,10 @@ export class CallMemory {
       'subscribe',
       `a slow subscriber had more than ${bytesMax} bytes of unread messages`,
     )
+  }
+
+  get isThrottled(): boolean {
+    return this.connection?.isThrottled === true
   }
 
   /** Opens the account of another call on the same connection. */
@@ -235,6 +247,7 @@ export class Connections {
   readonly limits: ConnectionLimits
   readonly refusals: Refusals
   readonly table: ConnectionTable
+  readonly isShortOfMemory: () => boolean
   slowSubscribers = 0
   /** The connections that a protocol serves, each with the function that closes it. */
   private readonly open = new Map<Connection, () => void>()
@@ -242,7 +255,13 @@ export class Connections {
   private cuts = 0
   private waits = 0
 
-  constructor(limits: ConnectionLimits, clock: Clock, refusals: Refusals) {
+  constructor(
+    limits: ConnectionLimits,
+    clock: Clock,
+    refusals: Refusals,
+    isShortOfMemory: () => boolean = () => false,
+  ) {
+    this.isShortOfMemory = isShortOfMemory
     this.limits = limits
     this.clock = clock
     this.refusals = refusals
@@ -303,6 +322,7 @@ export class Connections {
     })
     const waiting = { begin, cancelTimer }
     connection.waiting.add(waiting)
+    this.retryLater(connection)
     return waiting
   }
 
@@ -315,19 +335,40 @@ export class Connections {
     connection.isServing = true
     setImmediate(() => {
       connection.isServing = false
-      for (const waiting of connection.waiting) {
-        if (!this.hasRoom(connection)) return
-        connection.waiting.delete(waiting)
-        waiting.cancelTimer()
-        waiting.begin()
-      }
+      this.startWaiting(connection, false)
     })
   }
 
-  private hasRoom({ unreadBytes, expectedBytes, answerBytes }: Connection): boolean {
+  /** A throttled call must not wait forever behind one that is slow for another reason, so one starts periodically. */
+  private retryLater(connection: Connection): void {
+    if (connection.isRetryDue || !connection.isThrottled) return
+    connection.isRetryDue = true
+    this.clock.after(throttledRetryMs, () => {
+      connection.isRetryDue = false
+      this.startWaiting(connection, true)
+    })
+  }
+
+  private startWaiting(connection: Connection, mayStartOne: boolean): void {
+    let ignoresThrottle = mayStartOne
+    for (const waiting of connection.waiting) {
+      if (!this.hasRoom(connection, ignoresThrottle)) {
+        this.retryLater(connection)
+        return
+      }
+      ignoresThrottle = false
+      connection.waiting.delete(waiting)
+      waiting.cancelTimer()
+      waiting.begin()
+    }
+  }
+
+  private hasRoom(connection: Connection, ignoresThrottle = false): boolean {
+    const { unreadBytes, expectedBytes, answerBytes } = connection
     const held = unreadBytes + expectedBytes
     // One call may always run, however large the last response was.
-    return held === 0 || held + answerBytes <= this.limits.unreadBytesMax
+    if (held === 0) return true
+    return held + answerBytes <= this.limits.unreadBytesMax && (ignoresThrottle || !connection.isThrottled)
   }
 
   private largest(): Connection {

@@ -18,6 +18,8 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   readonly onRefused?: (refusal: Refusal) => void
   /** The process's limit of open files and sockets, if it has one. */
   readonly openFilesMax?: number | null
+  /** While it returns true, a client's next requests wait for its earlier ones. */
+  readonly isShortOfMemory?: () => boolean
   /** Overrides of `connectionLimits`. */
   readonly limits?: Partial<ConnectionLimits>
 }

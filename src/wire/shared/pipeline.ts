@@ -202,6 +202,8 @@ export class Pipeline<Request> implements Session {
 
   private parseNext(): boolean {
     if (this.slots.length > pipelineLimits.requestsMax) return false
+    // The end of a running request resumes parsing.
+    if (this.running > 0 && this.connection.isThrottled) return false
     const chunk = this.input.shift()
     if (chunk === undefined) {
       if (this.inputState !== 'ended') return false

@@ -17,6 +17,7 @@ import { expiry } from './expiry.ts'
 import { factsNow } from './facts.ts'
 import { keys, nodes, shards, values } from './growth.ts'
 import { type Part, sectionOf } from './markdown.ts'
+import { memoryLimit } from './memory-limit.ts'
 import { svgOf } from './plot.ts'
 import { quick, streams } from './quick.ts'
 import { redis } from './redis.ts'
@@ -40,6 +41,7 @@ const suites: readonly Suite[] = [
     idle,
     restart,
     expiry,
+    memoryLimit,
     move,
     redis,
     areas,
@@ -68,6 +70,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n'
   --idle 10s          looked at so long; --idle-shards 64,1024
   --restart-keys 1000000        of three nodes and of one; --restart-streams 1GiB of records on one node; 0 for none
   --expiry-keys 1000000         expire at the same moment; --expiry-nodes 1,3
+  --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
   --move 100MiB       comes to a node that joins; --move-rate 500 writes a second meanwhile, --move-quiet 10s before and after
   --limit 30m         a suite that takes longer is ended
   --out docs/plots    figures.json, figures.md and the plots go there; an earlier run's are replaced
@@ -90,6 +93,9 @@ const { values: flags, positionals } = parseArgs({
     ...{ idle: { type: 'string', default: '10s' }, 'idle-shards': { type: 'string', default: '64,1024' } },
     'expiry-keys': { type: 'string', default: '1000000' },
     'expiry-nodes': { type: 'string', default: '1,3' },
+    'memory-limits': { type: 'string', default: '256MiB,none' },
+    'memory-keys': { type: 'string', default: '1000000' },
+    'memory-nodes': { type: 'string', default: '3' },
     'restart-keys': { type: 'string', default: '1000000' },
     'restart-streams': { type: 'string', default: '1GiB' },
     ...{ move: { type: 'string', default: '100MiB' }, 'move-rate': { type: 'string', default: '500' } },
@@ -122,6 +128,9 @@ function optionsOf(): SuiteOptions {
     ...{ things: one('things'), areaShards: list('area-shards') },
     expiryKeys: one('expiry-keys'),
     expiryNodes: list('expiry-nodes'),
+    memoryLimits: flags['memory-limits'].split(','),
+    memoryKeys: one('memory-keys'),
+    memoryNodes: one('memory-nodes'),
     restartKeys: one('restart-keys', integer, 0),
     restartStreamBytes: one('restart-streams', size, 0),
     ...{ moveBytes: one('move', size), moveRate: one('move-rate') },

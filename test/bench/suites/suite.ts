@@ -32,6 +32,9 @@ export interface SuiteOptions {
   readonly simulated: readonly number[]
   readonly idleMs: number
   readonly idleShards: readonly number[]
+  readonly memoryLimits: readonly string[]
+  readonly memoryKeys: number
+  readonly memoryNodes: number
   readonly expiryKeys: number
   readonly expiryNodes: readonly number[]
   readonly restartKeys: number

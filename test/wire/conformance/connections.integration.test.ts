@@ -1,4 +1,5 @@
 /** Limits, teardown, start and stop are the same for every protocol on every port. */
+
 import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import type { Socket } from 'node:net'
@@ -8,6 +9,7 @@ import { deferred } from '../../../src/lib/deferred.ts'
 import { freePort } from '../../../src/net/free-port.ts'
 import { callBytes } from '../../../src/wire/shared/connections.ts'
 import { openStartupPort } from '../../../src/wire/shared/startup.ts'
+import { HandClock } from '../../lib/hand-clock.ts'
 import { startServer, until } from '../grpc/harness.ts'
 import { endpoints, openSocket } from './endpoints.ts'
 import { resultOf, startNode, type TestNode } from './node.ts'
@@ -94,6 +96,19 @@ for (const endpoint of endpoints)
       client.setReading(true)
       assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
       assert.equal((await node.counters()).connections_cut, 0)
+    })
+
+    it('slows a client down while the node is short of memory, and rejects nothing', async t => {
+      const node = await startNode(t, endpoint, {}, { isShortOfMemory: () => true, clock: new HandClock() })
+      const release = deferred<void>()
+      node.service.onExecute = call => release.promise.then(() => resultOf(call))
+      const client = await node.connect()
+      const outcomes = [client.request()]
+      await until('the first request has started', () => node.service.calls.length === 1)
+      for (let i = 0; i < 50; i++) outcomes.push(client.request())
+      assert.equal(await settled(node), 1)
+      release.resolve()
+      assert.deepEqual(new Set(await Promise.all(outcomes)), new Set(['ok']))
     })
 
     it('rejects an oversized request with an error and runs nothing of it', async t => {

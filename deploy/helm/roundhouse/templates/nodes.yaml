@@ -136,6 +136,10 @@ spec:
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
+            {{- if and (dig "limits" "memory" "" (.Values.resources | default dict)) (not (hasKey .Values.settings "MEMORY")) }}
+            - name: MEMORY
+              valueFrom: { resourceFieldRef: { resource: limits.memory } }
+            {{- end }}
             # The default address for the CLI in this container.
             - { name: ROUNDHOUSE_NODE, value: '127.0.0.1:8080' }
             {{- range $key, $value := mergeOverwrite $settings .Values.settings }}

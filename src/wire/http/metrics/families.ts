@@ -207,6 +207,8 @@ export const families: readonly Family[] = [
   counter('scrubs_total', 'Completed scrubs. A scrub reads all data on disk.', 'scrub_rounds'),
   counter('scrub_damage_total', 'Corrupt replica states and log entries found by scrubs.', 'scrub_broken'),
 
+  gauge('memory_private_bytes', 'Resident memory that is not backed by a file.', 'private_bytes'),
+  gauge('memory_limit_bytes', 'The memory limit. Absent if there is none.', 'memory_limit_bytes'),
   gauge('connections', 'Open connections.', 'connections'),
   gauge('connections_limit', 'Maximum number of concurrent connections.', 'connections_max'),
   counter(

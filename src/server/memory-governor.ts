@@ -1,0 +1,112 @@
+/**
+ * Keeps garbage within the memory limit, and returns the memory of a burst when the node is idle. memory-plan.ts bounds the
+ * live data, but V8 and the C allocator size themselves by the machine and keep what they have been given.
+ */
+import type { Clock } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
+import type { MemoryPlan } from './memory-plan.ts'
+
+/** The process's memory. */
+export interface ProcessMemory {
+  /** Resident memory that is not backed by a file, so the kernel cannot reclaim it. */
+  privateBytes(): number
+  youngGenerationBytes(): number
+  cpuMs(): number
+  allowYoungGenerationGrowth(isAllowed: boolean): void
+  /** Runs a full collection and returns free pages to the system. */
+  collect(): void
+  /** Does the same and also shrinks the heap, which takes several times as long. */
+  shrink(): void
+}
+
+export const governorLimits = {
+  /** The interval between checks, with and without a limit. */
+  limitedCheckMs: 50,
+  idleCheckMs: 5_000,
+  /** Fractions of the limit: above the first, garbage is collected. If memory stays above the second, callers slow down. */
+  collectAbove: 0.72,
+  throttleAbove: 0.8,
+  /** Forced collections take at most this fraction of the time. */
+  collectingShare: 0.2,
+  /** A node that uses less than this fraction of a core is idle. */
+  idleCpuShare: 0.1,
+  /** An idle node shrinks if it is this much larger than at rest. The interval doubles with each attempt. */
+  burstBytes: 32 * 1024 * 1024,
+  shrinkIntervalMs: 20_000,
+  warningIntervalMs: 60_000,
+} as const
+
+export class MemoryGovernor {
+  /** True while memory stays near the limit even after a collection. */
+  isUnderPressure = false
+  private readonly plan: MemoryPlan
+  private readonly memory: ProcessMemory
+  private readonly clock: Clock
+  private readonly log: Logger
+  private nextCollectionMs = 0
+  private nextWarningMs = 0
+  /** The private memory at the start, and then the lowest that was seen. */
+  private restingBytes: number
+  private nextShrinkMs = 0
+  private shrinks = 0
+  private lastIdleCheck: { readonly atMs: number; readonly cpuMs: number }
+
+  constructor(plan: MemoryPlan, memory: ProcessMemory, clock: Clock, log: Logger) {
+    this.plan = plan
+    this.memory = memory
+    this.clock = clock
+    this.log = log
+    this.restingBytes = memory.privateBytes()
+    this.lastIdleCheck = { atMs: clock.now(), cpuMs: memory.cpuMs() }
+    this.check()
+  }
+
+  private check(): void {
+    const { limitedCheckMs, idleCheckMs } = governorLimits
+    const isLimited = Number.isFinite(this.plan.limitBytes)
+    if (isLimited) this.enforceLimit()
+    if (this.clock.now() - this.lastIdleCheck.atMs >= idleCheckMs / 2) this.shrinkIfIdle()
+    this.clock.after(isLimited ? limitedCheckMs : idleCheckMs, () => this.check())
+  }
+
+  private enforceLimit(): void {
+    const { memory, clock, plan } = this
+    const { collectAbove, throttleAbove, collectingShare, warningIntervalMs } = governorLimits
+    const youngBytes = memory.youngGenerationBytes()
+    // It grows by doubling.
+    memory.allowYoungGenerationGrowth(2 * youngBytes <= plan.youngGenerationBytes)
+    const startMs = clock.now()
+    if (startMs >= this.nextCollectionMs && memory.privateBytes() > collectAbove * plan.limitBytes) {
+      // The young generation can outgrow its size between two checks.
+      if (youngBytes > plan.youngGenerationBytes) memory.shrink()
+      else memory.collect()
+      this.nextCollectionMs = startMs + (clock.now() - startMs) / collectingShare
+    }
+    const bytes = memory.privateBytes()
+    this.isUnderPressure = bytes > throttleAbove * plan.limitBytes
+    if (!this.isUnderPressure || startMs < this.nextWarningMs) return
+    this.nextWarningMs = startMs + warningIntervalMs
+    this.log.warn('memory is near its limit, so clients are slowed down; consider raising --memory', {
+      private_bytes: bytes,
+      limit_bytes: plan.limitBytes,
+    })
+  }
+
+  private shrinkIfIdle(): void {
+    const { memory, lastIdleCheck: last } = this
+    const now = { atMs: this.clock.now(), cpuMs: memory.cpuMs() }
+    this.lastIdleCheck = now
+    const bytes = memory.privateBytes()
+    this.restingBytes = Math.min(this.restingBytes, bytes)
+    const isIdle = now.cpuMs - last.cpuMs < governorLimits.idleCpuShare * (now.atMs - last.atMs)
+    if (!isIdle) {
+      this.shrinks = 0
+      this.nextShrinkMs = 0
+    }
+    if (!isIdle || now.atMs < this.nextShrinkMs || bytes < this.restingBytes + governorLimits.burstBytes)
+      return
+    memory.shrink()
+    // Checkpoints free more during the first half minute. After that, what is left is live, so attempts become rare.
+    this.nextShrinkMs = now.atMs + governorLimits.shrinkIntervalMs * 2 ** this.shrinks++
+  }
+}

@@ -1,0 +1,67 @@
+/**
+ * Derives the size of every cache, buffer and queue from the `memory` setting.
+ *
+ * The runtime and an empty node take about 50 MiB. The steady consumers (memtables, journal cache, change rings, calls in
+ * flight and the young generation) get about a third of the limit together, because objects cost more than the bytes that
+ * are counted for them and garbage stays until it is collected. The hard limits are larger. They are reached one at a time,
+ * if at all, and each must hold the largest valid request.
+ */
+
+const mebibyte = 1024 * 1024
+
+/** The smallest limit that leaves space for the runtime and for the largest request. */
+export const memoryBytesMin = 256 * mebibyte
+
+export interface MemoryPlan {
+  /** Infinity if there is no limit. */
+  readonly limitBytes: number
+  /** V8's young generation stops growing at this size. */
+  readonly youngGenerationBytes: number
+  /** The memtables of all replicas. Beyond it, entries are applied only as fast as checkpoints free memory. */
+  readonly memtablesBytes: number
+  readonly journalCacheBytes: number
+  /** The recent changes of keys, which watches resume from. Those of geo objects get the same amount. */
+  readonly changesBytes: number
+  readonly scanCursorsBytes: number
+  /** The arguments of the calls in flight. Beyond it, connections are slowed down. */
+  readonly busyCallsBytes: number
+  /** Hard limits. Beyond them, calls are rejected, messages to a node are dropped, or a connection is closed. */
+  readonly callsBytes: number
+  readonly uncommittedBytes: number
+  readonly linkBytes: number
+  readonly connectionBytes: number
+  readonly allConnectionsBytes: number
+}
+
+export function planMemory(limitBytes: number): MemoryPlan {
+  const share = (divisor: number, mebibytesMax = Number.POSITIVE_INFINITY) =>
+    Math.min(Math.floor(limitBytes / divisor), mebibytesMax * mebibyte)
+  return {
+    limitBytes,
+    youngGenerationBytes: share(8),
+    memtablesBytes: share(16),
+    journalCacheBytes: share(32, 64),
+    changesBytes: share(32, 64),
+    scanCursorsBytes: share(128, 8),
+    busyCallsBytes: share(64),
+    callsBytes: share(4, 256),
+    uncommittedBytes: share(8, 256),
+    linkBytes: share(8, 64),
+    connectionBytes: share(4, 256),
+    allConnectionsBytes: share(3, 512),
+  }
+}
+
+/**
+ * The limit in effect: the setting, else the container's limit, else none. `containerBytes` is what Node.js reports, which
+ * is undefined, 0 or a huge number if the process has no limit.
+ */
+export function memoryLimitOf(
+  settingBytes: number,
+  containerBytes: number | undefined,
+  machineBytes: number,
+): number {
+  if (settingBytes > 0) return settingBytes
+  const isLimited = containerBytes !== undefined && containerBytes > 0 && containerBytes < machineBytes
+  return isLimited ? Math.max(memoryBytesMin, containerBytes) : Number.POSITIVE_INFINITY
+}

@@ -1,0 +1,65 @@
+/** Measures and controls this process's memory through V8 and the C allocator. The settings apply to the whole process. */
+import { openSync, readSync } from 'node:fs'
+import { Session } from 'node:inspector'
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { trimAllocator } from '../log/libc.ts'
+import type { ProcessMemory } from './memory-governor.ts'
+
+/** Below this limit, the heap grows in small steps. Above it, fewer collections are worth the garbage between them. */
+const roomyBytes = 2 * 1024 ** 3
+
+export function processMemory(limitBytes: number): ProcessMemory {
+  if (limitBytes < roomyBytes) setFlagsFromString('--heap-growing-percent=50')
+  setFlagsFromString('--expose-gc')
+  const collectGarbage = runInNewContext('gc') as () => void
+  return {
+    privateBytes: privateBytesReader(),
+    youngGenerationBytes: () =>
+      getHeapSpaceStatistics().find(({ space_name: name }) => name === 'new_space')?.space_size ?? 0,
+    cpuMs() {
+      const { user, system } = process.cpuUsage()
+      return (user + system) / 1_000
+    },
+    allowYoungGenerationGrowth(isAllowed) {
+      // V8 reads the maximum size only at startup, but this factor each time it would grow. Starting a worker thread
+      // resets the factor, so it is set again with every check.
+      setFlagsFromString(`--semi-space-growth-factor=${isAllowed ? 2 : 1}`)
+    },
+    collect() {
+      collectGarbage()
+      trimAllocator()
+    },
+    shrink() {
+      // The only way to ask V8 for a collection that also shrinks its spaces. The session opens no port.
+      const session = new Session()
+      session.connect()
+      session.post('HeapProfiler.collectGarbage', () =>
+        setImmediate(() => {
+          session.disconnect()
+          trimAllocator()
+        }),
+      )
+    },
+  }
+}
+
+/** Only Linux separates private memory from mapped files. Elsewhere, the heap and its buffers stand in for it. */
+function privateBytesReader(): () => number {
+  const estimate = () => {
+    const { heapTotal, external } = process.memoryUsage()
+    return heapTotal + external
+  }
+  try {
+    // Kept open, so that it can be read when no descriptor is free.
+    const descriptor = openSync('/proc/self/status', 'r')
+    const buffer = Buffer.alloc(4096)
+    return () => {
+      const text = buffer.toString('latin1', 0, readSync(descriptor, buffer, 0, buffer.length, 0))
+      const found = /^RssAnon:\s+(\d+) kB/m.exec(text)
+      return found === null ? estimate() : Number(found[1]) * 1024
+    }
+  } catch {
+    return estimate
+  }
+}

@@ -1,0 +1,137 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { limits } from '../../src/keyspace/limits.ts'
+import { silentLogger } from '../../src/lib/logger.ts'
+import { frameLimits } from '../../src/peer/frames.ts'
+import { linkLimits } from '../../src/peer/link.ts'
+import { MemoryGovernor, type ProcessMemory } from '../../src/server/memory-governor.ts'
+import { memoryBytesMin, memoryLimitOf, planMemory } from '../../src/server/memory-plan.ts'
+import { grpcLimits } from '../../src/wire/grpc/limits.ts'
+import { connectionLimits } from '../../src/wire/shared/options.ts'
+import { HandClock } from '../lib/hand-clock.ts'
+
+const mebibyte = 1024 * 1024
+const none = Number.POSITIVE_INFINITY
+
+describe('the memory limit', () => {
+  it('is the setting, else the limit of the container, else none', () => {
+    const machine = 8_192 * mebibyte
+    assert.equal(memoryLimitOf(300 * mebibyte, 512 * mebibyte, machine), 300 * mebibyte)
+    assert.equal(memoryLimitOf(0, 512 * mebibyte, machine), 512 * mebibyte)
+    assert.equal(memoryLimitOf(0, 64 * mebibyte, machine), memoryBytesMin)
+    for (const reported of [undefined, 0, 2 ** 64]) assert.equal(memoryLimitOf(0, reported, machine), none)
+  })
+
+  it('leaves space for the largest request at its minimum', () => {
+    const plan = planMemory(memoryBytesMin)
+    assert.ok(plan.linkBytes >= frameLimits.messageBytesMax + linkLimits.controlReserveBytes)
+    assert.ok(plan.connectionBytes > grpcLimits.messageBytesMax + connectionLimits.unreadBytesMax)
+    assert.ok(Math.min(plan.callsBytes, plan.uncommittedBytes) > 2 * limits.callBytesMax)
+  })
+
+  it('keeps the default sizes if there is none', () => {
+    const { connectionBytes, allConnectionsBytes, linkBytes, memtablesBytes } = planMemory(none)
+    assert.deepEqual(
+      [connectionBytes, allConnectionsBytes, linkBytes, memtablesBytes],
+      [connectionLimits.connectionBytesMax, connectionLimits.allBytesMax, linkLimits.queuedBytesMax, none],
+    )
+  })
+})
+
+/** All sizes are in MiB. */
+class FakeMemory implements ProcessMemory {
+  live = 50
+  garbage = 0
+  young = 2
+  isBusy = true
+  mayGrow = true
+  shrinks = 0
+  private readonly clock: HandClock
+  private cpu = 0
+
+  constructor(clock: HandClock) {
+    this.clock = clock
+  }
+
+  privateBytes = () => (this.live + this.garbage) * mebibyte
+  youngGenerationBytes = () => this.young * mebibyte
+
+  cpuMs(): number {
+    if (this.isBusy) this.cpu = this.clock.now()
+    return this.cpu
+  }
+
+  allowYoungGenerationGrowth(isAllowed: boolean): void {
+    this.mayGrow = isAllowed
+  }
+
+  collect(): void {
+    this.garbage = 0
+  }
+
+  shrink(): void {
+    this.shrinks++
+    this.collect()
+  }
+}
+
+describe('the memory governor', () => {
+  const start = (limitBytes: number) => {
+    const clock = new HandClock()
+    const memory = new FakeMemory(clock)
+    const warnings: string[] = []
+    const log = { ...silentLogger, warn: (message: string) => void warnings.push(message) }
+    return {
+      clock,
+      memory,
+      warnings,
+      governor: new MemoryGovernor(planMemory(limitBytes), memory, clock, log),
+    }
+  }
+
+  it('stops the young generation at its share of the limit', async () => {
+    const { clock, memory } = start(256 * mebibyte)
+    for (const [young, mayGrow] of [
+      [16, true],
+      [32, false],
+      [4, true],
+    ] as const) {
+      memory.young = young
+      await clock.pass(50)
+      assert.equal(memory.mayGrow, mayGrow)
+    }
+  })
+
+  it('collects garbage near the limit without slowing clients down', async () => {
+    const { clock, memory, governor } = start(256 * mebibyte)
+    memory.garbage = 100
+    await clock.pass(50)
+    assert.equal(memory.garbage, 100)
+    memory.garbage = 180
+    await clock.pass(50)
+    assert.deepEqual([memory.garbage, governor.isUnderPressure], [0, false])
+  })
+
+  it('reports pressure while live data stays near the limit, and warns once', async () => {
+    const { clock, memory, governor, warnings } = start(256 * mebibyte)
+    memory.live = 220
+    await clock.pass(1_000)
+    assert.deepEqual([governor.isUnderPressure, warnings.length], [true, 1])
+    memory.live = 100
+    await clock.pass(50)
+    assert.equal(governor.isUnderPressure, false)
+  })
+
+  it('returns the memory of a burst once the node is idle, and then rarely tries again', async () => {
+    const { clock, memory } = start(none)
+    memory.live = 150
+    memory.garbage = 300
+    await clock.pass(60_000)
+    assert.equal(memory.garbage, 300)
+    memory.isBusy = false
+    await clock.pass(10_000)
+    assert.equal(memory.garbage, 0)
+    await clock.pass(3_600_000)
+    assert.ok(memory.shrinks < 10)
+  })
+})
