@@ -1,12 +1,12 @@
 /**
- * Who is alive: a state machine over the view, with time and randomness passed in. Each interval the node raises its
- * heartbeat and names a few random members to exchange views with, and one that is suspect or dead, so that a healed
- * partition is noticed. Heartbeats travel with the views: a member is judged by the age of its newest heartbeat, whichever
- * node passed it on. A failed call says nothing by itself (SWIM §3.1 asks others before it suspects; here the others' views
- * are that answer), so one lost message never marks anybody.
+ * The failure detector: a state machine over the view, with time and randomness passed in. In each interval, the node
+ * increments its heartbeat and picks a few random members to exchange views with. It also picks one suspect or dead
+ * member, to notice a healed partition. Heartbeats travel with the views, and a member's state depends on the age of
+ * its newest heartbeat, whichever node relayed it. A failed call alone proves nothing, so one lost message never makes
+ * a member suspect. (The other nodes' views play the role of the indirect probes in SWIM §3.1.)
  *
- * Silence is measured on a clock that runs only while this node runs: after a pause (stopped, swapped, a laptop's lid)
- * everybody gets a fresh period of grace, else the sleeper would wake and declare the cluster dead.
+ * Silence is measured on a clock that advances only while this node runs. After a pause (SIGSTOP, swapping, suspend),
+ * every member gets a new grace period. Otherwise the node would wake up and declare the whole cluster dead.
  */
 import { assert } from '../lib/assert.ts'
 import type { Random } from '../lib/prng.ts'
@@ -16,7 +16,7 @@ import { type Change, membersMax, type Registration, View } from './view.ts'
 export interface DetectorSettings {
   /** `heartbeat_interval`, in ms. */
   readonly heartbeatIntervalMs: number
-  /** `gossip_peer_count`: random members a heartbeat. */
+  /** `gossip_peer_count`: the number of random members contacted per heartbeat. */
   readonly gossipPeerCount: number
   /** Silence after which a member is suspect, and after which it is dead. */
   readonly suspectAfterMs: number
@@ -33,15 +33,15 @@ export function defaultSettings(heartbeatIntervalMs = 1000, gossipPeerCount = 2)
   }
 }
 
-/** Ticks further apart than this many intervals mean that this node itself was away. */
+/** A gap between ticks of more than this many intervals means that this node was paused. */
 export const pauseIntervals = 3
-/** What a shorter gap counts at most: a slow node doubts itself rather than the others. */
+/** A shorter gap counts as at most this many intervals, so that a slow node does not blame its peers. */
 const countedIntervalsMax = 1.5
-/** A timer that fires this part of an interval early is on time. */
+/** A timer that fires early by up to this fraction of an interval counts as on time. */
 const earlyIntervals = 0.25
 
 export interface TickResult {
-  /** Nodes to exchange views with now: send `payload()`, give the answer to `receive`. */
+  /** The nodes to exchange views with now. Send `payload()` and pass the response to `receive`. */
   readonly probe: readonly string[]
   readonly changes: readonly Change[]
 }
@@ -50,13 +50,13 @@ export class Detector {
   readonly view: View
   private readonly settings: DetectorSettings
   private readonly random: Random
-  /** Milliseconds that this node was running: the clock of silence. */
+  /** The time that this node has been running, in milliseconds. Silence is measured on this clock. */
   private awake = 0
   private lastTick: number
   private nextBeat: number
-  /** By member: `awake` when something newer of it was last heard. */
+  /** The value of `awake` at each member's last sign of life. */
   private readonly heard = new Map<string, number>()
-  /** By dead member: `now` when it was found dead here. */
+  /** The value of `now` when this node first saw each dead member as dead. */
   private readonly down = new Map<string, number>()
   private readonly failedCalls = new Map<string, number>()
 
@@ -80,7 +80,7 @@ export class Detector {
     this.nextBeat = now
   }
 
-  /** Makes the node a member (the register says so); its silence counts from now. */
+  /** Adds a member from the cluster metadata. Its silence is measured from now. */
   register(member: Registration): Change[] {
     const changes = this.view.register(member)
     if (changes.some(change => change.kind === 'added')) {
@@ -95,12 +95,12 @@ export class Detector {
     return this.view.unregister(nodeId)
   }
 
-  /** What this node says of itself: its state, addresses, load, the shards it leads. Goes out with the next payload. */
+  /** Updates this node's own state, addresses, load or led shards. The next payload carries the change. */
   update(changed: Partial<MemberDetails> & { readonly state?: 'alive' | 'leaving' | 'left' }): Change[] {
     return this.view.update(changed)
   }
 
-  /** Call it once an interval or more often; `now` never goes back. */
+  /** Must be called at least once per interval, with a monotonic `now`. */
   tick(now: number): TickResult {
     assert(now >= this.lastTick, `time went back from ${this.lastTick} to ${now}`)
     const interval = this.settings.heartbeatIntervalMs
@@ -118,8 +118,8 @@ export class Detector {
   }
 
   /**
-   * Merges a payload or an answer to one. Its first record is the sender's own. Unregistered senders and strangers among
-   * the records come back as `ignored`; answer them all the same.
+   * Merges a gossip request or response, whose first record is the sender's own. Records of unregistered nodes,
+   * including the sender's, are reported as `ignored`. The caller should still respond.
    */
   receive(records: readonly MemberRecord[], now: number): Change[] {
     const changes: Change[] = []
@@ -130,7 +130,7 @@ export class Detector {
       const after = this.view.member(record.nodeId)
       if (before === undefined || after === undefined || before === this.view.self) return
       if (merged.some(change => change.kind === 'ignored')) return
-      // The sender lives if this is no message from its past, whether or not its heartbeat came by another way before.
+      // A message that is not stale shows that the sender is alive, even if its heartbeat was already relayed.
       const isUpdate = compareVersions(after, before) > 0 || (i === 0 && compareVersions(record, before) >= 0)
       if (isUpdate) this.heard.set(record.nodeId, this.awake)
     })
@@ -145,14 +145,14 @@ export class Detector {
     return this.view.records()
   }
 
-  /** Whether a member counts as dead, or never sent a heartbeat. */
+  /** Whether any member is suspect or dead, or has never sent a heartbeat. */
   get isMemberMissing(): boolean {
     for (const { state, incarnation, heartbeat } of this.view.otherMembers())
       if (isSuspected(state) || incarnation + heartbeat === 0) return true
     return false
   }
 
-  /** Whether something newer of it came within so many heartbeats, and nobody says that it is down. */
+  /** Whether the member showed a sign of life within `heartbeats` intervals and is neither suspect nor dead. */
   isHeard(nodeId: string, heartbeats: number): boolean {
     const member = this.view.member(nodeId)
     if (member === undefined || isSuspected(member.state)) return false
@@ -160,13 +160,13 @@ export class Detector {
     return this.awake - this.heard.get(nodeId)! <= heartbeats * this.settings.heartbeatIntervalMs
   }
 
-  /** How long nothing was heard of a member, while this node was running; 0 of this node. */
+  /** How long a member has been silent while this node was running. 0 for this node. */
   silenceMs(nodeId: string): number {
     const heard = this.heard.get(nodeId)
     return heard === undefined ? 0 : this.awake - heard
   }
 
-  /** How a call to a member ended. A success is a sign of life; failures are only counted. */
+  /** Records the outcome of a call to a member. A success is a sign of life; failures are only counted. */
   noteCall(nodeId: string, succeeded: boolean): void {
     if (!this.heard.has(nodeId)) return
     if (!succeeded) {
@@ -182,7 +182,7 @@ export class Detector {
     return this.failedCalls.get(nodeId) ?? 0
   }
 
-  /** `now` of the tick or message that found the member dead, as long as it stays dead; else null. */
+  /** The time at which the member was found dead, or null if it is not dead. */
   downSince(nodeId: string): number | null {
     return this.down.get(nodeId) ?? null
   }
@@ -213,7 +213,7 @@ export class Detector {
     }
   }
 
-  /** Random members to talk to: `gossipPeerCount` that live, one that seems not to, more of those where few live. */
+  /** Picks `gossipPeerCount` random live members and one suspect or dead one, or more of those if few are live. */
   private choose(): string[] {
     const up: string[] = []
     const downs: string[] = []
@@ -224,7 +224,7 @@ export class Detector {
     return [...chosen, ...this.draw(downs, this.settings.gossipPeerCount + 1 - chosen.length)]
   }
 
-  /** At most `count` of `ids`, each equally likely (Fisher, Yates). */
+  /** Picks up to `count` of `ids` uniformly at random (Fisher-Yates). */
   private draw(ids: string[], count: number): string[] {
     const drawn = Math.min(count, ids.length)
     for (let i = 0; i < drawn; i++) {

@@ -1,22 +1,22 @@
 /**
- * What gossip knows of one member, and how two reports of it are merged.
+ * The gossip record of one member, and the rule for merging two versions of it.
  *
- * A record is written by its owner, who raises `heartbeat` once an interval and `incarnation` when it starts or is accused
- * falsely; others may only copy it and worsen its `state` to suspect or dead (SWIM §4.2). The newer of two reports wins:
- * higher incarnation, then higher heartbeat, then the worse state. So an accusation says "silent since this heartbeat", and a
- * later heartbeat answers it even before the accused does: otherwise a node that returns from isolation would have all others
- * counted as dead until each had refuted it. `left` outlasts everything: the store is gone.
+ * The owner writes its record. It increments `heartbeat` once per interval, and `incarnation` when it starts or refutes
+ * a suspicion. Other nodes may only copy the record and worsen its `state` to suspect or dead (SWIM §4.2). Versions are
+ * ordered by incarnation, then heartbeat, then the worse state. A suspicion therefore means "silent since this
+ * heartbeat", and any later heartbeat clears it without a refutation. Otherwise a node that returns from a partition
+ * would get all others marked dead until each had refuted it. `left` overrides everything, because the store is gone.
  *
- * Merging is the maximum of a total order, therefore commutative, associative and idempotent: reports may arrive late,
- * twice and by any way.
+ * Merging takes the maximum of a total order, so it is commutative, associative and idempotent. Records may arrive
+ * late, twice and by any route.
  */
 
-/** From best to worst; at equal incarnation and heartbeat the later one here wins. */
+/** Ordered from best to worst. At equal incarnation and heartbeat, the worse state wins. */
 export const memberStates = ['joining', 'alive', 'leaving', 'suspect', 'dead', 'left'] as const
 export type MemberState = (typeof memberStates)[number]
 
 export interface Load {
-  /** Replicas held and, of these, led. */
+  /** The number of replicas on the node. `leaders` counts those that lead. */
   readonly replicas: number
   readonly leaders: number
   readonly storedBytes: number
@@ -24,7 +24,7 @@ export interface Load {
   readonly operationsPerSecond: number
 }
 
-/** How a node's disk is: what it says when it is not well. */
+/** The disk health that a node reports. */
 export const diskStates = ['ok', 'nearly_full', 'full', 'hung'] as const
 export type DiskState = (typeof diskStates)[number]
 
@@ -33,24 +33,24 @@ export interface Leadership {
   readonly term: number
 }
 
-/** What a node says of itself. All but ids may change while it runs. */
+/** The details that a node reports about itself. They may change while it runs. */
 export interface MemberDetails {
-  /** host:port for peers, and for clients from outside. */
+  /** The host:port for peers. `clientAddress` is the one advertised to clients. */
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
   readonly load: Load
-  /** Shards it leads. Hints: the shard itself knows better. */
+  /** The shards that the node leads. These are hints; each Raft group is authoritative. */
   readonly leads: readonly Leadership[]
-  /** Absent: ok. */
+  /** Absent means ok. */
   readonly disk?: DiskState
-  /** It is about to stop: nobody should let it lead. Absent: no. */
+  /** True if the node is shutting down and should not be given leadership. */
   readonly isStopping?: boolean
-  /** Where it speaks Redis Cluster. Absent: nowhere. */
+  /** The node's Redis Cluster port, if it has one. */
   readonly redisClusterPort?: number
   /** The feature level of its release, if `feature_level_max` makes it register a lower one. */
   readonly releaseLevel?: number
-  /** Digest of its rules for users. Absent: it has none. */
+  /** A digest of the node's access rules, if it has any. */
   readonly rules?: string
   /** When the first of its TLS certificates expires, in ms since 1970. Absent without TLS. */
   readonly certificateExpiresMs?: number
@@ -64,21 +64,21 @@ export interface MemberRecord extends MemberDetails {
   readonly nodeId: string
   readonly storeId: string
   readonly incarnation: number
-  /** Raised by the owner once an interval, going on through incarnations of one process. */
+  /** Incremented by the owner once per interval. It is reset by a restart but not by a refutation. */
   readonly heartbeat: number
   readonly state: MemberState
 }
 
 export const noLoad: Load = { replicas: 0, leaders: 0, storedBytes: 0, freeBytes: 0, operationsPerSecond: 0 }
 
-/** Limits of a record; what exceeds them is ignored. */
+/** Records that exceed these limits are ignored. */
 export const textCharsMax = 300
 export const leadsMax = 4096
 export const rulesCharsMax = 64
-/** Leaves room to refute for ever. */
+/** Leaves enough safe integers for any realistic number of refutations. */
 export const incarnationMax = 2 ** 52
 
-/** >0 where `a` is newer than `b`; 0 only for equal ones. */
+/** Positive if `a` supersedes `b`, and 0 only if they are equal. */
 export function compareRecords(a: MemberRecord, b: MemberRecord): number {
   return (
     Number(a.state === 'left') - Number(b.state === 'left') ||
@@ -88,12 +88,12 @@ export function compareRecords(a: MemberRecord, b: MemberRecord): number {
   )
 }
 
-/** >0 where `a` is of a later moment of its owner's life than `b`. */
+/** Positive if the owner produced `a` later than `b`. */
 export function compareVersions(a: MemberRecord, b: MemberRecord): number {
   return a.incarnation - b.incarnation || a.heartbeat - b.heartbeat
 }
 
-/** Whether others say that the node is not there; it may refute that. */
+/** Whether other nodes consider the node down. The node can refute this. */
 export function isSuspected(state: MemberState): boolean {
   return state === 'suspect' || state === 'dead'
 }
@@ -129,8 +129,8 @@ function isCount(value: number): boolean {
 }
 
 /**
- * An owner that changes its details between two heartbeats makes two reports of one version. Any order would do that is
- * the same everywhere; the next heartbeat settles it.
+ * An owner that changes its details between heartbeats produces two records with the same version. Any tie-break works
+ * if all nodes use the same one; the next heartbeat settles it.
  */
 function compareDetails(a: MemberRecord, b: MemberRecord): number {
   if (a === b) return 0

@@ -1,7 +1,7 @@
 /**
- * One node's view of all members, its own record included. Membership is decided outside (in the meta shard's register):
- * gossip adds no members, it only carries the state of registered ones, each under the store id it registered with. A node
- * known under another store id has lost or swapped its volume and must not pass for itself.
+ * One node's view of all members, including itself. The cluster metadata in the meta shard decides membership. Gossip
+ * adds no members: it only carries the state of registered ones, each under its registered store id. A node with a
+ * different store id has lost or swapped its volume and must not be treated as the same member.
  */
 import { assert } from '../lib/assert.ts'
 import {
@@ -18,7 +18,7 @@ import {
   noLoad,
 } from './member.ts'
 
-/** Members of a cluster, and so records of a payload. */
+/** The most members in a cluster, and so the most records in a payload. */
 export const membersMax = 1000
 
 export interface Registration {
@@ -29,13 +29,13 @@ export interface Registration {
   readonly zone: string
 }
 
-/** What a call to the view brought about. Load and hints change with every heartbeat and are not reported. */
+/** A change to the view. Load and leader hints change with every heartbeat and are not reported. */
 export type Change =
   | { readonly kind: 'added'; readonly nodeId: string }
   | { readonly kind: 'removed'; readonly nodeId: string }
   | { readonly kind: 'state'; readonly nodeId: string; readonly from: MemberState; readonly to: MemberState }
   | { readonly kind: 'address'; readonly nodeId: string }
-  /** This node was accused, or remembered from an earlier life, and raised its incarnation. */
+  /** This node raised its incarnation to override a suspicion or a record from an earlier run. */
   | { readonly kind: 'refuted'; readonly nodeId: string; readonly incarnation: number }
   | { readonly kind: 'ignored'; readonly nodeId: string; readonly why: IgnoredBecause }
 
@@ -43,11 +43,11 @@ export type IgnoredBecause = 'unregistered' | 'store-mismatch' | 'malformed' | '
 
 export class View {
   private own: MemberRecord
-  /** Registered members other than this node. A Map: a member's turn in the payload is that of its registration. */
+  /** Registered members other than this node, in registration order, which is also the payload order. */
   private readonly others = new Map<string, MemberRecord>()
   private hints: Map<number, { nodeId: string; term: number }> | null = null
 
-  /** `incarnation` should be above that of earlier lives (a start counter); if it is not, the first answer raises it. */
+  /** `incarnation` should exceed that of earlier runs. If it does not, the first gossip response raises it. */
   constructor(self: Registration & Pick<MemberRecord, 'incarnation' | 'redisClusterPort' | 'releaseLevel'>) {
     this.own = { ...self, heartbeat: 0, state: 'joining', load: noLoad, leads: [] }
     assert(isWellFormed(this.own), `this node's own record is malformed: ${JSON.stringify(this.own)}`)
@@ -57,7 +57,7 @@ export class View {
     return this.own
   }
 
-  /** This node among them. */
+  /** The number of members, including this node. */
   get size(): number {
     return this.others.size + 1
   }
@@ -77,8 +77,8 @@ export class View {
   }
 
   /**
-   * Makes the node a member. Known under the same store id it stays as it is, but for addresses nobody has confirmed yet;
-   * under another one it starts anew.
+   * Adds a member. A member known under the same store id is unchanged, except that its addresses are updated until
+   * gossip has confirmed them. A different store id resets the record.
    */
   register(member: Registration): Change[] {
     if (member.nodeId === this.own.nodeId) return []
@@ -118,12 +118,12 @@ export class View {
     this.own = { ...this.own, heartbeat: this.own.heartbeat + 1 }
   }
 
-  /** What this node says of itself from now on. A node that leaves does not come back to life: alive → leaving → left. */
+  /** Updates this node's own record. The state `left` is final. */
   update(changed: Partial<MemberDetails> & { readonly state?: 'alive' | 'leaving' | 'left' }): Change[] {
     const before = this.own
     assert(before.state !== 'left' || (changed.state ?? 'left') === 'left', 'this node has left the cluster')
     const isBack = before.state === 'leaving' && changed.state === 'alive'
-    // A leave that was called off: the raised incarnation overrides the "leaving" that others know.
+    // When a leave is canceled, the higher incarnation overrides the "leaving" state known to other nodes.
     this.own = { ...before, ...changed, incarnation: before.incarnation + (isBack ? 1 : 0) }
     assert(isWellFormed(this.own), `this node's own record is malformed: ${JSON.stringify(this.own)}`)
     this.hints = null
@@ -149,13 +149,13 @@ export class View {
     return this.merge({ ...known, state })
   }
 
-  /** The node that said with the highest term that it leads `shard`, unless it is dead or gone. A hint only. */
+  /** The node that claims to lead `shard` in the highest term, ignoring dead and departed nodes. Only a hint. */
   leaderHint(shard: number): { nodeId: string; term: number } | null {
     this.hints ??= this.collectHints()
     return this.hints.get(shard) ?? null
   }
 
-  /** Only this node writes its record: others may accuse it, remember an earlier life, or know that it has left. */
+  /** Handles a peer's record of this node. It matters only if it is a suspicion, from an earlier run, or `left`. */
   private mergeOwn(record: MemberRecord): Change[] {
     const before = this.own
     if (record.state === 'left') {

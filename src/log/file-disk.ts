@@ -1,10 +1,12 @@
 /**
- * The real disk: `Disk` over node:fs below one root directory.
+ * The production `Disk`: node:fs under one root directory.
  *
- * Everything is synchronous but `commit`, whose fdatasync, and whose writev of much, run on libuv's threads. Reads and writes go on
- * until all bytes are through: the kernel may do less than it was asked for, at the end of a file or on a signal.
- * Nothing is retried after an error: Linux forgets the dirty pages of a failed fdatasync, so a second one that succeeds
- * proves nothing (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
+ * Calls are synchronous except for `commit` and the `Aside` methods. A commit runs its fdatasync and its large writes
+ * on libuv's thread pool. Reads and writes loop until all bytes are transferred, because the kernel may return a short
+ * count at the end of a file or on a signal.
+ *
+ * Nothing is retried after an error. Linux drops the dirty pages of a failed fdatasync, so a successful retry proves
+ * nothing (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
  */
 import {
   close,
@@ -36,27 +38,28 @@ import type { Bytes } from '../lib/bytes.ts'
 import { freeBytes } from './free-bytes.ts'
 import type { Disk, File } from './ports.ts'
 
-/** The kernel takes at most this many pieces in one writev (IOV_MAX on Linux and macOS). */
+/** The most buffers that one writev accepts (IOV_MAX on Linux and macOS). */
 const piecesMax = 1024
 /**
- * A commit of no more is copied into the page cache by the calling thread: that takes some microseconds, and a hop to a thread and
- * back a hundred, and so would every caller that waits for the commit. It does not wait for the device's writes: none of the file's
- * pages is on its way there, because a file has one commit at a time. A page that the kernel has dropped meanwhile it reads again
- * first. Waiting here is safe, only slow: nothing is promised before the sync, and to its peers the node is as one that is frozen.
+ * The calling thread writes commits up to this size itself. Copying into the page cache takes a few microseconds, while
+ * a round trip to the thread pool adds about a hundred to every waiting request. The write does not wait for
+ * write-back: a file has one commit at a time, so none of its pages is being written. It does block if the kernel must
+ * reread an evicted page. That is slow but safe: nothing is acknowledged before the sync, and peers only see a paused
+ * node.
  */
 const hereBytesMax = 64 * 1024
 /**
- * Written one at a time. Linux caches a file in folios as large as the writes that made them, up to 2 MiB, and ext4 visits every
- * block of a folio for each later write and sync of a part of it.
+ * Zeroes are written one buffer per call. Linux caches a file in folios as large as the writes that created them, up to
+ * 2 MiB, and ext4 visits every block of a folio whenever part of it is written or synced later.
  */
 const zeroes = new Uint8Array(64 * 1024)
 
 export class FileDisk implements Disk {
   private readonly root: string
-  /** The first is under way. */
+  /** Queued removals. The first is in progress. */
   private readonly removals: { readonly path: string; readonly done: (error: Error | null) => void }[] = []
 
-  /** `root` must exist; paths can't leave it by accident, but '..' is not guarded against. */
+  /** `root` must exist. Paths are joined to it without a check for '..'. */
   constructor(root: string) {
     this.root = root
   }
@@ -112,7 +115,7 @@ export class FileDisk implements Disk {
     })
   }
 
-  /** One after another: freeing a large file takes a file system milliseconds, and others wait for its threads. */
+  /** Removals run one at a time: freeing a large file takes milliseconds and occupies a shared pool thread. */
   removeAside(path: string, done: (error: Error | null) => void): void {
     this.removals.push({ path, done })
     if (this.removals.length === 1) this.removeNext()
@@ -135,7 +138,7 @@ export class FileDisk implements Disk {
 
 class DiskFile implements File {
   readonly path: string
-  /** As the operating system knows it: what an operator must be told. */
+  /** The full path, for error messages. */
   private readonly place: string
   private readonly descriptor: number
   private isCommitting = false
@@ -193,7 +196,7 @@ class DiskFile implements File {
     this.commitBy(1, position, chunks, done)
   }
 
-  /** So many chunks in one call of the system. */
+  /** Commits with at most `atOnce` chunks per system call. */
   private commitBy(
     atOnce: number,
     position: number,
@@ -239,7 +242,7 @@ class DiskFile implements File {
     closeSync(this.descriptor)
   }
 
-  /** A call that takes a descriptor fails without saying of which file. */
+  /** Adds the path to any error, since calls on a descriptor do not report it. */
   private naming<T>(call: () => T): T {
     try {
       return call()
@@ -258,12 +261,12 @@ class DiskFile implements File {
   }
 }
 
-/** A piece of no bytes would make a writev of 0 bytes look like no progress. */
+/** Drops empty chunks, because a writev of 0 bytes would look like no progress. */
 function withoutEmpty(chunks: readonly Bytes[]): readonly Bytes[] {
   return chunks.some(chunk => chunk.length === 0) ? chunks.filter(chunk => chunk.length > 0) : chunks
 }
 
-/** What is left of `chunks` when their first `count` bytes are written. */
+/** Returns `chunks` without their first `count` bytes. */
 function dropBytes(chunks: readonly Bytes[], count: number): readonly Bytes[] {
   let left = count
   let index = 0

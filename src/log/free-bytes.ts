@@ -1,20 +1,20 @@
 import { statfsSync } from 'node:fs'
 import { libc } from './libc.ts'
 
-/** More than any libc's struct statvfs; of it the first two fields count, unsigned longs: f_bsize and f_frsize. */
+/** Larger than any libc's struct statvfs, which starts with two unsigned longs: f_bsize and f_frsize. */
 const statvfsBytes = 512
 const unitAt = 8
 
 /**
- * Bytes that this process may still write to the file system of `path`. It counts in fragments (f_frsize), which Node.js leaves
- * out, and prefers blocks to be read in another size (f_bsize): 4 KiB and 1 MiB on the mounts of Docker Desktop.
+ * The bytes available to this process on the file system of `path`. Block counts are in units of f_frsize, but Node.js
+ * exposes only the preferred I/O size, f_bsize. They can differ: 4 KiB and 1 MiB on Docker Desktop mounts.
  */
 export function freeBytes(path: string): number {
   const { bavail, bsize } = statfsSync(path)
   return bavail * (fragmentBytes(path) ?? bsize)
 }
 
-/** The size of that file system. */
+/** The total size of the file system of `path`. */
 export function totalBytes(path: string): number {
   const { blocks, bsize } = statfsSync(path)
   return blocks * (fragmentBytes(path) ?? bsize)
@@ -22,7 +22,7 @@ export function totalBytes(path: string): number {
 
 function fragmentBytes(path: string): number | null {
   const result = new Uint8Array(statvfsBytes)
-  // A long is as wide as a pointer here; no release of Node.js for 32 bits is supported.
+  // Assumes a 64-bit long. 32-bit builds of Node.js are not supported.
   if (libc()?.statvfs(path, result) !== 0) return null
   return Number(new DataView(result.buffer).getBigUint64(unitAt, true)) || null
 }
@@ -31,8 +31,8 @@ function fragmentBytes(path: string): number | null {
 const btrfs = 0x9123683e
 
 /**
- * It refuses to give back a block that does not fit its checksum, and needs new room for each block that is written again; to who
- * reads or writes through a map, as LMDB does, it says both with SIGBUS.
+ * Btrfs fails the read of a block with a bad checksum, and needs free space for every overwrite. A process that uses a
+ * memory map, as LMDB does, receives SIGBUS for both failures.
  */
 export function isBtrfs(path: string): boolean {
   return statfsSync(path).type === btrfs

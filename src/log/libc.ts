@@ -1,10 +1,10 @@
 /**
- * The system's calls that Node.js does not offer, through koffi: the only file that knows it. Each caller has a way to do
- * without, for a platform that koffi has no binary for.
+ * System calls that Node.js does not expose. This is the only file that uses koffi. Every caller has a fallback for
+ * platforms without a koffi binary.
  */
 import { createRequire } from 'node:module'
 
-/** An address in this process: below 2^53 a number. */
+/** A memory address. Addresses below 2^53 are numbers. */
 export type Address = number | bigint
 
 export interface Libc {
@@ -22,13 +22,13 @@ export interface Libc {
   statvfs(path: string, result: Uint8Array): number
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
-  /** The range as an ArrayBuffer. */
+  /** Wraps the address range in an ArrayBuffer. */
   view(address: Address, length: number): ArrayBuffer
 }
 
 let known: Libc | null | undefined
 
-/** Linux's, looked for once; null elsewhere. */
+/** Loads libc on first use. Returns null outside Linux or if koffi is unavailable. */
 export function libc(): Libc | null {
   if (known === undefined) known = load()
   return known
@@ -38,12 +38,12 @@ function load(): Libc | null {
   if (process.platform !== 'linux') return null
   let koffi: typeof import('koffi')
   try {
-    // Not an import: a platform without a binary must still be able to load this file.
+    // Loaded with require so that this module also loads on platforms without a koffi binary.
     koffi = createRequire(import.meta.url)('koffi')
   } catch {
     return null
   }
-  const own = koffi.load(null) // the process itself: node is linked with libc, whichever it is
+  const own = koffi.load(null) // the process itself, with whichever libc node links
   let mallocTrim: Libc['mallocTrim'] = null
   try {
     mallocTrim = own.func('int malloc_trim(size_t padding)')

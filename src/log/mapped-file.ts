@@ -1,17 +1,18 @@
 /**
- * A file's bytes as memory, read-only: through mmap where the platform has it, as a heap copy behind the same interface
- * elsewhere. A mapping costs nothing at open; the page cache holds it and gives it back under pressure.
+ * Read-only access to a file as memory: through mmap where available, otherwise through a heap copy. A mapping uses the
+ * page cache and no heap.
  *
- * Three ways to kill the process, and why none can happen:
- *  - SIGSEGV, touching an address after munmap: `close` lays anonymous zero pages over the range (MAP_FIXED), which
- *    lets go of the file but keeps the addresses; the range is unmapped when the collector has proved that no view of it
- *    is left.
- *  - SIGBUS, touching a page past the file's end: only sealed files are mapped, and a sealed file is never cut, it is
- *    replaced or unlinked.
- *  - SIGBUS, touching a page that the disk does not give back (btrfs answers so for a rotted byte): all pages are read and locked
- *    in memory before the first is touched, by a call that fails instead (MADV_POPULATE_READ, Linux 5.14). Where it does, or
- *    more would be locked than a process may (RLIMIT_MEMLOCK), the file is read like any other, which fails with an error too.
- * Refused: writing through the map. A full disk would be SIGBUS, and a failed write-back would be reported to nobody.
+ * A mapping could crash the process in three ways. Each is prevented:
+ * - SIGSEGV on access after munmap. `close` maps anonymous zero pages over the range (MAP_FIXED), which releases the
+ *   file but keeps the addresses valid. The range is unmapped only after its last view has been garbage collected.
+ * - SIGBUS on access past the end of the file. Only sealed files are mapped, and they are replaced or unlinked but
+ *   never truncated.
+ * - SIGBUS on an unreadable page (btrfs reports corruption this way). All pages are locked and read before the first
+ *   access, by a call that returns an error instead (MADV_POPULATE_READ, Linux 5.14). If that call fails or the lock
+ *   exceeds RLIMIT_MEMLOCK, the file is read normally, which also reports corruption as an error.
+ *
+ * Writing through a mapping is not supported: a full disk would raise SIGBUS, and a failed write-back would go
+ * unreported.
  */
 import { closeSync, fstatSync, openSync } from 'node:fs'
 import { join } from 'node:path'
@@ -22,16 +23,16 @@ import type { Disk } from './ports.ts'
 
 export interface MappedFile {
   readonly kind: 'mapped' | 'heap'
-  /** The file as it was when it was opened. Not to be asked for after `close`; views taken before then read zeros. */
+  /** The contents at open. Must not be accessed after `close`; earlier views of a mapping then read zeros. */
   readonly bytes: Bytes
-  /** Lets go of the file. A second call does nothing. */
+  /** Releases the file. Idempotent. */
   close(): void
 }
 
-/** Opens the sealed file at `path` (relative to the disk's root) as memory; throws where it is missing. */
+/** Opens the sealed file at `path`, relative to the disk's root. Throws if it is missing. */
 export type MapFile = (path: string) => MappedFile
 
-/** Reads whole files into the heap: for a simulated disk, and where there is no mmap. */
+/** Reads whole files into the heap. Used for simulated disks and on platforms without mmap. */
 export function heapMapper(disk: Disk): MapFile {
   return path => {
     const file = disk.open(path)
@@ -43,7 +44,7 @@ export function heapMapper(disk: Disk): MapFile {
   }
 }
 
-/** Maps files under the directory `root` of this machine. What can't be mapped is opened by `fallBack`. */
+/** Maps files under the directory `root`. Uses `fallBack` for files that cannot be mapped. */
 export function memoryMapper(root: string, fallBack: MapFile): MapFile {
   const memory = platformMemory()
   if (memory === null) return fallBack
@@ -105,11 +106,11 @@ class MemoryFile implements MappedFile {
 }
 
 interface Memory {
-  /** Maps a file's first `length` bytes, all of them read; null when the kernel refuses (a bad page, too many maps, too much locked). */
+  /** Maps and reads the first `length` bytes. Returns null on a bad page or at a mapping or locking limit. */
   map(descriptor: number, length: number): Address | null
-  /** The range as an ArrayBuffer; the range is unmapped some time after the last reference to it is gone. */
+  /** Wraps the range in an ArrayBuffer. The range is unmapped after the buffer is garbage collected. */
   view(address: Address, length: number): ArrayBuffer
-  /** Puts zero pages in the place of the file's. */
+  /** Replaces the file's pages with zero pages. */
   release(address: Address, length: number): void
 }
 
@@ -117,7 +118,7 @@ const PROT_READ = 1
 const MAP_SHARED = 0x01
 const MAP_PRIVATE = 0x02
 const MAP_FIXED = 0x10
-/** Zero pages that claim no swap. */
+/** With MAP_NORESERVE, maps zero pages without reserving swap. */
 const MAP_ANONYMOUS = 0x20
 const MAP_NORESERVE = 0x4000
 const MLOCK_ONFAULT = 1
@@ -125,7 +126,7 @@ const MADV_POPULATE_READ = 22
 
 let known: Memory | null | undefined
 
-/** Made once; null where the platform has no mmap that can be called. */
+/** Returns the shared instance, or null if mmap is unavailable. */
 function platformMemory(): Memory | null {
   known ??= loadMemory()
   return known
@@ -142,7 +143,7 @@ function loadMemory(): Memory | null {
     map(descriptor, length) {
       const address = system.mmap(null, length, PROT_READ, MAP_SHARED, descriptor, 0)
       if (Number(address) === -1) return null
-      // Locked before they are read: none can be dropped between the two, to be read again at the next access.
+      // Lock before reading, so that no page can be evicted in between and faulted in again on access.
       const isLocked = system.mlock2(address, length, MLOCK_ONFAULT) === 0
       if (isLocked && system.madvise(address, length, MADV_POPULATE_READ) === 0) return address
       system.munmap(address, length)
@@ -155,7 +156,7 @@ function loadMemory(): Memory | null {
     },
     release(address, length) {
       const flags = MAP_PRIVATE | MAP_FIXED | MAP_ANONYMOUS | MAP_NORESERVE
-      // A refusal keeps the file's pages until the range is collected: disk space is given back later, nothing else.
+      // On failure the file stays mapped until the range is collected, which only delays freeing its disk space.
       system.mmap(address, length, PROT_READ, flags, -1, 0)
     },
   }

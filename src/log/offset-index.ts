@@ -1,17 +1,17 @@
 /**
- * Where each record of a segment begins: record number → position in the store. Entries have a fixed width, so finding
- * one is arithmetic, and the file needs no loading: a sealed segment's index is memory-mapped, the active one's is a
- * heap array. The same file has the segment's time index (time-index.ts): one write, one map, one thing to lose.
+ * A segment's offset index maps a record's offset to its position in the store. Entries have a fixed width, so a lookup
+ * is arithmetic and the file needs no parsing. A sealed segment's index is memory-mapped; the active segment's is a
+ * heap array. The same file holds the time index (time-index.ts), so both are written, mapped and rebuilt together.
  *
  *     0       8         12     16           24      28             32      36         40           48          52
  *     | magic | version | salt | baseOffset | count | end position | times | body crc | first time | crc 0..48 |
- *     | position u32 | position u32 | …                              body: `count` of these, little-endian as all of it,
- *     | time f64, record u32 | …                                     and `times` of these
+ *     | position u32 | position u32 | …                              body: `count` positions (all little-endian),
+ *     | time f64, record u32 | …                                     then `times` time entries
  *
- * `salt` is the store's: an index of an earlier life of the segment does not fit. The header is checked at every open.
- * The body is not (that would be the load we save): an entry that lies points at bytes that are not the record it
- * promises, which the record's checksum catches, and then the index is made again. It never holds the only copy of
- * anything, so its file is not synced, and a missing or damaged one is a scan of the store, not a loss.
+ * `salt` must match the store's, which rejects an index left by an earlier file of the same name. The header is
+ * verified on every open, but the body is not, to avoid a pass over all of it. A bad entry points at bytes that fail
+ * the record's checksum, and the index is then rebuilt. The index holds only derived data, so it is never synced: a
+ * missing or corrupt index costs a scan of the store and loses nothing.
  */
 import { BrokenInvariant } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -32,14 +32,14 @@ import {
 export const indexHeaderBytes = 52
 const checkedHeaderBytes = 48
 export const indexEntryBytes = 4
-/** Positions are 32 bits wide; a segment's end fits. */
+/** Positions, including the end of a segment, must fit in 32 bits. */
 export const positionMax = 0xffff_ffff
 
 const magic = new Uint8Array([0x52, 0x48, 0x49, 0x4e, 0x44, 0x45, 0x58, 0x0a]) // "RHINDEX\n"
 const version = 2
 const heapEntriesMin = 64
 
-/** Positions are asked for by the million: no message is made before it is needed. */
+/** Used instead of `assert` so that the hot path does not build a message. */
 function notInIndex(offset: number): never {
   throw new BrokenInvariant(`offset ${offset} is not in this index`)
 }
@@ -48,11 +48,11 @@ export interface OffsetIndex {
   readonly baseOffset: number
   readonly nextOffset: number
   readonly times: TimeIndex
-  /** Where the record `offset` begins; of `nextOffset`, where the records end. */
+  /** The start position of record `offset`. For `nextOffset`, the end of the last record. */
   position(offset: number): number
 }
 
-/** The index that grows: of the active segment, or made again by a scan. */
+/** An appendable index, used for the active segment and for rebuilding by scan. */
 export class HeapIndex implements OffsetIndex {
   readonly baseOffset: number
   times = new HeapTimes()
@@ -61,7 +61,7 @@ export class HeapIndex implements OffsetIndex {
   private count = 0
   private end: number
 
-  /** `end` is where the first record will begin. */
+  /** `end` is the position at which the first record will start. */
   constructor(baseOffset: number, end: number, timeOf: TimeOf) {
     this.baseOffset = baseOffset
     this.end = end
@@ -88,13 +88,13 @@ export class HeapIndex implements OffsetIndex {
     return at === this.count ? this.end : this.positions[at]!
   }
 
-  /** Adds the next record, `data`, which takes the bytes from `position` to `end`. */
+  /** Adds the next record, `data`, which occupies the bytes from `position` to `end`. */
   append(position: number, end: number, data: Bytes): void {
     if (this.wantsTime(position)) this.addTime(data)
     this.add(position, end)
   }
 
-  /** Adds the records of `block`, which begins at `position`. */
+  /** Adds the records of `block`, which starts at `position`. */
   appendBlock(position: number, block: RecordBlock): void {
     for (let i = 0; i < block.count; i++) {
       const from = position + block.position(i)
@@ -115,7 +115,7 @@ export class HeapIndex implements OffsetIndex {
     this.end = end
   }
 
-  /** Of a record that comes next, and begins there. */
+  /** Whether the next record, starting at `position`, needs a time index entry. */
   private wantsTime(position: number): boolean {
     return this.count === 0 || position - this.positions[this.times.lastRecord]! >= timeIntervalBytes
   }
@@ -125,7 +125,7 @@ export class HeapIndex implements OffsetIndex {
     else this.times.append(this.timeOf(data), this.count)
   }
 
-  /** Forgets `nextOffset` and all after it. */
+  /** Drops the entries from `nextOffset` on. */
   truncate(nextOffset: number): void {
     this.end = this.position(nextOffset)
     this.count = nextOffset - this.baseOffset
@@ -133,7 +133,7 @@ export class HeapIndex implements OffsetIndex {
   }
 }
 
-/** The index of a sealed segment, read from its file's bytes as they are. */
+/** The index of a sealed segment, read directly from its file's bytes. */
 export class SealedIndex implements OffsetIndex {
   readonly baseOffset: number
   readonly nextOffset: number
@@ -153,7 +153,7 @@ export class SealedIndex implements OffsetIndex {
     this.times = new SealedTimes(view, timesStart, view.getUint32(32, true), view.getFloat64(40, true))
   }
 
-  /** Takes over `file`; null, and `file` closed, when it is not a whole index of the store with this salt and base. */
+  /** Takes ownership of `file`. Closes it and returns null unless it is a complete index with this salt and base. */
   static open(file: MappedFile, salt: number, baseOffset: number): SealedIndex | null {
     const { bytes } = file
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -178,7 +178,7 @@ export class SealedIndex implements OffsetIndex {
     return this.view.getUint32(indexHeaderBytes + (offset - this.baseOffset) * indexEntryBytes, true)
   }
 
-  /** Reads all of the body: whether it is what was written. */
+  /** Verifies the checksum of the whole body. */
   isIntact(): boolean {
     return this.view.getUint32(36, true) === crc32(this.file.bytes.subarray(indexHeaderBytes))
   }
@@ -213,12 +213,12 @@ export function encodeIndex(index: OffsetIndex, salt: number): Bytes {
   return bytes
 }
 
-/** What the name of a half-written index ends with; a leftover means nothing. */
+/** The suffix of an index file that is being written. Leftovers can be deleted. */
 export const indexDraftSuffix = '.draft'
 
 /**
- * Puts an index file in place. By rename: the file that it replaces may be mapped, and cutting a mapped file would be
- * SIGBUS for its readers.
+ * Writes an index file and renames it into place. The old file may be mapped, and truncating it would raise SIGBUS in
+ * its readers.
  */
 export function writeIndexFile(disk: Disk, path: string, index: OffsetIndex, salt: number): void {
   const draft = path + indexDraftSuffix
@@ -233,8 +233,8 @@ export function writeIndexFile(disk: Disk, path: string, index: OffsetIndex, sal
 }
 
 /**
- * The largest offset in (from, to] up to which the records from `from` on hold at most `dataBytesMax` bytes, counting
- * `overheadBytes` of each record as free; at least `from + 1`.
+ * Returns the largest `end` in (from, to] for which the records [from, end) total at most `dataBytesMax` bytes,
+ * excluding `overheadBytes` per record. The result is at least `from + 1`.
  */
 export function offsetWithin(
   index: OffsetIndex,

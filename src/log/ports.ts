@@ -1,54 +1,51 @@
 import type { Bytes } from '../lib/bytes.ts'
 
 /**
- * The disk as the logs see it. The real one is `log/file-disk.ts`; a simulation has a twin that loses, tears or garbles
- * what was not synced, fails and stalls. Paths are relative to the disk's root, with '/' between parts.
+ * The disk interface of the logs. `log/file-disk.ts` is the production implementation. The simulated one can fail,
+ * stall, and lose, tear or corrupt unsynced data. Paths are relative to the disk's root and use '/' as the separator.
  *
- * Synchronous calls are for opening, recovery and cold reads. What is done while people wait (`File.commit`, and what ends
- * in `Aside`) must not hold the main thread while the device works.
+ * Synchronous calls are for opening, recovery and cold reads. Calls made while clients wait (`File.commit` and the
+ * `Aside` methods) must not block the main thread on the device.
  */
 export interface Disk {
-  /** Opens for reading and writing. `create` makes the file if it is missing, else a missing one throws. */
+  /** Opens a file for reading and writing. Throws if it is missing, unless `create` is set. */
   open(path: string, options?: { readonly create?: boolean }): File
   exists(path: string): boolean
-  /** Names in a directory, sorted; a missing directory is empty. */
+  /** Returns the sorted names in a directory, or an empty list if it is missing. */
   list(directory: string): string[]
-  /** Makes the directory and its parents. */
+  /** Creates the directory and its parents. */
   makeDirectory(directory: string): void
   /** Atomic in the namespace; durable after `syncDirectory` of both parents. */
   rename(from: string, to: string): void
   unlink(path: string): void
-  /** Removes a directory with all that is in it; a missing one is fine. */
+  /** Removes a directory recursively, if it exists. */
   removeTree(directory: string): void
-  /** Makes the names in a directory durable. */
+  /** Makes the directory's entries durable. */
   syncDirectory(directory: string): void
-  /** The same, off the main thread. A failure is final, as for `File.sync`. */
+  /** Runs `syncDirectory` off the main thread. A failure is fatal, as for `File.sync`. */
   syncDirectoryAside(directory: string, done: (error: Error | null) => void): void
-  /**
-   * Removes a file, or a directory with all that is in it, off the main thread; a missing one is fine. Nobody may make the
-   * same name again before `done`.
-   */
+  /** Removes a file or directory tree, if it exists, off the main thread. The path must not be reused before `done`. */
   removeAside(path: string, done: (error: Error | null) => void): void
-  /** Bytes that are free for this process on the file system. */
+  /** The bytes available to this process on the file system. */
   freeBytes(): number
 }
 
 export interface File {
   readonly path: string
   size(): number
-  /** Up to `length` bytes from `position`; fewer only at the end of the file. */
+  /** Reads `length` bytes at `position`. Returns fewer only at the end of the file. */
   read(position: number, length: number): Bytes
-  /** Writes all of `bytes`; not durable before `sync`. */
+  /** Writes all of `bytes`. They are not durable until `sync`. */
   write(position: number, bytes: Bytes): void
   truncate(size: number): void
-  /** fdatasync. A failure is final: the caller must stop, never try again. */
+  /** Calls fdatasync. A failure is fatal: the caller must stop and never retry. */
   sync(): void
   /**
-   * Writes `chunks` one after another from `position`, then fdatasync, which is off the main thread. `done` gets null when all of it
-   * is on stable storage. At most one commit a file is under way. A failure is final, as for `sync`.
+   * Writes `chunks` contiguously at `position`, then calls fdatasync off the main thread. `done` receives null once all
+   * data is durable. A file allows one commit at a time. A failure is fatal, as for `sync`.
    */
   commit(position: number, chunks: readonly Bytes[], done: (error: Error | null) => void): void
-  /** A commit of so many zeroes, which small writes are going to replace. */
+  /** Commits `bytes` zeroes, to preallocate space for later small writes. */
   commitZeroes(position: number, bytes: number, done: (error: Error | null) => void): void
   close(): void
 }

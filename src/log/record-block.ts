@@ -2,35 +2,35 @@ import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import { crc32, crc32Combined, crc32Short } from '../lib/crc.ts'
 
-/** Of a record in a store: its length and its checksum, before its data. */
+/** The size of the header before each record's data: length and checksum. */
 export const recordHeaderBytes = 8
-/** In place of 0, so that zeroes are no record. */
+/** Stored instead of a checksum of 0, so that zeroed space never parses as a record. */
 export const checksumOfNone = 1
 
 /**
- * Records one after another in one buffer, as they will lie in a store: each behind room for its header. Data is copied once,
- * into the block; it is read from there while it waits, and written from there, headers and all, in one piece. A record costs
- * no object of its own.
+ * A run of records in one buffer, in their on-disk layout with space reserved for each header. Data is copied once,
+ * into the block. Reads are served from the block until it is written to the store in a single call. No object is
+ * allocated per record.
  */
 export class RecordBlock {
-  /** As much as is in use, and as may be. */
+  /** Allocated at full capacity. */
   private readonly bytes: Uint8Array
-  /** Where each record ends. */
+  /** The end position of each record. */
   private readonly ends: number[] = []
-  /** Of each record: how much of its data is before the part whose checksum is known, and that checksum; all of it: none is. */
+  /** Per record, the data length before the tail whose checksum is in `tailSums`. The full length means no tail. */
   private readonly heads: number[] = []
   private readonly tailSums: number[] = []
-  /** So many at the front are not in it any more. */
+  /** The number of records dropped from the front. */
   private skipped = 0
-  /** Of the data of those that are in it. */
+  /** The total data size of the remaining records. */
   dataBytes = 0
 
   constructor(capacity: number) {
-    // Of its own memory, and not zeroed: nobody reads what was not written.
+    // Unpooled and not zeroed: unwritten bytes are never read.
     this.bytes = new Uint8Array(Buffer.allocUnsafeSlow(capacity).buffer)
   }
 
-  /** Of these records alone. */
+  /** Creates a block of exactly these records. */
   static of(records: readonly Bytes[]): RecordBlock {
     const block = new RecordBlock(records.reduce((sum, { length }) => sum + recordHeaderBytes + length, 0))
     for (const record of records) block.add(none, record)
@@ -45,14 +45,14 @@ export class RecordBlock {
     return this.bytes.length
   }
 
-  /** Bytes that are left, a record's header among them. */
+  /** The free capacity in bytes. The next record's header must fit in it too. */
   get room(): number {
     return this.bytes.length - this.end
   }
 
   /**
-   * Adds a record: `ahead`, which is short, and the bytes of `rest` that `from` and `to` name. There must be room. `tailSum` is
-   * the CRC-32 of its last `tailBytes`, where the caller knows it: then nobody need go over those again.
+   * Adds a record made of the short prefix `ahead` and `rest[from, to)`. The record must fit. If the caller knows the
+   * CRC-32 of its last `tailBytes` bytes, passing it as `tailSum` saves a pass over them.
    */
   add(ahead: Bytes, rest: Bytes, from = 0, to = rest.length, tailBytes = 0, tailSum = 0): void {
     const { bytes } = this
@@ -65,7 +65,7 @@ export class RecordBlock {
     this.dataBytes += ahead.length + to - from
   }
 
-  /** The data of the record `index`, counted from the first that is in it. */
+  /** The data of record `index`, counted from the first remaining record. */
   data(index: number): Bytes {
     const at = this.startOf(index) + recordHeaderBytes
     return new Uint8Array(this.bytes.buffer, at, this.ends[this.skipped + index]! - at)
@@ -75,19 +75,19 @@ export class RecordBlock {
     return this.ends[this.skipped + index]! - this.startOf(index) - recordHeaderBytes
   }
 
-  /** The first `count` go. */
+  /** Drops the first `count` records. */
   skip(count: number): void {
     assert(count <= this.count, `a block of ${this.count} records skips ${count}`)
     for (let i = 0; i < count; i++) this.dataBytes -= this.dataBytesOf(i)
     this.skipped += count
   }
 
-  /** Where a record begins in `image`; of `count`, how long that is. */
+  /** The position of a record in `image`. For `count`, the length of the image. */
   position(index: number): number {
     return this.startOf(index) - this.startOf(0)
   }
 
-  /** What is to be written: the records with their headers, whose checksums begin with the seed that each has at its place. */
+  /** Fills in the headers and returns the bytes to write. `seedOf` supplies each record's checksum seed. */
   image(seedOf: (index: number) => number): Bytes {
     const { bytes, count } = this
     for (let i = 0; i < count; i++) {
@@ -103,7 +103,7 @@ export class RecordBlock {
     const to = this.ends[this.skipped + index]!
     const head = this.heads[this.skipped + index]!
     if (from + head === to) return crc32(this.data(index), seed)
-    // What has changed since its checksum was made does not fit this one either: a reader will find it.
+    // If the tail was corrupted after its checksum was computed, the combined checksum fails on read too.
     const begun = crc32Short(this.bytes, from, from + head, seed)
     return crc32Combined(begun, this.tailSums[this.skipped + index]!, to - from - head)
   }

@@ -1,6 +1,6 @@
 /**
- * What the segments of one log share, and how their files are called: by the offset of the first record, so that the
- * names sort as the records do.
+ * The shared context and file names of a log's segments. A file is named after the offset of its first record, so names
+ * sort in log order.
  */
 import type { Random } from '../lib/prng.ts'
 import type { MapFile } from './mapped-file.ts'
@@ -10,10 +10,9 @@ import type { WarmSegments } from './warm-segments.ts'
 
 export const storeSuffix = '.store'
 export const indexSuffix = '.index'
-/** As long as the longest safe integer and then some: names sort as their numbers do. */
+/** Enough digits for any safe integer, so that zero-padded names sort numerically. */
 const nameDigits = 20
 
-/** What the segments of a log share. */
 export interface SegmentHome {
   readonly disk: Disk
   readonly directory: string
@@ -27,7 +26,7 @@ export function segmentName(baseOffset: number): string {
   return String(baseOffset).padStart(nameDigits, '0')
 }
 
-/** The base offset that a store's file name tells; null for other files. */
+/** Parses the base offset from a store's file name. Returns null for other files. */
 export function baseOffsetOf(name: string): number | null {
   const match = /^(\d{20})\.store$/.exec(name)
   if (match === null) return null

@@ -1,15 +1,14 @@
 /**
- * A store and the index of it: a run of consecutive records in one file. It is *active* while it takes records, then
- * *sealed*: from then on nothing writes to its files, and its index is a file that is mapped. Once all that is in it is
- * synced it can be *cooled* (descriptor and map given back), and opens itself again at the next read or append. One that is
- * not keeps its descriptor: a failed write-back is reported to those who have the file open.
+ * A segment is a store of consecutive records plus its index. It is *active* while it accepts records, and then
+ * *sealed*: its store no longer changes, and its index is a mapped file. A fully synced segment can be *cooled*, which
+ * releases its descriptor and mapping until the next read or append. An unsynced segment keeps its descriptor, because
+ * a failed write-back is reported to descriptors that are open at the time.
  *
- * An active segment's index is written as a file now and then (`noteIndex`), so that a start after a crash reads the end
- * of the store only.
+ * The active segment's index is saved periodically (`noteIndex`), so that crash recovery scans only the end of the
+ * store.
  *
- * The store is the truth, the index follows from it. Wherever the two disagree the store is scanned: at open, and when
- * a read through the index meets bytes that are not the record it looks for. Only if the scan can't reach a record
- * either is that record lost.
+ * The store is authoritative and the index is derived from it. If the two disagree, at open or on a read, the store is
+ * scanned. A record is lost only if the scan cannot reach it either.
  */
 import { isError, RoundhouseError } from '../errors.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
@@ -20,7 +19,7 @@ import { indexSuffix, type SegmentHome, segmentName, storeSuffix } from './segme
 import { Store, type StorePlace, storeHeaderBytes } from './store.ts'
 import { around, timeIntervalBytes } from './time-index.ts'
 
-/** The records from `foundOffset` on, up to `wantedOffset`, should be in the file at `path` and are not. */
+/** The records [foundOffset, wantedOffset) are missing from the file at `path`. */
 export interface DataLoss {
   readonly kind: 'data_loss'
   readonly path: string
@@ -31,9 +30,9 @@ export interface DataLoss {
 
 export type SegmentOpening = { readonly kind: 'open'; readonly segment: Segment } | DataLoss
 
-/** Less than this behind the index file is read again at a start. */
+/** The index is not saved for fewer new bytes than this. Startup rescans them. */
 const noteBytesMin = 256 * 1024
-/** What systems say of bytes that don't fit the file system's own checksum, or that the device can't read. */
+/** Error codes for a file system checksum failure or an unreadable sector. */
 const unreadableCodes = ['EIO', 'EUCLEAN', 'EBADMSG']
 
 export class Segment {
@@ -43,24 +42,24 @@ export class Segment {
   private readonly home: SegmentHome
   private store: Store | null
   private index: OffsetIndex | null
-  /** The store's, once it was open. */
+  /** The store's salt, known once the store has been opened. */
   private salt = 0
-  /** Where the records of a sealed segment end; null while it is active. */
+  /** The end of a sealed segment's records. Null while the segment is active. */
   private sealedEnd: StorePlace | null = null
-  /** When the first record of a sealed segment is from. */
+  /** The timestamp of a sealed segment's first record. */
   private sealedFirstMs = Number.POSITIVE_INFINITY
-  /** Where those of an active one end whose store is closed at the moment. */
+  /** The end of an active segment's records while its store is closed. */
   private restingEnd: StorePlace | null = null
-  /** Records were added that no sync has begun to cover. */
+  /** True if records were appended since the last sync started. */
   private dirty = false
   private syncing = false
-  /** A failed write may have left records behind the end; they must go before others follow. */
+  /** A failed write may have left records past the end. They must be removed before the next append. */
   private hasRemains = false
-  /** The file goes on behind the end that the owner noted, as it was found; that too must go before others follow. */
+  /** At open, the file extended past the checkpointed end. That tail must be removed before the next append. */
   private hasTail = false
   /** Bytes of the store that the index file covers. */
   private indexedBytes = 0
-  /** The index was made by a scan in this process: another scan would find the same. */
+  /** True if this process built the index by scanning, so another scan would not help. */
   private isIndexScanned = false
 
   private constructor(
@@ -79,7 +78,7 @@ export class Segment {
     this.sealedEnd = sealedEnd
   }
 
-  /** Makes an empty active segment, in the place of any files of that name. */
+  /** Creates an empty active segment, replacing any files of the same name. */
   static create(home: SegmentHome, baseOffset: number): Segment {
     const segment = new Segment(home, baseOffset, null, null, null)
     segment.unlink()
@@ -89,17 +88,18 @@ export class Segment {
       segment.store = Store.create(home.disk, segment.storePath, { salt, baseOffset })
       segment.salt = salt
     } catch (error) {
-      // What stays would be an unreadable store; on a full disk it would also hold space.
+      // A leftover file would be an unreadable store, and would waste space on a full disk.
       if (home.disk.exists(segment.storePath)) home.disk.unlink(segment.storePath)
       throw error
     }
-    home.warm.touch(segment) // not dirty: until it has records, the next open makes it anew
+    home.warm.touch(segment) // not dirty: the next open recreates a segment without records
     return segment
   }
 
   /**
-   * Opens the log's last segment for appending at `end`, which its owner knows to be synced, or, with null, behind its last
-   * whole record. What follows in the file goes. A file that ends before `end` is a loss, and is left as it is.
+   * Opens the log's last segment for appending at `end`, which the owner knows to be synced. If `end` is null, appends
+   * follow the last complete record. The rest of the file is discarded. A file that ends before `end` is reported as
+   * data loss and left untouched.
    */
   static openActive(home: SegmentHome, baseOffset: number, end: number | null): SegmentOpening {
     const segment = new Segment(home, baseOffset, null, null, null)
@@ -119,7 +119,7 @@ export class Segment {
       segment.index = index
       if (end === null) {
         store.truncate(found)
-        segment.mark(true, false) // nobody knows whether what was found was synced
+        segment.mark(true, false) // the records found may never have been synced
       } else {
         segment.hasTail = store.fileBytes > found.position
         if (isKnownWhole) segment.indexedBytes = found.position
@@ -135,7 +135,7 @@ export class Segment {
   }
 
   /**
-   * Opens a segment that others follow: it must hold exactly the records up to `nextOffset`. `isSynced` says whether
+   * Opens a segment other than the last. It must hold exactly the records before `nextOffset`. `isSynced` is true if
    * the caller knows that they are durable.
    */
   static openSealed(
@@ -173,7 +173,7 @@ export class Segment {
     }
   }
 
-  /** A segment that nothing reads any more and whose files only wait to be unlinked. */
+  /** Creates a handle that is used only to unlink the segment's files. */
   static forUnlinking(home: SegmentHome, baseOffset: number, nextOffset: number): Segment {
     return new Segment(home, baseOffset, null, null, { offset: nextOffset, position: 0 })
   }
@@ -187,7 +187,7 @@ export class Segment {
     return this.end.position
   }
 
-  /** When its first record is from; infinity while it has none. */
+  /** The timestamp of the first record, or infinity if the segment is empty. */
   get firstMs(): number {
     return this.index?.times.firstMs ?? this.sealedFirstMs
   }
@@ -204,12 +204,12 @@ export class Segment {
     return this.syncing
   }
 
-  /** Some of its records are in no sync that has succeeded. */
+  /** True if some records are not yet covered by a successful sync. */
   get needsSync(): boolean {
     return this.dirty || this.syncing
   }
 
-  /** Adds the records of `block` with one write and returns the offset of the first. Where it throws, none was added. */
+  /** Appends `block` in one write and returns its first offset. If this throws, no record was appended. */
   append(block: RecordBlock): number {
     const store = this.activeStore
     const index = this.index as HeapIndex
@@ -228,9 +228,9 @@ export class Segment {
   }
 
   /**
-   * Removes what stands behind the end, before anything else is written: durably what a failed `append` may have left. The
-   * tail that was found at the start needs no sync of its own: until the next one its owner notes no end behind it, so a
-   * crash that brings it back finds it cut off again.
+   * Truncates the file at the segment's end. Must precede any other write. The remains of a failed `append` are
+   * truncated durably. A tail found at open needs no sync of its own: the owner cannot checkpoint a later end before
+   * the next sync, so if a crash restores the tail, it is truncated again.
    */
   cutRemains(): void {
     if (!this.hasRemains && !this.hasTail) return
@@ -242,7 +242,7 @@ export class Segment {
     this.hasTail = false
   }
 
-  /** The data of the record `offset`. Throws CORRUPT when it is not to be had. */
+  /** Returns the data of record `offset`. Throws CORRUPT if it is unreadable. */
   read(offset: number): Bytes {
     return this.throughIndex((store, index) => this.readAt(store, index, offset))
   }
@@ -255,8 +255,8 @@ export class Segment {
   }
 
   /**
-   * The data of the records from `from` up to `to`, both in this segment: the first, and as many after it as keep the sum
-   * within `bytesMax`. One read of the disk. Throws CORRUPT when one of them is not to be had.
+   * Reads the records [from, to) of this segment in one disk read, up to `bytesMax` but at least one. Throws CORRUPT if
+   * any of them is unreadable.
    */
   readRange(from: number, to: number, bytesMax: number): Bytes[] {
     return this.throughIndex((store, index) => {
@@ -271,9 +271,9 @@ export class Segment {
   }
 
   /**
-   * The first record from `from` on that is of `timeMs` or later; `nextOffset` when there is none. Reads one interval of the
-   * time index, and where none of it is so late the record behind it. The times of the record before the answer and of the
-   * answer, which never decrease, prove it: an index that leads elsewhere is found out. Throws CORRUPT as `read` does.
+   * Returns the first offset at or after `from` whose timestamp is at least `timeMs`, or `nextOffset` if there is none.
+   * Reads one interval of the time index, plus the next record if the interval has no match. Timestamps never decrease,
+   * so the result and the record before it verify the result and expose a bad index. Throws CORRUPT like `read`.
    */
   seek(from: number, timeMs: number): number {
     const { baseOffset, nextOffset, home } = this
@@ -284,7 +284,7 @@ export class Segment {
       const isFit = last <= nextOffset && (first < last || first === from)
       if (!isFit) throw this.corrupt(first, 'a time index that points elsewhere')
       const found = this.intervalOf(store, index, first, last).findIndex(data => home.timeOf(data) >= timeMs)
-      // An index that was made from the records has nothing to prove.
+      // An index built by scanning the records needs no verification.
       if (!this.isIndexScanned) {
         const isBegun = found === 0 && first > from
         const isEarly =
@@ -295,7 +295,7 @@ export class Segment {
     })
   }
 
-  /** The records [from, to), which begin within an interval of the time index. */
+  /** Reads the records [from, to), which all start within one interval of the time index. */
   private intervalOf(store: Store, index: OffsetIndex, from: number, to: number): Bytes[] {
     if (from === to) return []
     const position = index.position(from)
@@ -307,7 +307,7 @@ export class Segment {
     return records
   }
 
-  /** Where the records before `offset` end in the store, proved by the last of them. */
+  /** Returns the end position of the records before `offset`, verified by reading the last of them. */
   endPosition(offset: number): number {
     if (offset === this.baseOffset) return storeHeaderBytes
     if (offset === this.nextOffset) return this.bytes
@@ -317,7 +317,7 @@ export class Segment {
     })
   }
 
-  /** No record follows: writes the index file. Where it throws, the segment is still active. */
+  /** Stops accepting records and writes the index file. If this throws, the segment remains active. */
   seal(): void {
     const store = this.activeStore
     const { index } = this
@@ -332,7 +332,7 @@ export class Segment {
     if (!this.needsSync) this.home.warm.touch(this)
   }
 
-  /** Makes the records that are in it now durable, off the main thread. One at a time. */
+  /** Makes the current records durable, off the main thread. Only one sync may run at a time. */
   sync(done: (error: Error | null) => void): void {
     assert(this.store !== null && !this.syncing, `${this.storePath}: nothing to sync`)
     this.mark(false, true)
@@ -343,7 +343,7 @@ export class Segment {
     })
   }
 
-  /** Closes the files until the next read or append; one that is not yet synced keeps them. */
+  /** Closes the files until the next read or append, unless the segment needs a sync. */
   cool(): void {
     if (this.needsSync || this.store === null) return
     if (this.isSealed) this.release()
@@ -354,8 +354,8 @@ export class Segment {
   }
 
   /**
-   * Writes an active segment's index as a file when enough was added since the last time: an eighth, so that all these
-   * writes together are a small part of what the records take. Not synced: the next open checks it.
+   * Saves the active segment's index once an eighth of the store is not covered by the file. That keeps index writes
+   * small relative to record writes. The file is not synced; the next open verifies it.
    */
   noteIndex(): void {
     const added = this.bytes - this.indexedBytes
@@ -364,7 +364,7 @@ export class Segment {
     this.indexedBytes = this.bytes
   }
 
-  /** Closes an active segment so that the next open need not scan it. Not a sync. */
+  /** Closes the segment and saves an active segment's index, so that the next open needs no scan. Does not sync. */
   close(): void {
     assert(!this.syncing, `${this.storePath}: closed during a sync`)
     this.home.warm.forget(this)
@@ -379,7 +379,7 @@ export class Segment {
     }
   }
 
-  /** Closes and removes the files, those of them that are there. Durable with the directory's sync. */
+  /** Closes and removes the files that exist. The removal is durable after the directory is synced. */
   unlink(): void {
     assert(!this.syncing, `${this.storePath}: unlinked during a sync`)
     this.retire()
@@ -387,7 +387,7 @@ export class Segment {
     if (this.home.disk.exists(this.storePath)) this.home.disk.unlink(this.storePath)
   }
 
-  /** Closes the files for good, and leaves them to others to remove: these. */
+  /** Closes the files permanently and returns their paths for the caller to remove. */
   retire(): readonly string[] {
     assert(!this.syncing, `${this.storePath}: retired during a sync`)
     this.home.warm.forget(this)
@@ -408,7 +408,7 @@ export class Segment {
     if (this.needsSync !== before) this.home.warm.countUnsynced(before ? -1 : 1)
   }
 
-  /** Runs `read`; when it meets a wrong record, mistrusts the index, makes it again and runs `read` once more. */
+  /** Runs `read`. If it finds a bad record, rebuilds the index and retries once. */
   private throughIndex<T>(read: (store: Store, index: OffsetIndex) => T): T {
     const { store, index } = this.opened()
     try {
@@ -418,7 +418,7 @@ export class Segment {
       this.isIndexScanned = true
       const { end } = this
       const scanned = this.indexByScan(store, null)
-      // Where the scan stops early the store is at fault: the old index still leads to the records behind the damage.
+      // If the scan stops early, the store is corrupt. Keep the old index, which still reaches the later records.
       if (scanned.nextOffset < end.offset || scanned.position(end.offset) !== end.position) throw error
       scanned.truncate(end.offset)
       if (index instanceof SealedIndex) index.close()
@@ -428,7 +428,7 @@ export class Segment {
     }
   }
 
-  /** The store and the index, opened if the segment is cold. */
+  /** Returns the store and the index, reopening them if the segment was cooled. */
   private opened(): { store: Store; index: OffsetIndex } {
     const isCold = this.store === null
     try {
@@ -449,7 +449,7 @@ export class Segment {
     }
   }
 
-  /** The index of a sealed segment: its file, or what a scan finds. */
+  /** Maps a sealed segment's index file, or rebuilds the index by scanning. */
   private openIndex(store: Store): OffsetIndex {
     const mapped = this.mapIndex(store, this.nextOffset)
     this.isIndexScanned = mapped === null
@@ -472,7 +472,7 @@ export class Segment {
     return store
   }
 
-  /** The index file, mapped; null where it is missing or is not the index of this store as it is. */
+  /** Maps the index file. Returns null if it is missing or does not match the store. */
   private mapIndex(store: Store, nextOffset: number): SealedIndex | null {
     const index = this.readIndexFile(store)
     if (index === null) return null
@@ -487,13 +487,13 @@ export class Segment {
     try {
       return SealedIndex.open(this.home.map(this.indexPath), store.salt, this.baseOffset)
     } catch (error) {
-      // One that the disk does not give back is as good as none: the store says the same.
+      // Treat an unreadable index as missing. It can be rebuilt from the store.
       if (unreadableCodes.includes((error as NodeJS.ErrnoException).code ?? '')) return null
       throw error
     }
   }
 
-  /** What a clean close left behind, as far as it still fits the store: it saves the scan of those records. */
+  /** Loads the active segment's saved index if it still matches the store, to avoid scanning those records. */
   private indexAtClose(store: Store): HeapIndex | null {
     const index = this.readIndexFile(store)
     if (index === null) return null
@@ -513,7 +513,7 @@ export class Segment {
     }
   }
 
-  /** Goes through the store's records behind `known`, or through all of them; up to `end`. */
+  /** Indexes the records that follow `known`, or all records if it is null, up to `end`. */
   private indexByScan(store: Store, known: HeapIndex | null, end?: number): HeapIndex {
     const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.home.timeOf)
     const from = { offset: index.nextOffset, position: index.position(index.nextOffset) }
@@ -523,26 +523,26 @@ export class Segment {
     return index
   }
 
-  /** An index entry that can't be true must not become a read of gigabytes. */
+  /** Rejects impossible index entries, which could otherwise cause a read of gigabytes. */
   private checkEntries(offset: number, position: number, bytes: number, end: number): void {
     if (position < storeHeaderBytes || bytes < recordHeaderBytes || position + bytes > end) {
       throw this.corrupt(offset, 'an index that points outside')
     }
   }
 
-  /** The index file is a shortcut: on a full disk the log goes on without it. */
+  /** The index file is an optimization, so the log continues without it if the disk is full. */
   private tryWriteIndex(index: OffsetIndex, salt: number): void {
     try {
       writeIndexFile(this.home.disk, this.indexPath, index, salt)
     } catch (error) {
       if (error instanceof BrokenInvariant) throw error
-      // The heap copy serves until the segment is cooled, a scan after that.
+      // The heap index serves reads until the segment is cooled. After that, it is rebuilt by a scan.
     }
   }
 
   /**
-   * Before a cut, durably: records of other lengths may follow, and an index of those that were cut would be taken for
-   * theirs if its last record happened to be the same.
+   * Durably removes the index file before a truncation. Records of other lengths may be appended next, and the stale
+   * index would be accepted for them if its last record happened to match.
    */
   private dropIndexFile(): void {
     if (!this.home.disk.exists(this.indexPath)) return

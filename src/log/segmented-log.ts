@@ -1,16 +1,16 @@
 /**
- * A log of records with dense offsets, kept in segments: files named by the offset of their first record. Appends go to
- * the last one; when it is full it is sealed and another begins.
+ * A log of records with consecutive offsets, stored in segment files named after their first offset. Appends go to the
+ * last segment. When it is full, it is sealed and a new one is created.
  *
  *     0000…0000.store  0000…0000.index  │  0000…4711.store  0000…4711.index  │  0000…9000.store
  *     sealed                            │  sealed                            │  active
  *
- * The log itself remembers neither where it starts nor how much of it is durable: its owner notes both in a checkpoint, after
- * `sync`, and hands them back at `open`. What lies behind the noted end is cut (the owner's journal has it and appends it
- * again); what is missing before it is data loss, which is reported and not repaired.
+ * The log persists neither its start nor its durable end. The owner records both in a checkpoint after `sync` and
+ * passes them to `open`. Records past that end are truncated, and the owner appends them again from its journal.
+ * Records missing before it are reported as data loss and not repaired.
  *
- * Cutting the front moves a logical start and touches no file. Files are given up only by `giveUpBefore`, when a
- * checkpoint that no longer needs them is durable. The log proposes what retention would cut; it never cuts by itself.
+ * Trimming moves a logical start and deletes no file. Only `giveUpBefore` releases files, once a checkpoint that no
+ * longer needs them is durable. The log proposes a start for retention but never trims itself.
  */
 import { RoundhouseError } from '../errors.ts'
 import { assert } from '../lib/assert.ts'
@@ -28,10 +28,10 @@ import type { TimeOf } from './time-index.ts'
 import { WarmSegments } from './warm-segments.ts'
 
 export const segmentBytesMaxDefault = 64 * 1024 * 1024
-/** Positions are 32 bits wide, and one batch may be longer than a segment should be. */
+/** Leaves headroom in the 32-bit positions, since one batch may exceed the segment size. */
 export const segmentBytesMaxLimit = 1024 * 1024 * 1024
 
-/** Half-open: the records [start, end). */
+/** The half-open range of records [start, end). */
 export interface NotedRange {
   readonly start: number
   readonly end: number
@@ -39,26 +39,26 @@ export interface NotedRange {
 
 export interface SegmentedLogOptions {
   readonly disk: Disk
-  /** Made if it is missing. All files in it belong to the log. */
+  /** Created if missing. The log owns all files in it. */
   readonly directory: string
-  /** How sealed indexes become memory: `memoryMapper` on a machine, `heapMapper` in a simulation. */
+  /** Loads sealed indexes: `memoryMapper` in production, `heapMapper` in simulation. */
   readonly map: MapFile
   readonly random: Random
   readonly timeOf: TimeOf
   /**
-   * What the owner knows to be durable. Null: nothing is known, take what is there, from the first file to the last
-   * whole record; for a log that was closed, not for one that crashed.
+   * The range that the owner knows to be durable. If null, the log accepts everything from the first file to the last
+   * complete record, which is valid only after a clean close.
    */
   readonly noted: NotedRange | null
-  /** A segment that has records and would pass this with the next batch is sealed. */
+  /** A non-empty segment is sealed if the next batch would take it past this size. */
   readonly segmentBytesMax?: number
-  /** Shared by the logs of a node; by default the log has one of its own. */
+  /** Shared by all logs of a node. Defaults to a private instance. */
   readonly warm?: WarmSegments
 }
 
 export type LogOpening = { readonly kind: 'open'; readonly log: SegmentedLog } | DataLoss
 
-/** The offset that was asked for is not in [lowest, next). */
+/** The requested offset is outside [lowest, next). */
 export interface OutOfRange {
   readonly kind: 'out_of_range'
   readonly offset: number
@@ -68,18 +68,18 @@ export interface OutOfRange {
 
 export type ReadResult = { readonly kind: 'record'; readonly data: Bytes } | OutOfRange
 export type RangeResult =
-  /** `records[i]` has the offset `from + i`. They are views into one buffer each run of one segment shares. */
+  /** `records[i]` has the offset `from + i`. Records from the same segment share one buffer. */
   { readonly kind: 'records'; readonly from: number; readonly records: readonly Bytes[] } | OutOfRange
 export type TruncateResult = { readonly kind: 'done' } | OutOfRange
 
 export interface Retention {
-  /** What is left of the sealed and the active files should fit this; the active segment is never proposed for it. */
+  /** The target size of all segments together. The active segment is never trimmed to meet it. */
   readonly bytesMax?: number
-  /** Judges a segment by its newest record: true when it, and so all before it, may go. */
+  /** Called with a segment's newest record. Returns true if that record, and so all earlier ones, has expired. */
   readonly isExpired?: (data: Bytes) => boolean
 }
 
-/** The part of a file that holds the records [from, to): its first `bytes` bytes. */
+/** A file whose first `bytes` bytes hold the records [from, to). */
 export interface LogFile {
   readonly path: string
   readonly from: number
@@ -90,15 +90,15 @@ export interface LogFile {
 export class SegmentedLog {
   private readonly home: SegmentHome
   private readonly segmentBytesMax: number
-  /** In the order of their offsets, without gaps; the last is the active one. Those before it are sealed. */
+  /** In offset order, without gaps. The last segment is active and the others are sealed. */
   private readonly segments: Segment[]
-  /** Wholly before the start, in order; their files are still there. */
+  /** Segments entirely before the start whose files still exist, in offset order. */
   private readonly trimmed: Segment[]
   private start: number
-  /** Directories with names that no sync has covered, the log's own first. */
+  /** Directories with unsynced entries, starting with the log's own. */
   private unsyncedDirectories: string[]
   private isSyncing = false
-  /** The first failure of a sync, alone or as a part of a cut: nothing can be promised after it. */
+  /** The first failure of a sync or a durable truncation. After it, durability cannot be guaranteed. */
   private failure: Error | null = null
   private isClosed = false
 
@@ -118,7 +118,7 @@ export class SegmentedLog {
     this.unsyncedDirectories = unsyncedDirectories
   }
 
-  /** Opens the log in a directory, or makes it there, starting at the noted end or at 0. */
+  /** Opens the log in a directory, or creates it there, starting at the checkpointed end or at 0. */
   static open(options: SegmentedLogOptions): LogOpening {
     const { disk, directory, map, random, timeOf, noted, segmentBytesMax = segmentBytesMaxDefault } = options
     assert(
@@ -147,7 +147,7 @@ export class SegmentedLog {
     const start = noted?.start ?? bases[0] ?? 0
     const found = bases.length
     if (end !== null) {
-      // Last first, so that a crash on the way leaves no gap.
+      // Remove the last segment first, so that a crash leaves no gap.
       while (bases.length > 0 && bases.at(-1)! >= end) Segment.forUnlinking(home, bases.pop()!, end).unlink()
     }
     let first = bases.length - 1
@@ -158,7 +158,7 @@ export class SegmentedLog {
       const why = 'there is no file with it'
       return { kind: 'data_loss', path, wantedOffset: end ?? start, foundOffset: start, why }
     }
-    // Noted records were synced, and with them their names and all the parents'.
+    // Checkpointed records were synced together with their directory entries, up to the root.
     const hasDurableNames = noted !== null && !isEmpty
     const unsynced = hasDurableNames ? (bases.length < found ? [directory] : []) : ancestorsOf(directory)
     return openSegments(home, bases, first, { start, end }, isEmpty, segments => {
@@ -180,7 +180,7 @@ export class SegmentedLog {
     return this.active.nextOffset
   }
 
-  /** Bytes of the stores, trimmed ones that still wait to be unlinked aside. */
+  /** The total size of the stores, excluding trimmed ones. */
   get bytes(): number {
     return this.segments.reduce((sum, segment) => sum + segment.bytes, 0)
   }
@@ -196,8 +196,8 @@ export class SegmentedLog {
   }
 
   /**
-   * Adds the records of `block` with one write to one segment and returns the offset of the first; the others follow. They can
-   * be read at once and are durable after `sync`. Where it throws (a full disk), none was added.
+   * Appends `block` to one segment in one write and returns its first offset. The records are readable immediately and
+   * durable after `sync`. If this throws, for example on a full disk, no record was appended.
    */
   appendBlock(block: RecordBlock): number {
     this.assertUsable()
@@ -208,7 +208,7 @@ export class SegmentedLog {
     return this.active.append(block)
   }
 
-  /** Throws CORRUPT where the record's bytes are not what was written. */
+  /** Throws CORRUPT if the record is damaged. */
   read(offset: number): ReadResult {
     assert(!this.isClosed, 'the log is closed')
     if (offset < this.start || offset >= this.nextOffset) return this.outOfRange(offset)
@@ -216,8 +216,8 @@ export class SegmentedLog {
   }
 
   /**
-   * The records [from, to), fewer where the log ends or `bytesMax` of data is reached; at least one if there is one.
-   * `from` may be `nextOffset`: nothing yet. One read of the disk for each segment. Throws CORRUPT as `read` does.
+   * Reads the records [from, to), stopping at the end of the log or at `bytesMax` of data. Returns at least one record
+   * if any exists, and none if `from` is `nextOffset`. Costs one disk read per segment. Throws CORRUPT like `read`.
    */
   range(from: number, to: number, bytesMax: number): RangeResult {
     assert(!this.isClosed, 'the log is closed')
@@ -230,7 +230,7 @@ export class SegmentedLog {
       const segmentEnd = Math.min(end, segment.nextOffset)
       const more = segment.readRange(next, segmentEnd, bytesLeft)
       for (const data of more) bytesLeft -= data.length
-      // Only the first record of all may pass the limit.
+      // Only the very first record may exceed the limit.
       if (bytesLeft < 0 && records.length > 0) break
       records = records.length === 0 ? more : records.concat(more)
       if (next + more.length < segmentEnd || bytesLeft < 0) break
@@ -239,9 +239,9 @@ export class SegmentedLog {
   }
 
   /**
-   * The first offset whose record is of `timeMs` or later; `nextOffset` when there is none. Times never decrease: neither do
-   * those of the segments' first records, and it is in the last segment that begins earlier, or begins the one behind it.
-   * Touches one segment. Throws CORRUPT as `read` does.
+   * Returns the first offset whose timestamp is at least `timeMs`, or `nextOffset` if there is none. Timestamps never
+   * decrease, so the result is in the last segment that starts before `timeMs`, or is the first record of the next one.
+   * Reads one segment. Throws CORRUPT like `read`.
    */
   seek(timeMs: number): number {
     assert(!this.isClosed, 'the log is closed')
@@ -249,11 +249,11 @@ export class SegmentedLog {
     return segment.seek(Math.max(this.start, segment.baseOffset), timeMs)
   }
 
-  /** Records before `start` are gone for readers. Their files stay until `giveUpBefore`. */
+  /** Hides the records before `start` from readers. Their files remain until `giveUpBefore`. */
   truncateBefore(start: number): TruncateResult {
     this.assertUsable()
     if (start < this.start || start > this.nextOffset) return this.outOfRange(start)
-    // Nothing of the active file is left: without a new one its space could never be given back.
+    // The whole active segment is trimmed. Roll it so that its space can be reclaimed.
     if (start === this.nextOffset && this.hasRecords) {
       this.orFail(() => this.active.cutRemains())
       this.roll()
@@ -268,8 +268,8 @@ export class SegmentedLog {
   }
 
   /**
-   * All records are gone for readers, and the next one gets the offset `start`, behind the end: those between were dropped
-   * before they were appended. To be called while no checkpoint is under way that names any of them.
+   * Trims all records and continues at `start`, which is past the end. The skipped records were trimmed before they
+   * were appended. No checkpoint that refers to any of them may be in progress.
    */
   restartAt(start: number): void {
     this.assertUsable()
@@ -284,7 +284,7 @@ export class SegmentedLog {
     this.noteNewName()
   }
 
-  /** Where `retention` would cut: an offset for `truncateBefore`, `lowestOffset` when all may stay. Changes nothing. */
+  /** Returns the offset at which `retention` would trim, or `lowestOffset` to keep everything. Changes nothing. */
   proposeStart(retention: Retention): number {
     const { bytesMax = Number.POSITIVE_INFINITY, isExpired } = retention
     let start = this.start
@@ -300,9 +300,9 @@ export class SegmentedLog {
   }
 
   /**
-   * Gives up the files that hold no record from `start` on: the caller removes the files that are answered, when it likes. To be
-   * called with the start that a durable checkpoint noted. A file in a sync that is under way stays for the next time.
-   * A name that comes back after a crash is found before the start, and trimmed again.
+   * Releases the files that lie entirely before `start` and returns their paths, for the caller to remove at any time.
+   * `start` must come from a durable checkpoint. A file that is being synced is left for the next call. A file that
+   * reappears after a crash lies before the start and is trimmed again.
    */
   giveUpBefore(start: number): readonly string[] {
     this.assertUsable()
@@ -312,7 +312,7 @@ export class SegmentedLog {
     return paths
   }
 
-  /** The files that hold the records [from, to), in order: what a snapshot links or copies. */
+  /** Lists the files that hold the records [from, to), in order, for a snapshot to link or copy. */
   files(from: number, to: number): LogFile[] {
     assert(from >= this.start && from <= to && to <= this.nextOffset, `files of [${from}, ${to})`)
     return this.segments
@@ -323,7 +323,7 @@ export class SegmentedLog {
       })
   }
 
-  /** All files that this process has filled or opened, trimmed ones that wait to be unlinked among them. */
+  /** Lists all files that this process has written or opened, including trimmed ones not yet released. */
   allFiles(): LogFile[] {
     return this.allSegments
       .filter(segment => segment.bytes > 0)
@@ -333,10 +333,12 @@ export class SegmentedLog {
   }
 
   /**
-   * Makes what is in the log now durable, off the main thread: file contents, then the names of directories where there are
-   * new ones. Appends may go on meanwhile. One at a time; where nothing is to do, `done` is called before this returns.
-   * After a failure the log takes no more writes. `names`: the directories to sync are added there instead, and are the
-   * caller's to sync; many logs share most of them.
+   * Makes the current contents durable off the main thread: first file data, then new directory entries. Appends may
+   * continue meanwhile, but only one sync may run at a time. If there is nothing to sync, `done` is called
+   * synchronously. After a failure, the log rejects all writes.
+   *
+   * If `names` is given, the directories are added to it instead, and the caller must sync them. Logs share most of
+   * their directories.
    */
   sync(done: (error: Error | null) => void, names?: Set<string>): void {
     this.assertUsable()
@@ -370,7 +372,7 @@ export class SegmentedLog {
     }
   }
 
-  /** Closes all files. Not a sync: what was not synced is as durable as the machine is. */
+  /** Closes all files without syncing. Unsynced records can still be lost if the machine crashes. */
   close(): void {
     assert(!this.isClosed && !this.isSyncing, 'closed twice or during a sync')
     this.isClosed = true
@@ -389,7 +391,7 @@ export class SegmentedLog {
     return this.active.nextOffset > this.active.baseOffset
   }
 
-  /** Runs a change that syncs: if it fails half-way, it is not tried again. */
+  /** Runs a change that syncs. A failure marks the log as failed, so that the sync is never retried. */
   private orFail(change: () => void): void {
     try {
       change()
@@ -416,12 +418,12 @@ export class SegmentedLog {
     if (!this.unsyncedDirectories.includes(directory)) this.unsyncedDirectories.push(directory)
   }
 
-  /** The index in `segments` of the one that holds `offset`; of `nextOffset`, the active one. */
+  /** The index of the segment that holds `offset`. For `nextOffset`, the active segment. */
   private segmentOf(offset: number): number {
     return this.lastSegment(({ baseOffset }) => baseOffset <= offset)
   }
 
-  /** The index in `segments` of the last one that `begins` early enough, as all before it; 0 when none does. */
+  /** The index of the last segment that satisfies `begins`, which must hold for a prefix. Returns 0 if none does. */
   private lastSegment(begins: (segment: Segment) => boolean): number {
     return firstWhere(1, this.segments.length, at => !begins(this.segments[at]!)) - 1
   }
@@ -439,7 +441,7 @@ export class SegmentedLog {
   }
 }
 
-/** Opens `bases[first]` and those after it; on a loss none stays open. */
+/** Opens the segments from `bases[first]` on. On data loss, closes all of them. */
 function openSegments(
   home: SegmentHome,
   bases: readonly number[],
@@ -465,13 +467,13 @@ function openSegments(
   return { kind: 'open', log: build(segments) }
 }
 
-/** A half-written index, or one whose store is gone. */
+/** Matches a partially written index, or an index without a store. */
 function isLeftover(name: string, names: readonly string[]): boolean {
   if (name.endsWith(indexDraftSuffix)) return true
   return name.endsWith(indexSuffix) && !names.includes(name.slice(0, -indexSuffix.length) + storeSuffix)
 }
 
-/** Removes a last segment that is too short for a header: the process crashed right after `Store.create`. */
+/** Removes a last segment that is shorter than its header, as left by a crash right after `Store.create`. */
 function removeIfHeaderless(home: SegmentHome, baseOffset: number): boolean {
   const segment = Segment.forUnlinking(home, baseOffset, baseOffset)
   const file = home.disk.open(segment.storePath)
@@ -482,7 +484,7 @@ function removeIfHeaderless(home: SegmentHome, baseOffset: number): boolean {
   return true
 }
 
-/** `a/b/c` → a/b/c, a/b, a and the root: the directories whose names lead to a file in the first. */
+/** Lists a directory and its ancestors: `a/b/c` → a/b/c, a/b, a and the root. */
 function ancestorsOf(directory: string): string[] {
   const parts = directory.split('/').filter(part => part !== '')
   return [...parts.keys()].map(i => parts.slice(0, parts.length - i).join('/')).concat('')

@@ -1,16 +1,16 @@
 /**
- * One file of records, each with its checksum: the bottom of the segment log. Nothing here knows how long a record's
- * life is or who reads it; `segment.ts` adds the index, `segmented-log.ts` the files.
+ * A file of checksummed records, the lowest layer of the segmented log. `segment.ts` adds the index, and
+ * `segmented-log.ts` manages the set of files.
  *
  *     0       8         12     16           24             28          32
  *     | magic | version | salt | baseOffset | preallocated | crc 0..28 |   header, little-endian (baseOffset a float64)
  *     | length u32 | crc u32 | data …                                  |   record, one after another, no padding
  *
- * A record's *offset* is its number: the first has `baseOffset`, the next one more. Its *position* is its first byte in
- * the file. The CRC-32 runs over the data and starts from salt and offset, so a record that belongs to an earlier life
- * of the file (another salt) or to another place in it (another offset) can't pass.
+ * A record's *offset* is its sequence number, starting at `baseOffset`. Its *position* is its first byte in the file.
+ * The CRC-32 covers the data and is seeded with the salt and the offset, so a record from an earlier file of the same
+ * name (another salt) or from elsewhere in the file (another offset) fails the check.
  *
- * `preallocateBytes` makes the file zero-filled at that size, so that later syncs need not grow it.
+ * `preallocateBytes` zero-fills the file to that size, so that later syncs do not have to extend it.
  */
 import { RoundhouseError } from '../errors.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
@@ -20,17 +20,17 @@ import type { Disk, File } from './ports.ts'
 import { checksumOfNone, RecordBlock, recordHeaderBytes } from './record-block.ts'
 
 export const storeHeaderBytes = 32
-/** Above every value and batch that Roundhouse accepts; a longer length in a file is damage. */
+/** Larger than any value or batch that Roundhouse accepts. A greater length in a file is corruption. */
 export const recordBytesMax = 64 * 1024 * 1024
 
 const magic = new Uint8Array([0x52, 0x48, 0x53, 0x54, 0x4f, 0x52, 0x45, 0x0a]) // "RHSTORE\n"
 const version = 1
-/** One read fetches this much of a record whose length is not known; most records fit. */
+/** The size of the first read of a record of unknown length. Most records fit. */
 const firstReadBytes = 4096
 const scanBytes = 1024 * 1024
 const zeroes = new Uint8Array(scanBytes)
 
-/** Where a record begins: its byte and its number. */
+/** The byte position and the offset of a record. */
 export interface StorePlace {
   readonly position: number
   readonly offset: number
@@ -44,11 +44,11 @@ export interface StoreCreateOptions {
 }
 
 export interface StoreRecoverOptions {
-  /** Where the scan begins, a place known to be the start of a record or the end; by default the first record. */
+  /** Where the scan starts: a known record boundary. Defaults to the first record. */
   readonly from?: StorePlace
-  /** Bytes before this position are known to have been synced: damage before it is data loss, never cut. */
+  /** Bytes before this position were synced. Damage there is data loss and is never truncated. */
   readonly durablePosition?: number
-  /** Told of every valid record in order. */
+  /** Called for every valid record, in order. */
   readonly visit?: (place: StorePlace, data: Bytes) => void
 }
 
@@ -62,12 +62,12 @@ export function zeroFill(file: File, from: number, to: number): void {
 export class Store {
   readonly path: string
   readonly baseOffset: number
-  /** This life of the file: what an index of it must name too. */
+  /** Identifies this instance of the file. Its index must carry the same salt. */
   readonly salt: number
   private readonly file: File
-  /** The file keeps this size for ever; 0 when it grows with its records. */
+  /** The fixed size of the file, or 0 if it grows with its records. */
   private readonly preallocated: number
-  /** Where the next record goes; null until `recover` or `resume` told a store that was opened. */
+  /** Where the next record goes. After `open`, null until `recover` or `resume` is called. */
   private end: StorePlace | null
 
   private constructor(
@@ -85,7 +85,7 @@ export class Store {
     this.end = end
   }
 
-  /** Makes an empty store. The name is durable after `disk.syncDirectory`, the header after `sync`. */
+  /** Creates an empty store. The name is durable after `disk.syncDirectory`, and the header after `sync`. */
   static create(disk: Disk, path: string, options: StoreCreateOptions): Store {
     const { salt, baseOffset, preallocateBytes = 0 } = options
     assert(Number.isSafeInteger(baseOffset) && baseOffset >= 0, `store ${path}: base offset ${baseOffset}`)
@@ -118,13 +118,13 @@ export class Store {
     }
   }
 
-  /** Where the next record goes: `position` is the size of what is in use, `offset` the next record's number. */
+  /** Where the next record goes: `position` is the size in use, and `offset` is the next record's offset. */
   get endPlace(): StorePlace {
     assert(this.end !== null, `store ${this.path}: neither recovered nor resumed`)
     return this.end
   }
 
-  /** Tells an opened store its end without a scan: of a sealed segment, the index knows it. */
+  /** Sets the end without a scan, for example from a sealed segment's index. */
   resume(end: StorePlace): void {
     assert(
       end.position >= storeHeaderBytes && end.offset >= this.baseOffset,
@@ -133,12 +133,12 @@ export class Store {
     this.end = end
   }
 
-  /** Adds one record and returns its position. It is in the file but not durable before `sync`. */
+  /** Appends one record and returns its position. It is not durable until `sync`. */
   append(data: Bytes): number {
     return this.appendBlock(RecordBlock.of([data]))
   }
 
-  /** Adds the records of `block` with one write and returns the position of the first. A failed write leaves the store as it was. */
+  /** Appends `block` in one write and returns its position. A failed write does not move the end. */
   appendBlock(block: RecordBlock): number {
     const { position, offset } = this.endPlace
     for (let i = 0; i < block.count; i++)
@@ -151,8 +151,8 @@ export class Store {
   }
 
   /**
-   * The data of the record `offset` that begins at `position`. `recordBytes`, its length with its header, saves a second
-   * read of long records where the caller's index knows it. Throws CORRUPT when what stands there is not that record.
+   * Returns the data of record `offset` at `position`. Passing `recordBytes`, its length including the header, saves a
+   * second read for long records. Throws CORRUPT if the bytes there are not that record.
    */
   read(position: number, offset: number, recordBytes = firstReadBytes): Bytes {
     const first = this.file.read(position, Math.max(recordBytes, recordHeaderBytes))
@@ -166,8 +166,8 @@ export class Store {
   }
 
   /**
-   * The data of consecutive records beginning at `from`, up to `to` (a position where a record begins, or the end), with
-   * one read of the disk. Throws CORRUPT at the first that is wrong.
+   * Returns the data of the records from `from` up to the position `to`, which must be a record boundary, in one disk
+   * read. Throws CORRUPT at the first invalid record.
    */
   readRange(from: StorePlace, to: number): Bytes[] {
     const bytes = this.file.read(from.position, to - from.position)
@@ -185,9 +185,8 @@ export class Store {
   }
 
   /**
-   * Finds the last valid record, cuts what follows it and sets the end there. What is cut is the torn tail of writes
-   * that were never synced; a record that is wrong before `durablePosition` throws CORRUPT and nothing is cut.
-   * Returns the number of bytes that were cut.
+   * Finds the last valid record, truncates the torn tail of unsynced writes after it, and sets the end. Returns the
+   * number of bytes removed. An invalid record before `durablePosition` throws CORRUPT, and nothing is truncated.
    */
   recover(options: StoreRecoverOptions = {}): number {
     const from = options.from ?? { position: storeHeaderBytes, offset: this.baseOffset }
@@ -200,9 +199,7 @@ export class Store {
     return this.cut(end.position)
   }
 
-  /**
-   * Visits the valid records from `from` on, and before the record `to`, and returns the place behind them. Changes nothing.
-   */
+  /** Visits the valid records from `from` up to the offset `to`, and returns where they end. Changes nothing. */
   scan(
     from: StorePlace,
     visit?: (place: StorePlace, data: Bytes) => void,
@@ -238,7 +235,7 @@ export class Store {
     return { position, offset }
   }
 
-  /** Removes the record at `end` and all after it, durably. `end` is a place where a record begins, or the end. */
+  /** Durably removes the records from `end` on. `end` must be a record boundary. */
   truncate(end: StorePlace): void {
     assert(end.position >= storeHeaderBytes, `store ${this.path}: cut inside the header`)
     assert(
@@ -249,7 +246,7 @@ export class Store {
     this.cut(end.position)
   }
 
-  /** Removes what stands behind the end; durable with the next sync. Of a file that grows with its records. */
+  /** Truncates the file at the end. Durable after the next sync. Not valid for preallocated files. */
   cutUnsynced(): void {
     assert(this.preallocated === 0, `store ${this.path}: an unsynced cut of a preallocated file`)
     this.file.truncate(this.endPlace.position)
@@ -265,8 +262,8 @@ export class Store {
   }
 
   /**
-   * Makes all that was appended before this call durable, off the main thread; appends may go on meanwhile. At most one
-   * is under way. A failure is final.
+   * Makes all earlier appends durable, off the main thread. Appends may continue meanwhile, but only one sync may run
+   * at a time. A failure is fatal.
    */
   syncAside(done: (error: Error | null) => void): void {
     this.file.commit(this.endPlace.position, [], done)
@@ -277,8 +274,8 @@ export class Store {
   }
 
   /**
-   * Synced at once: a cut that a crash undoes would let a record that was cut follow one that was appended since, valid
-   * for its salt and offset.
+   * Truncates and syncs immediately. If a crash undid the truncation, a removed record could follow a newly appended
+   * one and still be valid for its salt and offset.
    */
   private cut(position: number): number {
     const size = this.file.size()
@@ -296,7 +293,7 @@ export class Store {
     return size - position
   }
 
-  /** The end of the last byte from `position` on that is not zero. */
+  /** Returns the position after the last nonzero byte, or `position` if only zeroes follow it. */
   private usedEnd(position: number, size: number): number {
     for (let to = size; to > position; to -= scanBytes) {
       const from = Math.max(position, to - scanBytes)
@@ -306,14 +303,14 @@ export class Store {
     return position
   }
 
-  /** The data length of the record at `at`, or null where no record can stand. */
+  /** The data length of the record at `at`, or null if its header is incomplete or invalid. */
   private lengthAt(bytes: Bytes, at: number): number | null {
     if (at + recordHeaderBytes > bytes.length) return null
     const length = readUint32(bytes, at)
     return length <= recordBytesMax ? length : null
   }
 
-  /** The data of the record `offset`, if it stands whole at `at`. */
+  /** The data of record `offset`, or null unless it is complete and valid at `at`. */
   private validAt(bytes: Bytes, at: number, offset: number): Bytes | null {
     const length = this.lengthAt(bytes, at)
     if (length === null || at + recordHeaderBytes + length > bytes.length) return null
@@ -325,7 +322,7 @@ export class Store {
     return crc32(data, this.seed(offset)) || checksumOfNone
   }
 
-  /** Different seeds give different sums for the same data, so equal data at another offset never passes. */
+  /** Different seeds give different checksums for the same data, so a misplaced record fails the check. */
   private seed(offset: number): number {
     const high = Math.floor(offset / 2 ** 32)
     return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1)) >>> 0

@@ -1,17 +1,17 @@
 /**
- * When the records of a segment are from: time → record, sparse. It knows the time of the first record, and has an entry
- * for each record that begins `timeIntervalBytes` or more behind the one of the entry before it. So all records between
- * two entries take one read of about that many bytes, and the entries 0.3 % of what the records take.
+ * A segment's sparse index from timestamp to record. It holds the first record's timestamp, and an entry for each
+ * record that starts at least `timeIntervalBytes` after the previously indexed one. The records between two entries
+ * take one read of about that size, and the index is about 0.3% of the size of the records.
  *
- * It relies on what the log's owner promises: times never decrease (`TimeOf`). Then the entries rise too, and a bisection
- * over them names the one interval where a time begins. It lies in the offset index's file (offset-index.ts), and as
- * there its entries are not checked before they are used: what they say is proved by the records themselves
- * (`Segment.seek`). Only the first record's time chooses between segments, so it stands in the checked header.
+ * The log's owner guarantees that timestamps never decrease (`TimeOf`), so a binary search finds the one interval that
+ * contains a given time. The entries are stored in the offset index file (offset-index.ts). They are not verified
+ * before use; `Segment.seek` checks the result against the records. The first record's timestamp selects the segment,
+ * so it is stored in the checksummed header.
  */
 import { firstWhere } from '../lib/bisect.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
-/** When a record is from, ms since 1970, exactly a float64; never less than of the record before it. */
+/** Returns a record's timestamp in Unix milliseconds. It must be exact as a float64 and must never decrease. */
 export type TimeOf = (record: Bytes) => number
 
 export const timeIntervalBytes = 4096
@@ -19,7 +19,7 @@ export const timeEntryBytes = 12
 const heapEntriesMin = 16
 
 export interface TimeIndex {
-  /** Of the segment's first record; infinity while there is none. */
+  /** The timestamp of the segment's first record, or infinity if the segment is empty. */
   readonly firstMs: number
   readonly count: number
   timeMs(entry: number): number
@@ -27,7 +27,7 @@ export interface TimeIndex {
   record(entry: number): number
 }
 
-/** It grows with the segment. */
+/** An appendable time index on the heap. */
 export class HeapTimes implements TimeIndex {
   firstMs = Number.POSITIVE_INFINITY
   count = 0
@@ -41,7 +41,7 @@ export class HeapTimes implements TimeIndex {
     return copy
   }
 
-  /** The last record that has an entry; the first has one in `firstMs`. */
+  /** The last indexed record. Record 0 is indexed by `firstMs`. */
   get lastRecord(): number {
     return this.count === 0 ? 0 : this.records[this.count - 1]!
   }
@@ -67,14 +67,14 @@ export class HeapTimes implements TimeIndex {
     this.records[this.count++] = record
   }
 
-  /** Forgets the record `records` and all after it. */
+  /** Keeps only the entries for the first `records` records. */
   truncate(records: number): void {
     this.count = firstWhere(0, this.count, entry => this.records[entry]! >= records)
     if (records === 0) this.firstMs = Number.POSITIVE_INFINITY
   }
 }
 
-/** Of a sealed segment: the entries in its file's bytes, `time f64 | record u32`, from `start` on. */
+/** A sealed segment's time index: entries of `time f64 | record u32` in the index file, from `start` on. */
 export class SealedTimes implements TimeIndex {
   readonly firstMs: number
   readonly count: number
@@ -106,8 +106,8 @@ export function writeTimes(view: DataView, start: number, index: TimeIndex): voi
 }
 
 /**
- * Between which records, counted from 0, the first of `timeMs` or later is to be looked for: `earlier` is before that time
- * (or is the first), `later` is not (or is `records`, how many there are).
+ * Brackets the first record with a timestamp of at least `timeMs`. `earlier` is a record before that time, or 0.
+ * `later` is a record at or after that time, or the record count `records`.
  */
 export function around(
   index: TimeIndex,

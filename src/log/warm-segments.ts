@@ -1,17 +1,17 @@
 /**
- * The segments that stand open: a store's descriptor and, of sealed ones, a mapped index each. A node has far more
- * segments than descriptors to spare, and mapped bytes count as external memory, which calls the collector; so those that
- * were not used for the longest time are let go. One of these serves all logs of a node.
+ * An LRU cache of open segments, shared by all logs of a node. An open segment holds a descriptor and, if sealed, a
+ * mapped index. A node has far more segments than spare descriptors, and mapped bytes count as external memory, which
+ * triggers garbage collection.
  *
- * Segments with records that no sync has covered can't be let go. They are counted: an append that would add another one waits
- * for a sync while there are `unsyncedMax` (record-logs.ts), so that both limits together bound the descriptors.
+ * Segments with unsynced records cannot be closed, so they are counted separately. At `unsyncedMax`, an append that
+ * would add another one waits for a sync (record-logs.ts). The two limits together bound the number of descriptors.
  */
 import { LRUCache } from 'lru-cache'
 
 export const warmSegmentsMax = 64
 export const unsyncedSegmentsMax = 128
 
-/** What is kept open; `cool` closes its files, the next use opens them again. */
+/** A cache entry. `cool` closes its files, and the next use reopens them. */
 export interface Coolable {
   cool(): void
 }
@@ -35,7 +35,7 @@ export class WarmSegments {
     return this.cache.size
   }
 
-  /** As many wait for a sync as may. */
+  /** True if the limit on unsynced segments is reached. */
   get isCrowded(): boolean {
     return this.unsynced >= this.unsyncedMax
   }
@@ -44,12 +44,12 @@ export class WarmSegments {
     this.unsynced += change
   }
 
-  /** `segment` is in use now; another may be cooled for it. */
+  /** Marks `segment` as recently used, which may evict another. */
   touch(segment: Coolable): void {
     if (this.cache.get(segment) === undefined) this.cache.set(segment, true)
   }
 
-  /** `segment` looks after its files itself from now on. */
+  /** Removes `segment` from the cache without closing its files. */
   forget(segment: Coolable): void {
     this.cache.delete(segment)
   }

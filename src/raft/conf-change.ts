@@ -1,7 +1,7 @@
 /**
- * A change of configuration as an entry carries it, and its bytes. One form for all: a single change with an `auto`
- * transition is applied at once (Raft §4.1 of the thesis: majorities that differ by one voter overlap), anything else
- * goes through a joint configuration (Raft §6). An empty list of changes leaves the joint configuration.
+ * Configuration changes and their encoding in a log entry. A single change with an `auto` transition is applied
+ * directly, because majorities that differ by one voter overlap (thesis §4.1). Any other change goes through a joint
+ * configuration (Raft §6). An empty list of changes leaves the joint configuration.
  *
  *   0        1        2            4        5 ...                  context to the end
  *   ┌────────┬────────┬────────────┬────────┬───────────────────┬──────────────┐
@@ -9,7 +9,7 @@
  *   │  = 1   │  0 1 2 │ big-endian │     … repeated `count` ×   │ (the host's) │
  *   └────────┴────────┴────────────┴────────┴───────────────────┴──────────────┘
  *
- * No bytes at all is "leave, no context": the leader's own proposal to auto-leave is an entry without data.
+ * Empty data means "leave, without context". The leader proposes its automatic leave in that form.
  */
 import { assert } from '../lib/assert.ts'
 import { emptyBytes } from '../lib/bytes.ts'
@@ -20,7 +20,7 @@ export const leaveJoint: ConfChange = { transition: 'auto', changes: [], context
 export const leavesJoint = (change: ConfChange): boolean =>
   change.transition === 'auto' && change.changes.length === 0
 
-/** `simple` when no joint configuration is needed, else whether the leader shall leave it by itself. */
+/** Returns `simple` if no joint configuration is needed, or else whether the leader leaves it automatically. */
 export function transitionOf(change: ConfChange): 'simple' | 'autoLeave' | 'stay' {
   if (change.transition === 'auto' && change.changes.length <= 1) return 'simple'
   return change.transition === 'explicit' ? 'stay' : 'autoLeave'
@@ -29,7 +29,7 @@ export function transitionOf(change: ConfChange): 'simple' | 'autoLeave' | 'stay
 const version = 1
 const headerBytes = 4
 const singleBytes = 9
-/** Far above any group's size; it keeps the count in its 16 bits. */
+/** Far above any group's size. Keeps the count within 16 bits. */
 export const confChangesMax = 1_000
 
 const transitions = ['auto', 'implicit', 'explicit'] as const
@@ -55,7 +55,7 @@ export function encodeConfChange(change: ConfChange): Uint8Array {
   return bytes
 }
 
-/** The bytes come from a committed entry: what can't be read is a broken invariant, not bad input. */
+/** The bytes come from a committed entry, so a decoding failure is a broken invariant and not bad input. */
 export function decodeConfChange(bytes: Uint8Array): ConfChange {
   if (bytes.length === 0) return leaveJoint
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)

@@ -1,9 +1,9 @@
 /**
- * Configuration arithmetic (Raft §6): from one configuration and a list of changes to the next, or a refusal. Pure: the
- * tracker given is never touched, so a proposal can be tried before it is appended.
+ * Computes the next configuration from the current one and a list of changes, or rejects them (Raft §6). The tracker is
+ * not modified, so a proposal can be validated before it is appended.
  *
- * The invariant is that quorums of a configuration and of its successor overlap. A simple change moves at most one
- * voter; everything else goes through a joint configuration, in which both majorities must agree.
+ * The invariant is that the quorums of a configuration and of its successor overlap. A simple change adds or removes at
+ * most one voter. Everything else goes through a joint configuration, in which both majorities must agree.
  */
 import { assert } from '../lib/assert.ts'
 import { leavesJoint, transitionOf } from './conf-change.ts'
@@ -24,7 +24,7 @@ export type ChangeResult =
 
 const refused = (reason: ChangeRefusal): ChangeResult => ({ kind: 'refused', reason })
 
-/** `lastIndex`: where probing of a new replica starts. It will mostly be refused and get a snapshot, which is right. */
+/** Probing of a new replica starts at `lastIndex`. The replica usually rejects that and receives a snapshot. */
 export function change(tracker: ProgressTracker, lastIndex: number, change: ConfChange): ChangeResult {
   if (leavesJoint(change)) return leaveJoint(tracker, lastIndex)
   const transition = transitionOf(change)
@@ -32,7 +32,7 @@ export function change(tracker: ProgressTracker, lastIndex: number, change: Conf
   return enterJoint(tracker, lastIndex, transition === 'autoLeave', change.changes)
 }
 
-/** The majorities of C(old) stay a condition while those of C(new) become one. */
+/** Enters the joint configuration, in which decisions need majorities of both C(old) and C(new). */
 export function enterJoint(
   tracker: ProgressTracker,
   lastIndex: number,
@@ -72,7 +72,7 @@ export function simple(
   const next = new Configuration(tracker, lastIndex)
   next.apply(changes)
   if (next.voters.size === 0) return refused('removedAllVoters')
-  // Two voters moved at once could leave two majorities without a common member.
+  // Changing two voters at once could produce two disjoint majorities.
   let moved = 0
   for (const id of tracker.config.voters) if (!next.voters.has(id)) moved++
   for (const id of next.voters) if (!tracker.config.voters.includes(id)) moved++
@@ -80,8 +80,8 @@ export function simple(
 }
 
 /**
- * Rebuilds `state` in an empty tracker by the same steps that led to it: first the outgoing half voter by voter, then
- * the joint step, so that a restored configuration has passed every check that a grown one passes.
+ * Rebuilds `state` in an empty tracker by replaying changes: first the outgoing voters one by one, then the joint step.
+ * A restored configuration thus passes the same checks as any other.
  */
 export function restore(tracker: ProgressTracker, lastIndex: number, state: ConfState): void {
   assert(tracker.progress.size === 0, 'a configuration is restored into an empty tracker')
@@ -123,7 +123,7 @@ class Configuration {
     for (const [id, progress] of tracker.progress) this.progress.set(id, progress.copy())
   }
 
-  /** Every change is idempotent: removing the absent or adding the present does nothing. */
+  /** Changes are idempotent: removing an absent replica or adding a present one does nothing. */
   apply(changes: readonly ConfChangeSingle[]): void {
     for (const { kind, replica: id } of changes) {
       if (id === 0) continue
@@ -152,7 +152,7 @@ class Configuration {
     if (progress.isLearner) return
     this.remove(id)
     this.progress.set(id, progress)
-    // An outgoing voter can't be a learner yet: it still counts in the outgoing quorum. It turns on leaving.
+    // An outgoing voter still counts in the outgoing quorum. It becomes a learner when the joint state ends.
     if (this.outgoing.has(id)) {
       this.learnersNext.add(id)
     } else {
@@ -165,13 +165,13 @@ class Configuration {
     this.voters.delete(id)
     this.learners.delete(id)
     this.learnersNext.delete(id)
-    // An outgoing voter keeps its progress: without it the outgoing quorum could not be counted.
+    // An outgoing voter keeps its progress, which the outgoing quorum needs.
     if (!this.outgoing.has(id)) this.progress.delete(id)
   }
 
   private start(id: number, isLearner: boolean): void {
     const progress = this.tracker.newProgress(Math.max(this.lastIndex, 1), isLearner)
-    // A newcomer gets the benefit of the doubt, or the next CheckQuorum could depose the leader that added it.
+    // A new replica starts as active. Otherwise the next CheckQuorum could depose the leader that added it.
     progress.isRecentlyActive = true
     this.progress.set(id, progress)
   }

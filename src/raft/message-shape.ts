@@ -1,24 +1,24 @@
 /**
- * What can be known of a message before Raft looks at it.
+ * Stateless validation of messages from peers.
  *
- * Messages come from other machines. A shape that no correct replica gives to its kind is refused here, so that the code
- * behind may rely on it: entries follow their anchor, terms never fall, a snapshot is there and can be restored. What
- * only the state can tell (an old term, an unknown sender) stays with raft.ts.
+ * A message that no correct replica would send is rejected here, so the algorithm can assume that entries follow the
+ * previous index, that terms never decrease, and that a snapshot is present and restorable. Checks that need state,
+ * such as a stale term or an unknown sender, are in raft.ts.
  */
 import type { ConfState, Entry, Message } from './types.ts'
 
-/** Far below 2^53: what grows from a number in a message stays a safe integer. */
+/** Far below 2^53, so that values derived from a message remain safe integers. */
 const numberMax = 2 ** 52
 
 const isCount = (value: number): boolean => Number.isSafeInteger(value) && value >= 0 && value <= numberMax
 
-/** Kinds that travel between replicas; responses of a replica's own storage are trusted. */
+/** Validates a message between replicas. Responses from a replica's own storage are trusted. */
 export function isWellFormed(message: Message): boolean {
   const { kind, from, term, logTerm, index, entries, commit, leaderCommit, rejectHint, snapshot } = message
   if (!isCount(from) || !isCount(term) || !isCount(logTerm) || !isCount(index)) return false
   if (!isCount(commit) || !isCount(leaderCommit) || !isCount(rejectHint)) return false
   switch (kind) {
-    // These three belong to no term: their sender may know of none.
+    // These three kinds carry no term, since the sender may not know one.
     case 'MsgProp':
       return entries.length > 0
     case 'MsgReadIndex':
@@ -41,7 +41,7 @@ export function isWellFormed(message: Message): boolean {
   }
 }
 
-/** Indexes go up by one, terms never fall, and none is of the future (Raft §5.3). */
+/** Indexes increase by one, and terms never decrease or exceed the message's term (Raft §5.3). */
 function areConsecutive(entries: readonly Entry[], index: number, logTerm: number, term: number): boolean {
   let lastTerm = logTerm
   for (let i = 0; i < entries.length; i++) {
@@ -52,7 +52,7 @@ function areConsecutive(entries: readonly Entry[], index: number, logTerm: numbe
   return lastTerm <= term
 }
 
-/** Could a sequence of changes have led to it (confchange.ts)? */
+/** Whether a valid sequence of changes could produce this configuration (confchange.ts). */
 function isConfState({ voters, votersOutgoing, learners, learnersNext, autoLeave }: ConfState): boolean {
   if (voters.length === 0) return false
   for (const ids of [voters, votersOutgoing, learners, learnersNext]) {

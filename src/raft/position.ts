@@ -1,7 +1,7 @@
 /**
- * A place in a log by (index, term), which names the whole log up to it (log matching, Raft §5.3), as the context of a
- * vote's answer carries it: granted, the candidate's last entry as it was asked about; refused, the last entry that the
- * voter knows to be committed.
+ * An (index, term) pair, which identifies the whole log up to it (log matching, Raft §5.3). A vote response carries one
+ * as its context. A granted vote echoes the candidate's last entry from the request. A rejected vote carries the last
+ * entry that the voter knows to be committed.
  *
  *   0                8               16
  *   ┌───────────────┬───────────────┐
@@ -18,7 +18,7 @@ export function encodePosition(index: number, term: number): Uint8Array {
   return bytes
 }
 
-/** null when it is none: it may come from anywhere. */
+/** Returns null for invalid bytes, since they come from the network. */
 export function decodePosition(bytes: Uint8Array): { readonly index: number; readonly term: number } | null {
   if (bytes.length !== positionBytes) return null
   const view = new DataView(bytes.buffer, bytes.byteOffset, positionBytes)

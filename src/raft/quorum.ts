@@ -1,32 +1,32 @@
 /**
- * Majorities, single and joint. The two questions of Raft: up to which index has a quorum stored the log (§5.3), and
- * has a vote been won (§5.2)? In a joint configuration the answer must hold in both voter lists at once (§6): an index
- * is the smaller of the two, a vote is lost as soon as one half lost it.
+ * Majority and joint quorums. They decide the highest index that a quorum has stored (Raft §5.3) and the outcome of a
+ * vote (§5.2). A joint configuration needs both voter lists (§6): its index is the smaller of the two, and a vote is
+ * lost as soon as either half loses it.
  */
 export type VoteResult = 'won' | 'lost' | 'pending'
 
-/** What each voter has stored; undefined = nothing heard of it yet. */
+/** The index that each voter has acknowledged, or undefined if it has not responded yet. */
 export interface AckedIndexes {
   ackedIndex(id: number): number | undefined
 }
 
 export const quorumOf = (voters: readonly number[]): number => (voters.length >> 1) + 1
 
-/** Sorted in place for each question: Raft runs in one thread and a group is small, so one array serves all. */
+/** A sort buffer shared by all calls. Raft runs on one thread, and groups are small. */
 const scratch: number[] = []
 
-/** The highest index that a majority stored. No voters commit everything (∞): the empty half of a joint pair must not hinder. */
+/** The highest index stored by a majority. Infinite without voters, so that an empty joint half has no effect. */
 export function majorityIndex(voters: readonly number[], acked: AckedIndexes): number {
   const count = voters.length
   if (count === 0) return Number.POSITIVE_INFINITY
-  // Insertion sort, ascending: for 3, 5 or 7 voters nothing beats it, and it allocates nothing.
+  // Ascending insertion sort: fast for 3, 5 or 7 voters, and allocation-free.
   for (let i = 0; i < count; i++) {
     const index = acked.ackedIndex(voters[i]!) ?? 0
     let at = i
     for (; at > 0 && scratch[at - 1]! > index; at--) scratch[at] = scratch[at - 1]!
     scratch[at] = index
   }
-  // Exactly `quorum` voters stored at least the value at this place.
+  // A quorum of voters has stored at least the value at this position.
   return scratch[count - quorumOf(voters)]!
 }
 
@@ -38,7 +38,7 @@ export function jointIndex(
   return Math.min(majorityIndex(voters, acked), majorityIndex(outgoing, acked))
 }
 
-/** No voters win every vote, for the same reason. */
+/** An empty voter list wins every vote, so that an empty joint half has no effect. */
 export function majorityVote(voters: readonly number[], votes: ReadonlyMap<number, boolean>): VoteResult {
   if (voters.length === 0) return 'won'
   let granted = 0

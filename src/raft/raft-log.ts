@@ -1,11 +1,11 @@
 /**
- * A replica's log: what Storage holds followed by what is unstable, and three marks in it.
+ * A replica's log: the entries in Storage followed by the unstable entries. It tracks three indexes:
  *
  *   applied ≤ applying ≤ committed ≤ lastIndex
  *
- * *committed* is what a quorum stored, as far as known here; *applying* is what has been handed to the state machine,
- * *applied* what it has confirmed. Bytes between the last two are limited, so that a slow state machine stops the stream
- * of committed entries and not the memory of the process.
+ * *committed* is the highest index known to be committed. *applying* is the highest index handed to the state machine,
+ * and *applied* the highest that it has confirmed. The bytes between the last two are limited, so a slow state machine
+ * causes backpressure instead of memory growth.
  */
 import { assert } from '../lib/assert.ts'
 import { fingerprintOf } from './fingerprint.ts'
@@ -30,7 +30,7 @@ export class RaftLog {
     this.storage = storage
     this.applyingBytesMax = applyingBytesMax
     this.unstable = new Unstable(storage.lastIndex() + 1)
-    // What was compacted was applied, hence committed.
+    // Compacted entries were applied, and therefore committed.
     this.committed = storage.firstIndex() - 1
     this.applying = this.committed
     this.applied = this.committed
@@ -50,7 +50,7 @@ export class RaftLog {
     return term
   }
 
-  /** undefined outside [firstIndex - 1, lastIndex]. */
+  /** Returns undefined outside [firstIndex - 1, lastIndex]. */
   term(index: number): number | undefined {
     const term = this.unstable.term(index)
     if (term !== undefined) return term
@@ -92,7 +92,7 @@ export class RaftLog {
     return term < (this.term(this.committed) ?? 0)
   }
 
-  /** Raft §5.4.1: the later last term wins; of equal terms the longer log. */
+  /** Raft §5.4.1: the higher last term wins. If the terms are equal, the longer log wins. */
   isUpToDate(lastIndex: number, lastTerm: number): boolean {
     const term = this.lastTerm()
     return lastTerm > term || (lastTerm === term && lastIndex >= this.lastIndex())
@@ -109,8 +109,8 @@ export class RaftLog {
   }
 
   /**
-   * A leader's append after (index, term). Answers the last index that now is the leader's, or null when this log lacks
-   * that entry (Raft §5.3, the consistency check).
+   * Appends a leader's entries after (index, term). Returns the last index known to match the leader's log, or null if
+   * this log lacks that entry (the consistency check of Raft §5.3).
    */
   maybeAppend(
     index: number,
@@ -120,22 +120,23 @@ export class RaftLog {
   ): number | null {
     if (!this.matchTerm(index, term)) return null
     const last = index + entries.length
-    // Only from the first entry that differs: a late, shorter append must not cut off what a newer one of the same
-    // leader added, it may have been acknowledged (Raft §5.3, "if an existing entry conflicts").
+    // Overwrite only from the first conflicting entry. A delayed, shorter append must not truncate entries from a newer
+    // append by the same leader, which may have been acknowledged (Raft §5.3, "if an existing entry conflicts").
     for (let i = 0; i < entries.length; i++) {
       const entry = entries[i]!
       if (this.matchTerm(entry.index, entry.term)) continue
       this.append(i === 0 ? entries : entries.slice(i))
       break
     }
-    // Not beyond `last`: entries behind it have not been compared with the leader's.
+    // Do not commit past `last`: later entries have not been compared with the leader's.
     this.commitTo(Math.min(committedByLeader, last))
     return last
   }
 
   /**
-   * The highest index ≤ `index` whose term is ≤ `term`, with its term (0 when it is compacted): where two logs may still
-   * agree. Whole terms are skipped at a time on either side, so finding the fork takes a round trip a term, not an entry.
+   * Returns the highest index ≤ `index` whose term is ≤ `term`, with its term (0 if compacted). This is the last point
+   * at which two logs may agree. Both sides skip whole terms, so finding the divergence takes one round trip per term
+   * instead of one per entry.
    */
   findConflictByTerm(index: number, term: number): { index: number; term: number } {
     for (let at = index; at > 0; at--) {
@@ -155,7 +156,7 @@ export class RaftLog {
     this.committed = index
   }
 
-  /** Entries from `from` on, at most `bytesMax` but one at least; null when `from` is compacted. */
+  /** Returns entries from `from` on, up to `bytesMax` but at least one. Returns null if `from` is compacted. */
   entriesFrom(from: number, bytesMax: number): readonly Entry[] | null {
     return this.slice(from, this.lastIndex() + 1, bytesMax)
   }
@@ -174,11 +175,11 @@ export class RaftLog {
     return stable.concat(this.unstable.slice(offset, to, rest))
   }
 
-  /** The first change of configuration in [from, to), null when there is none. */
+  /** The first configuration change in [from, to), or null. */
   findConfChange(from: number, to: number, pageBytes: number): Entry | null {
     while (from < to) {
       const page = this.slice(from, to, pageBytes)
-      // A snapshot being installed stands where they were; it carries its configuration with it.
+      // A snapshot that is being installed has replaced these entries. It carries its own configuration.
       if (page === null) return null
       const found = page.find(entry => entry.kind !== 'normal')
       if (found !== undefined) return found
@@ -190,8 +191,8 @@ export class RaftLog {
   // Handing out committed entries.
 
   /**
-   * Only what is on this replica's own disk may be applied: a state machine that ran ahead of its log would remember, after a
-   * crash, what its log does not.
+   * Only entries on this replica's own disk may be applied. Otherwise a crash could leave the state machine ahead of
+   * its log.
    */
   appliableIndex(): number {
     return Math.min(this.committed, this.unstable.offset - 1)
@@ -209,7 +210,7 @@ export class RaftLog {
       this.applying + 1 >= this.firstIndex(),
       () => `entry ${this.applying + 1} was compacted before it was applied`,
     )
-    // null: the storage found them damaged, and its host takes this replica out. The node's other replicas go on.
+    // Null means that the entries are corrupt. The host takes this replica out of service; the others keep running.
     return this.slice(this.applying + 1, to, this.applyingBytesMax - this.applyingBytes) ?? nothing
   }
 
@@ -217,7 +218,7 @@ export class RaftLog {
     assert(index >= this.applying && index <= this.committed, () => `applying ${index} out of order`)
     this.applying = index
     this.applyingBytes += bytes
-    // Cut by the limit: even if some bytes are left, the next entry did not fit in them.
+    // Also pause if the limit shortened the batch: the next entry does not fit in the remaining bytes.
     this.isApplyingPaused = this.applyingBytes >= this.applyingBytesMax || index < this.appliableIndex()
   }
 
@@ -233,7 +234,7 @@ export class RaftLog {
     return this.unstable.snapshot ?? this.storage.snapshot(to)
   }
 
-  /** The snapshot takes the place of the whole log; everything in it is committed by definition. */
+  /** Replaces the whole log with the snapshot, whose contents are committed by definition. */
   restore(snapshot: Snapshot): void {
     this.committed = snapshot.meta.index
     this.unstable.restore(snapshot)

@@ -1,13 +1,14 @@
 /**
- * The Raft algorithm for one replica of one group (Ongaro, Ousterhout 2014; "thesis" is Ongaro's). A machine without
- * I/O, clock or promises: `tick`, `step` and proposals go in; messages, entries and marks come out through RawNode.
- * In the shape of etcd's raft, whose public scripts judge it.
+ * The Raft algorithm for one replica of one group (Ongaro, Ousterhout 2014; "thesis" is Ongaro's dissertation). It is a
+ * state machine without I/O, clocks or promises. The inputs are `tick`, `step` and proposals; RawNode collects the
+ * resulting messages, entries and state. The design follows etcd's raft and is tested with its public scripts.
  *
- * Two outboxes hold its safety. `messages` may leave at once. `messagesAfterAppend` promise something that must survive
- * a crash (a vote cast, a log stored), so they leave only when everything that stood in memory when they were written is
- * on disk. A replica makes such promises to itself too: a leader's own disk counts for its quorum by the same message.
+ * Safety rests on two outboxes. `messages` may be sent immediately. `messagesAfterAppend` holds responses that must
+ * stay true after a crash (votes and append acknowledgments), so each is sent only after all state that preceded it is
+ * on disk. A replica's responses to itself take the same path: a leader's own log counts toward the quorum only once it
+ * is durable.
  *
- * Read in this order: fields, tick, step, then the roles from follower to leader, replication, configuration, reads.
+ * The sections are: fields, ticks, incoming messages, roles from follower to leader, replication, configuration, reads.
  */
 import { assert } from '../lib/assert.ts'
 import { emptyBytes, equalBytes, fromLatin1 } from '../lib/bytes.ts'
@@ -41,35 +42,35 @@ import {
 
 export interface Config {
   readonly id: number
-  /** A follower that hears from no leader for this many ticks, plus a random number up to as many again, campaigns. */
+  /** A follower campaigns after this many ticks without a leader, plus a random delay of up to as many again. */
   readonly electionTick: number
   readonly heartbeatTick: number
   readonly random: Random
-  /** What the state machine has applied already; 0 = what Storage has compacted. */
+  /** The index that the state machine has applied. 0 means the compacted index of Storage. */
   readonly applied: number
-  /** Bytes of entries in one append. */
+  /** The most entry bytes in one append. */
   readonly maxSizePerMsg: number
-  /** Bytes of committed entries handed out and not yet applied. */
+  /** The most bytes of committed entries handed out but not yet applied. */
   readonly maxCommittedSizePerReady: number
-  /** Bytes of proposals a leader keeps uncommitted before it refuses more. */
+  /** The most bytes of uncommitted proposals. Beyond this, a leader rejects new ones. */
   readonly maxUncommittedEntriesSize: number
-  /** The window to one follower in appends, and in bytes (0 = unlimited). */
+  /** The in-flight window per follower, in appends and in bytes (0 means no byte limit). */
   readonly maxInflightMsgs: number
   readonly maxInflightBytes: number
-  /** A leader without a quorum steps down; voters that hear a leader ignore candidates (thesis §6.2, §4.2.3). */
+  /** A leader without a quorum steps down, and voters with a live leader ignore candidates (thesis §6.2, §4.2.3). */
   readonly checkQuorum: boolean
-  /** Ask whether an election could be won before raising the term (thesis §9.6). */
+  /** Checks that an election can be won before incrementing the term (thesis §9.6). */
   readonly preVote: boolean
-  /** Default `safe`. `leaseBased` trusts clocks; it needs checkQuorum. */
+  /** Defaults to `safe`. `leaseBased` relies on clocks and requires checkQuorum. */
   readonly readOnly?: 'safe' | 'leaseBased'
   readonly disableProposalForwarding: boolean
-  /** Accept any change into the log; the host then judges at apply. */
+  /** Accepts any configuration change into the log. The host must then validate it at apply time. */
   readonly disableConfChangeValidation?: boolean
-  /** A refused configuration change leaves an empty entry in the log (as etcd does) instead of a report to the caller. */
+  /** Appends an empty entry for a rejected configuration change, as etcd does, instead of returning the reason. */
   readonly emptyEntryForRefusedConfChange?: boolean
   /** A leader that applies its own removal or demotion becomes a follower. */
   readonly stepDownOnRemoval: boolean
-  /** A replica that has all entries is told of a commit by MsgCommit, in place of an append without any, which it answers. */
+  /** Announces commits to up-to-date replicas with MsgCommit. Unlike an empty append, it needs no response. */
   readonly commitMessages?: boolean
   /** Probes and granted votes carry what the receiver needs to detect that committed entries were lost. */
   readonly comparesHistory?: boolean
@@ -77,7 +78,6 @@ export interface Config {
 
 const mib = 1 << 20
 
-/** What production runs with. */
 export const productionConfig: Omit<Config, 'id' | 'random' | 'applied'> = {
   electionTick: 20,
   heartbeatTick: 5,
@@ -95,7 +95,7 @@ export const productionConfig: Omit<Config, 'id' | 'random' | 'applied'> = {
   comparesHistory: true,
 }
 
-/** Why a proposal is not in the log. All are definite: it was not appended and never will be. */
+/** Why a proposal was dropped. Every reason is definite: the proposal was not appended and never will be. */
 export type DropReason =
   | 'noLeader'
   | 'notLeader'
@@ -105,15 +105,16 @@ export type DropReason =
   | 'confChangePending'
   | ChangeRefusal
 
-/** `ok`: appended here, the last of them at (term, lastIndex): committed when that index is applied with that term. */
+/** `ok` means appended locally, ending at (term, lastIndex). It has committed if that index is applied in that term. */
 export type ProposeResult = 'ok' | 'forwarded' | DropReason
 
 /**
- * unknownPeer, localMessage, malformed: ignored. dropped: a forwarded proposal or read that can't be served here.
- * lostEntries: a leader proved that this replica once acknowledged entries it no longer has; nothing was changed, and it must
- * be quarantined: its votes and acknowledgements may be wrong.
- * diverged: the leader has committed an entry that contradicts this log, so a majority has lost entries. The log is
- * unchanged, and the replica must be quarantined.
+ * - unknownPeer, localMessage, malformed: the message was ignored.
+ * - dropped: a forwarded proposal or read cannot be served here.
+ * - lostEntries: a leader proved that this replica has lost entries that it acknowledged. Nothing was changed. The
+ *   replica must be quarantined, because its votes and acknowledgments may be wrong.
+ * - diverged: the leader has committed an entry that contradicts this log, so a majority has lost entries. The log is
+ *   unchanged, and the replica must be quarantined.
  */
 export type StepResult =
   | 'ok'
@@ -124,15 +125,15 @@ export type StepResult =
   | 'lostEntries'
   | 'diverged'
 
-/** postponed: answered after the leader's first commit. dropped: no leader, or too many wait. */
+/** `postponed` waits for the leader's first commit. `dropped` means no leader, or too many pending reads. */
 export type ReadIndexResult = 'ok' | 'postponed' | 'dropped'
 
-/** From a replica that leads its term. */
+/** Message kinds that only the leader of a term sends. */
 const leaderKinds: ReadonlySet<MessageKind> = new Set(['MsgApp', 'MsgHeartbeat', 'MsgCommit', 'MsgSnap'])
 
 type CampaignKind = 'preElection' | 'election' | 'transfer'
 
-/** In a vote request: the leader itself asked for this election, so that it does not count as a disturbance. */
+/** Marks a vote request for a leadership transfer, which voters handle even if they have a live leader. */
 const campaignTransfer = fromLatin1('CampaignTransfer')
 
 export class Raft {
@@ -141,13 +142,13 @@ export class Raft {
   readonly log: RaftLog
   readonly tracker: ProgressTracker
 
-  // Raft §5.1, figure 2: these two are durable before anything that depends on them leaves.
+  // Raft §5.1, figure 2: term and vote are durable before any response that depends on them is sent.
   term = 0
   vote = none
 
   role: Role = 'follower'
   leader = none
-  /** To whom a leader is handing over; it takes no proposals meanwhile (thesis §3.10). */
+  /** The target of a leadership transfer. The leader rejects proposals meanwhile (thesis §3.10). */
   leadTransferee = none
 
   messages: Message[] = []
@@ -155,27 +156,28 @@ export class Raft {
   readStates: ReadState[] = []
 
   /**
-   * The index of the last change of configuration that may be unapplied. While applied < this, no other one is proposed:
-   * two changes under way at once could have quorums that don't meet (thesis §4.1).
+   * The index of the last configuration change that may be unapplied. No other change is proposed until it is applied,
+   * because two concurrent changes could have disjoint quorums (thesis §4.1).
    */
   private pendingConfIndex = 0
   /**
-   * The index of the entry by which this leader takes itself out of the voters. Once it is applied here, no leader tells the
-   * others that it is committed, and they elect by the configuration before it: those who don't vote in the new one would
-   * refuse any candidate whose log is shorter than theirs. So it is the last entry of this leader: no log is longer.
+   * The index of the entry that removes this leader from the voters. Once the leader applies it and steps down, the
+   * other replicas may not learn that it is committed, and then hold an election under the old configuration. Replicas
+   * that are not voters in the new configuration would reject any candidate with a shorter log than theirs. The leader
+   * therefore appends nothing after this entry, so that no log is longer.
    */
   private ownRemovalIndex = 0
   /** Bytes of this leader's proposals that are not committed yet. */
   uncommittedBytes = 0
   private readonly readOnly = new ReadOnly()
-  /** Reads that came before this leader's first commit. */
+  /** Reads that arrived before this leader's first commit. */
   private postponedReads: ReadRequest[] = []
   private isReadHeartbeatDue = false
 
   /** Ticks since the last heartbeat or granted vote; for a leader, since the last CheckQuorum. */
   private electionElapsed = 0
   private heartbeatElapsed = 0
-  /** Drawn anew with every change of term or role, in [electionTick, 2 electionTick - 1] (Raft §5.2). */
+  /** Randomized in [electionTick, 2 × electionTick - 1] on every change of term or role (Raft §5.2). */
   private electionTimeout = 0
 
   constructor(config: Config, storage: Storage) {
@@ -193,8 +195,8 @@ export class Raft {
     restore(this.tracker, this.log.lastIndex(), confState)
     this.term = hardState.term
     this.vote = hardState.vote
-    // The stored commit index is a hint that may lag (it is written without a sync); what was compacted or applied was
-    // committed whatever it says.
+    // The stored commit index may lag, because it is written without a sync. Compacted and applied entries are
+    // committed regardless.
     this.log.committed = Math.max(this.log.committed, hardState.commit, config.applied)
     assert(
       this.log.committed <= this.log.lastIndex(),
@@ -220,8 +222,8 @@ export class Raft {
     if (this.electionElapsed < this.electionTimeout) return
     this.electionElapsed = 0
     if (!this.isPromotable()) {
-      // A learner can't call an election, but it forgets a leader that it has not heard for an election timeout. Otherwise it
-      // would redirect callers there for ever when a replica that it does not know leads the group.
+      // A learner cannot campaign, but it forgets a leader that has been silent for an election timeout. Otherwise it
+      // would keep redirecting callers there if a replica unknown to it took over the group.
       this.leader = none
       return
     }
@@ -234,7 +236,7 @@ export class Raft {
     if (this.electionElapsed >= this.config.electionTick) {
       this.electionElapsed = 0
       if (this.config.checkQuorum && !this.checkQuorum()) return
-      // A transferee that did not take over within an election timeout is not going to (thesis §3.10).
+      // Abort a transfer that has not completed within an election timeout (thesis §3.10).
       if (this.leadTransferee !== none) {
         this.leadTransferee = none
         this.maybeAutoLeave()
@@ -246,7 +248,9 @@ export class Raft {
     }
   }
 
-  /** False when this replica stepped down: the others may long have another leader, and clients would wait here in vain. */
+  /**
+   * Steps down and returns false without an active quorum: the others may have a new leader, and clients would hang.
+   */
   private checkQuorum(): boolean {
     const isActive = this.tracker.isQuorumActive()
     if (!isActive) this.becomeFollower(this.term, none)
@@ -257,34 +261,34 @@ export class Raft {
     return isActive
   }
 
-  /** Ticks from the last sign of a leader to a campaign, in place of the drawn one: a host knows that the leader is gone. */
+  /** Overrides the randomized election timeout, for a host that knows that the leader is down. */
   setElectionTimeout(ticks: number): void {
     assert(ticks > 0, 'an election timeout is above 0')
     this.electionTimeout = ticks
   }
 
-  /** As if the last heartbeat were `ticks` ago: a host lets all its leaders send in one tick, and so in one frame a peer. */
+  /** Pretends that the last heartbeat was `ticks` ago, so that a host's leaders can share one frame per peer. */
   alignHeartbeat(ticks: number): void {
     assert(ticks >= 0 && ticks < this.config.heartbeatTick, 'a heartbeat is due every heartbeatTick ticks')
     this.heartbeatElapsed = ticks
   }
 
-  // What comes in.
+  // Incoming messages.
 
   step(message: Message): StepResult {
     if (isResponse(message.kind) && !this.tracker.progress.has(message.from)) return 'unknownPeer'
-    // True in any term: a commit index does not age.
+    // A committed position stays valid in every term.
     if (message.reject && isVoteResponse(message.kind)) this.learnCommit(message.context)
     if (message.term > this.term) {
       if (message.kind === 'MsgVote' || message.kind === 'MsgPreVote') {
-        // A replica that was cut off, or removed and not told, must not depose a leader the others hear (thesis §4.2.3).
+        // A partitioned replica, or one unaware of its removal, must not depose a live leader (thesis §4.2.3).
         const isForced = equalBytes(message.context, campaignTransfer)
         const isLeased =
           this.config.checkQuorum && this.leader !== none && this.electionElapsed < this.config.electionTick
         if (!isForced && isLeased) return 'ok'
       }
-      // A pre-vote is for a term that may never begin: neither the request nor a granted vote raises a term (thesis §9.6).
-      // A refusal comes from a replica whose term really is higher.
+      // A pre-vote is for a term that may never start, so neither the request nor a grant raises the term (thesis
+      // §9.6). A rejection does, because it carries the sender's real term.
       const isAboutFuture =
         message.kind === 'MsgPreVote' || (message.kind === 'MsgPreVoteResp' && !message.reject)
       if (!isAboutFuture) {
@@ -329,29 +333,30 @@ export class Raft {
     }
   }
 
-  /** Messages of an earlier term change nothing (Raft §5.1); some senders must learn that time has moved on. */
+  /** Messages from an earlier term change nothing (Raft §5.1), but some senders must learn the current term. */
   private stepOld(message: Message): StepResult {
     switch (message.kind) {
       case 'MsgApp':
       case 'MsgHeartbeat':
-        // This replica raised its term in a campaign that the others ignore while they hear their leader. It would ignore that
-        // leader's messages for ever. An answer with the higher term makes the leader step down, and a new term begins.
+        // This replica raised its term in a campaign that the others ignore because their leader is live. It would
+        // ignore that leader forever. Responding with the higher term makes the leader step down and starts a new term.
         if (this.config.checkQuorum || this.config.preVote)
           this.sendAfterAppend(this.draft('MsgAppResp', message.from))
         return 'ok'
       case 'MsgPreVote': {
-        // Before pre-vote was on everywhere, a candidate with a higher term and an old log could meet others that never
-        // raise theirs: the refusal carries the term.
+        // While pre-vote is being enabled, a replica with a higher term but an older log could deadlock with peers that
+        // never raise their terms. The rejection tells them the term.
         const response = this.draft('MsgPreVoteResp', message.from)
         response.reject = true
         this.sendAfterAppend(response)
         return 'ok'
       }
       case 'MsgStorageAppendResp':
-        // The ABA case: an entry (term, index) was being written, was replaced by another leader's, and came back. An
-        // acknowledgement of the first write would pass for one of the third, though the second may lie between them on
-        // disk. So one from an earlier term stabilises nothing; each new term writes its hard state and gets its own.
-        // A snapshot has no such twin: an installed one is below everything that could replace it.
+        // The ABA problem: while an entry (term, index) is being written, another leader replaces it, and then it is
+        // restored. The acknowledgment of the first write could be mistaken for that of the third, although the second
+        // may still overwrite it on disk. An acknowledgment from an earlier term therefore marks no entry as stable.
+        // Each new term writes its hard state and gets its own acknowledgment. Snapshots are not affected: they hold
+        // only committed entries, which cannot be replaced.
         if (message.snapshot !== null) this.appliedSnapshot(message.snapshot)
         return 'ok'
       default:
@@ -359,18 +364,18 @@ export class Raft {
     }
   }
 
-  /** Raft §5.2, §5.4.1. Learners vote too: one that was promoted may not have applied that yet, and its vote is needed. */
+  /** Raft §5.2, §5.4.1. Learners vote too: a promoted learner may not have applied its promotion, but is needed. */
   private handleVoteRequest(message: Message): void {
     const isPreVote = message.kind === 'MsgPreVote'
     const canVote =
-      // The same vote again, or none cast and no leader known in this term, or a question about a term to come.
+      // Allow a repeated vote, a first vote in a term with no known leader, or a pre-vote for a future term.
       this.vote === message.from ||
       (this.vote === none && this.leader === none) ||
       (isPreVote && message.term > this.term)
     const response = draft(isPreVote ? 'MsgPreVoteResp' : 'MsgVoteResp', message.from, this.id, this.term)
-    // The election restriction: every committed entry is in the log of every leader to come (Raft §5.4.3).
+    // The election restriction ensures that every future leader has every committed entry (Raft §5.4.3).
     if (canVote && this.log.isUpToDate(message.index, message.logTerm)) {
-      // The term asked about: of a granted pre-vote it is not this replica's own.
+      // Respond with the request's term. For a pre-vote, it differs from this replica's term.
       response.term = message.term
       response.context = encodePosition(message.index, message.logTerm)
       if (this.config.comparesHistory) this.describeCommit(response)
@@ -382,7 +387,7 @@ export class Raft {
       response.reject = true
       response.context = encodePosition(this.log.committed, this.log.term(this.log.committed) ?? 0)
     }
-    // A vote must be on disk before it is on the wire: forgotten in a crash, it could be cast twice in a term.
+    // A vote must be durable before it is sent. Otherwise a crash could let the replica vote twice in one term.
     this.sendAfterAppend(response)
   }
 
@@ -397,17 +402,17 @@ export class Raft {
   }
 
   /**
-   * A refused vote carries the voter's commit position. Without it, a group could stay without a leader: voters that have
-   * applied their own demotion refuse a candidate whose log is shorter than theirs, and may not campaign themselves. The
-   * candidate has the demotion in its log, but does not know that it is committed, so it keeps asking them.
+   * Adopts the commit position that a rejected vote carries. Without this, a group could stay leaderless. Voters that
+   * have applied their own demotion cannot campaign, and reject a candidate with a shorter log. The candidate has the
+   * demotion in its log but does not know that it is committed, so it keeps requesting their votes.
    */
   private learnCommit(context: Uint8Array): void {
     const position = decodePosition(context)
     if (position === null || position.index <= this.log.committed) return
-    // The same last entry means the same log up to it (log matching, Raft §5.3), so the same entries are committed.
+    // If this log has that entry, it matches up to there (log matching, Raft §5.3), so that prefix is committed.
     if (this.role === 'leader' || !this.log.matchTerm(position.index, position.term)) return
     this.log.commitTo(position.index)
-    // As in `hup`: with a change of configuration committed and not applied, it has been asking the wrong voters.
+    // As in `hup`: with a committed but unapplied configuration change, the campaign addressed the wrong voters.
     if (this.role !== 'follower' && this.hasUnappliedConfChange()) this.becomeFollower(this.term, none)
   }
 
@@ -428,8 +433,9 @@ export class Raft {
     const last = this.log.lastIndex()
     for (const id of this.tracker.ids) {
       const progress = this.tracker.newProgress(last + 1, this.tracker.progress.get(id)!.isLearner)
-      // Of these entries some may not be on this disk yet. They are of earlier terms, which are never counted (§5.4.2);
-      // the first entry that is comes after them on disk, and only its own acknowledgement raises this.
+      // Some of these entries may not be on the local disk yet. That is safe: they are from earlier terms, which are
+      // never committed by counting (§5.4.2). The first entry of this term is written after them, and only its
+      // acknowledgment advances `match`.
       if (id === this.id) progress.match = last
       this.tracker.progress.set(id, progress)
     }
@@ -449,7 +455,7 @@ export class Raft {
 
   private becomePreCandidate(): void {
     assert(this.role !== 'leader', 'a leader does not campaign')
-    // Neither term nor vote change: that is the point of it.
+    // A pre-candidate changes neither its term nor its vote.
     this.tracker.resetVotes()
     this.leader = none
     this.role = 'preCandidate'
@@ -472,15 +478,15 @@ export class Raft {
       own.becomeReplicate()
       own.isRecentlyActive = true
     }
-    // A change of configuration may be anywhere in the log it inherited: none is accepted before all of it is applied.
+    // The inherited log may contain a configuration change, so accept no new one until all of it is applied.
     this.pendingConfIndex = this.log.lastIndex()
     this.noticeInheritedRemoval()
-    // An entry of its own term: without one it could not commit what it inherited (Raft §5.4.2, §8).
+    // A leader needs an entry of its own term to commit the entries that it inherited (Raft §5.4.2, §8).
     const isAppended = this.appendOwn('normal', [emptyBytes])
     assert(isAppended, 'an empty entry always fits')
   }
 
-  /** A voter, and with a log that is all there: while a snapshot is being installed it does not know what it stands for. */
+  /** Only a voter may campaign, and not while a snapshot is being installed, since its log is incomplete then. */
   private isPromotable(): boolean {
     const own = this.tracker.progress.get(this.id)
     return own !== undefined && !own.isLearner && this.log.unstable.snapshot === null
@@ -492,8 +498,8 @@ export class Raft {
 
   private hup(kind: CampaignKind): void {
     if (this.role === 'leader' || !this.isPromotable()) return
-    // A configuration takes effect when it is applied. With one committed but not applied, this replica would ask the wrong
-    // voters, and two majorities of the same term might not overlap.
+    // A configuration takes effect when it is applied. With a committed but unapplied change, this replica would
+    // address the wrong voters, and two majorities in the same term might not overlap.
     if (this.hasUnappliedConfChange()) return
     this.startCampaign(kind)
   }
@@ -513,7 +519,7 @@ export class Raft {
     for (const id of this.tracker.ids) {
       if (!this.tracker.isVoter(id)) continue
       if (id === this.id) {
-        // Its own vote is a promise like any other: it counts when it is on disk.
+        // The candidate's own vote, like any other, counts only once it is durable.
         const own = draft(isPre ? 'MsgPreVoteResp' : 'MsgVoteResp', id, id, term)
         own.context = encodePosition(index, logTerm)
         this.sendAfterAppend(own)
@@ -552,9 +558,9 @@ export class Raft {
   }
 
   private handleVoteResponse(message: Message): void {
-    // The requests left before this log was on disk. A candidate that crashed may have come back with less of it and
-    // campaign in the same term again; a vote that it was granted then, for a log it no longer has, must not count now. The
-    // same last entry is the same log (§5.3).
+    // The vote requests were sent before this log was durable. A candidate that crashed may restart with a shorter log
+    // and campaign in the same term again. A vote granted for the log that it lost must not count. An equal last entry
+    // implies an equal log (§5.3).
     const asked = decodePosition(message.context)
     const isForThisLog =
       asked !== null && asked.index === this.log.lastIndex() && asked.term === this.log.lastTerm()
@@ -570,16 +576,16 @@ export class Raft {
           this.startCampaign('election')
           return
         }
-        // The requests left before this term and vote were on disk, so the other votes may be a majority before they are. A
-        // leader that crashed now would come back in an older term, could win this term *again* with the same votes, and
-        // would write other entries at the same (term, index). Log matching (§5.3) needs one log a term, not only one leader
-        // a term. So a candidate leads only when its own vote is durable.
+        // The vote requests were sent before this term and vote were durable, so the other votes may reach a majority
+        // first. A leader that crashed now would restart in an older term, could win this term *again* with the same
+        // votes, and would write different entries at the same (term, index). Log matching (§5.3) requires one log per
+        // term, not just one leader per term. A candidate therefore leads only once its own vote is durable.
         if (this.tracker.votes.get(this.id) !== true) return
         this.becomeLeader()
         this.broadcastAppend()
         return
       case 'lost':
-        // The term stays: of a lost pre-vote it was never raised.
+        // Keep the current term. A pre-vote never raised it.
         this.becomeFollower(this.term, none)
         return
       case 'pending':
@@ -602,7 +608,7 @@ export class Raft {
         this.hear(message.from)
         return this.handleSnapshot(message)
       case 'MsgTimeoutNow':
-        // The leader saw that this log is complete and wants it to lead: no pre-vote, no waiting (thesis §3.10).
+        // The leader saw that this log is up to date. Campaign immediately, without a pre-vote (thesis §3.10).
         this.hup('transfer')
         return 'ok'
       case 'MsgProp':
@@ -642,14 +648,14 @@ export class Raft {
     }
     const response = this.draft('MsgAppResp', message.from)
     if (message.index < this.log.committed) {
-      // A late or repeated append.
+      // A delayed or duplicate append.
       response.index = this.log.committed
     } else {
       const last = this.log.maybeAppend(message.index, message.logTerm, message.entries, message.commit)
       if (last !== null) {
         response.index = last
       } else {
-        // The hint skips all entries here whose term is above the leader's at that place: they can't be in its log.
+        // The hint skips local entries with a term above the leader's at that index, since they cannot be in its log.
         const hint = this.log.findConflictByTerm(
           Math.min(message.index, this.log.lastIndex()),
           message.logTerm,
@@ -680,7 +686,7 @@ export class Raft {
       : null
   }
 
-  /** By these two a leader announces no commit beyond what this very replica has acknowledged. */
+  /** The commit index in these two kinds never exceeds what this replica has acknowledged. */
   private provesLoss({ kind, commit }: Message): boolean {
     return (kind === 'MsgHeartbeat' || kind === 'MsgCommit') && commit > this.log.lastIndex()
   }
@@ -712,18 +718,18 @@ export class Raft {
     return 'ok'
   }
 
-  /** Of no use is one that is older than the log, or of a configuration without this replica. */
+  /** Ignores a snapshot at or below the commit index, or one whose configuration lacks this replica. */
   private restoreSnapshot(snapshot: Snapshot): void {
     const { index, term, confState } = snapshot.meta
     if (index <= this.log.committed) return
-    // LearnersNext are outgoing voters, so these three say all.
+    // LearnersNext are outgoing voters, so these three lists cover all members.
     const isMember =
       confState.voters.includes(this.id) ||
       confState.votersOutgoing.includes(this.id) ||
       confState.learners.includes(this.id)
     if (!isMember) return
     if (this.log.matchTerm(index, term)) {
-      // The log has that entry, hence (log matching, §5.3) all before it: nothing is missing, only known to be committed.
+      // The log has that entry, and so all earlier ones (log matching, §5.3). Only the commit index advances.
       this.log.commitTo(index)
       return
     }
@@ -735,13 +741,13 @@ export class Raft {
     restore(this.tracker, this.log.lastIndex(), confState)
   }
 
-  /** Remember no leader, so that a vote may be granted at once; the clock that leads to a campaign runs on. */
+  /** Forgets the leader, so that a vote can be granted immediately. The election timer keeps running. */
   forgetLeader(): void {
-    // A leader that answers reads by its lease counts on this replica to elect nobody else meanwhile.
+    // A leader that serves lease-based reads relies on this replica not to elect another leader during the lease.
     if (this.role === 'follower' && this.config.readOnly !== 'leaseBased') this.leader = none
   }
 
-  /** Leaders only: give up the term without a successor (a disk that hangs). */
+  /** Makes a leader step down without a successor, for example when its disk hangs. */
   stepDown(): void {
     if (this.role === 'leader') this.becomeFollower(this.term, none)
   }
@@ -786,7 +792,7 @@ export class Raft {
     const from = message.from
     if (message.reject) {
       let hint = message.rejectHint
-      // The follower's log at the hint is of term `logTerm`; where ours is above that, they can't agree.
+      // The follower's entry at the hint has term `logTerm`. Local entries with a higher term cannot match.
       if (message.logTerm > 0) hint = this.log.findConflictByTerm(hint, message.logTerm).index
       if (progress.maybeDecrTo(message.index, hint)) {
         if (progress.state === 'replicate') progress.becomeProbe()
@@ -794,9 +800,9 @@ export class Raft {
       }
       return
     }
-    // Nobody has acknowledged what was never sent: within a term a leader's log only grows.
+    // A leader's log only grows within a term, so an index past its end was never sent.
     if (message.index > this.log.lastIndex()) return
-    // A probe answered with what was known still tells that the logs agree there.
+    // A probe response that repeats the known match still confirms that the logs agree there.
     const isUpdate =
       progress.maybeUpdate(message.index) || (progress.match === message.index && progress.state === 'probe')
     if (!isUpdate) return
@@ -805,7 +811,7 @@ export class Raft {
     } else if (progress.state === 'replicate') {
       progress.inflights.freeTo(message.index)
     } else if (progress.match + 1 >= this.log.firstIndex()) {
-      // It has caught up with our log again, by this snapshot or otherwise.
+      // The follower has caught up to this log, through the snapshot or otherwise.
       progress.becomeProbe()
       progress.becomeReplicate()
     }
@@ -814,7 +820,7 @@ export class Raft {
     } else if (from !== this.id && progress.canBumpCommit(this.log.committed)) {
       this.sendCommit(from, progress)
     }
-    // The acknowledgement may have opened the window for several appends.
+    // The acknowledgment may have opened the window for several appends.
     if (from !== this.id) {
       while (this.sendAppend(from, progress, false)) {}
     }
@@ -823,8 +829,8 @@ export class Raft {
 
   private handleHeartbeatResponse(message: Message, progress: Progress): void {
     progress.isRecentlyActive = true
-    // The follower answers again. What was sent before may be lost, so one more append may leave, an empty one if the
-    // window is full. Its answer shows how far the follower's log goes.
+    // The follower is responding. Earlier appends may have been lost, so allow one more, which is empty if the window
+    // is full. Its response shows where the follower's log ends.
     progress.isPausedByFlow = false
     if (progress.match < this.log.lastIndex() || progress.state === 'probe') {
       this.sendAppend(message.from, progress, true)
@@ -841,11 +847,11 @@ export class Raft {
     if (this.role !== 'leader' || progress?.state !== 'snapshot') return
     if (!isDelivered) progress.pendingSnapshot = 0
     progress.becomeProbe()
-    // Delivered: wait for its acknowledgement. Failed: wait until the follower answers again.
+    // After a delivery, wait for the acknowledgment. After a failure, wait for the next heartbeat response.
     progress.isPausedByFlow = true
   }
 
-  /** What the host had to prepare for this replica (a snapshot) is ready: no need to wait for its next heartbeat. */
+  /** Resumes probing without waiting for a heartbeat, once the host has a snapshot ready for the replica. */
   retry(id: number): void {
     const progress = this.tracker.progress.get(id)
     if (this.role !== 'leader' || progress?.state !== 'probe') return
@@ -857,7 +863,7 @@ export class Raft {
 
   propose(kind: Entry['kind'], data: readonly Uint8Array[]): ProposeResult {
     if (this.role !== 'leader') return this.proposeElsewhere(kind, data)
-    // Removed, but not yet stepped down: its own copy of an entry would not count for the quorum.
+    // The leader was removed but has not stepped down. Its own copy of an entry would not count toward the quorum.
     if (!this.tracker.progress.has(this.id)) return 'removed'
     // The log must not grow while the transferee catches up.
     if (this.leadTransferee !== none) return 'transferring'
@@ -883,7 +889,7 @@ export class Raft {
         this.ownRemovalIndex = index
     }
     this.broadcastAppend()
-    // Of many entries one message may hold a part: the rest need not wait for its answer.
+    // One message may hold only part of the batch. Send the rest without waiting for its response.
     if (data.length > 1) this.broadcastRest()
     return 'ok'
   }
@@ -897,7 +903,7 @@ export class Raft {
     return 'forwarded'
   }
 
-  /** It may have inherited the entry that takes it out; there is one change at most, since none was pending twice. */
+  /** Checks whether this leader inherited the entry that removes it. At most one change can be pending. */
   private noticeInheritedRemoval(): void {
     if (!this.config.stepDownOnRemoval) return
     const { committed } = this.log
@@ -913,13 +919,15 @@ export class Raft {
   private confChangeRefusal(wanted: ConfChange): DropReason | null {
     if (this.pendingConfIndex > this.log.applied) return 'confChangePending'
     if (this.tracker.isJoint() && !leavesJoint(wanted)) return 'alreadyJoint'
-    // None is pending, so every replica will apply the change to this configuration: what fails now would fail then, when it
-    // can no longer be refused.
+    // No change is pending, so every replica will apply this one to the current configuration. Validate it now, because
+    // it cannot be rejected after it commits.
     const result = change(this.tracker, this.log.lastIndex(), wanted)
     return result.kind === 'refused' ? result.reason : null
   }
 
-  /** False when the uncommitted proposals would exceed their limit. A first one always fits: a limit must not stop progress. */
+  /**
+   * Returns false if the limit on uncommitted bytes is exceeded. The first proposal always fits, to ensure progress.
+   */
   private appendOwn(kind: Entry['kind'], data: readonly Uint8Array[]): boolean {
     let bytes = 0
     for (const one of data) bytes += one.length
@@ -934,7 +942,7 @@ export class Raft {
     let index = this.log.lastIndex()
     const entries = data.map(one => ({ term: this.term, index: ++index, kind, data: one }))
     this.log.append(entries)
-    // The leader's own disk is one of the quorum: counted when it has written, like everybody's (thesis §10.2.1).
+    // The leader counts toward the quorum only after its own write is durable, like any replica (thesis §10.2.1).
     const ack = this.draft('MsgAppResp', this.id)
     ack.index = index
     this.sendAfterAppend(ack)
@@ -956,9 +964,9 @@ export class Raft {
   }
 
   /**
-   * Sends the commit index, with the entries that a replica still lacks. Most often it lacks none. Then the commit index goes
-   * alone, limited to what the replica has acknowledged, as in a heartbeat: logs need not be compared, and no answer is
-   * needed. If the message is lost, the next heartbeat makes up for it.
+   * Sends the commit index together with any unsent entries. Usually there are none. The commit index is then sent
+   * alone and, as in a heartbeat, capped at what the replica has acknowledged, so it needs no log comparison and no
+   * response. If the message is lost, the next heartbeat carries the index.
    */
   private sendCommit(to: number, progress: Progress): void {
     const hasAll = progress.state === 'replicate' && progress.next > this.log.lastIndex()
@@ -984,14 +992,14 @@ export class Raft {
     }
   }
 
-  /** An append, or a snapshot where the log no longer reaches back. `sendIfEmpty`: for the commit index alone. */
+  /** Sends an append, or a snapshot if the entries are compacted. `sendIfEmpty` allows an append without entries. */
   private sendAppend(to: number, progress: Progress, sendIfEmpty: boolean): boolean {
     if (progress.isPaused()) return false
     const index = progress.next - 1
     const logTerm = this.log.term(index)
     if (logTerm === undefined) return this.sendSnapshot(to, progress)
     let entries: readonly Entry[] | null = []
-    // With a full window only the commit index, so that a follower whose answers were lost still moves on.
+    // If the window is full, send an empty append, so that a follower whose responses were lost still makes progress.
     if (progress.state !== 'replicate' || !progress.inflights.isFull()) {
       entries = this.log.entriesFrom(progress.next, this.config.maxSizePerMsg)
       if (entries === null) return this.sendSnapshot(to, progress)
@@ -1030,7 +1038,7 @@ export class Raft {
     for (const id of this.tracker.ids) {
       if (id === this.id) continue
       const message = this.draft('MsgHeartbeat', id)
-      // Never above what it is known to have: heartbeats carry no entry to compare logs by.
+      // Never exceed the follower's match: a heartbeat carries no entry for a consistency check.
       message.commit = Math.min(this.tracker.progress.get(id)!.match, this.log.committed)
       message.leaderCommit = leaderCommit
       message.context = context
@@ -1038,14 +1046,14 @@ export class Raft {
     }
   }
 
-  /** All that is committed; 0 while this leader can't know that. */
+  /** The group's commit index, or 0 until this leader has committed an entry in its own term. */
   private knownCommit(): number {
     return this.hasCommittedInTerm() ? this.log.committed : 0
   }
 
   /**
-   * Raft §5.4.2: only an entry of the leader's own term is committed by counting; everything before it is committed with
-   * it. Counted directly, an entry of an earlier term could still be overwritten by another leader (figure 8).
+   * Raft §5.4.2: only an entry of the leader's own term is committed by counting replicas, and earlier entries commit
+   * with it. An entry of an earlier term can be overwritten by another leader even if a majority stores it (figure 8).
    */
   private maybeCommit(): boolean {
     const index = this.tracker.committed()
@@ -1068,16 +1076,18 @@ export class Raft {
 
   // Configuration.
 
-  /** The joint configuration is applied: propose to leave it. Refused (a transfer), it is tried again with the next apply. */
+  /**
+   * Proposes to leave the joint configuration once it is applied. If a transfer blocks that, the next apply retries.
+   */
   private maybeAutoLeave(): void {
     if (this.role !== 'leader' || !this.tracker.config.autoLeave) return
     if (this.log.applied >= this.pendingConfIndex) this.propose('confChange', [encodeConfChange(leaveJoint)])
   }
 
-  /** A committed change takes effect, on all replicas at the same index. */
+  /** Applies a committed change. All replicas do so at the same index. */
   applyConfChange(wanted: ConfChange): ConfState {
-    // A snapshot was received while this change waited to be applied: it is in the snapshot's configuration, which counts
-    // already. (Nothing behind the snapshot is handed out before it is installed.)
+    // A snapshot arrived while this change was waiting to be applied. The snapshot's configuration includes the change
+    // and is already in effect. (No entry after the snapshot is handed out until it is installed.)
     if (this.log.unstable.snapshot !== null) return this.tracker.config
     const result = change(this.tracker, this.log.lastIndex(), wanted)
     assert(
@@ -1088,13 +1098,13 @@ export class Raft {
     const own = this.tracker.progress.get(this.id)
     if (this.role !== 'leader') return result.config
     if (own === undefined || own.isLearner) {
-      // It led until here so that the change could commit (Raft §6). Without the setting it goes on leading until another
-      // replica is elected, and no longer counts itself for quorums.
+      // The leader stayed in place so that the change could commit (Raft §6). Without `stepDownOnRemoval`, it leads
+      // until another replica is elected, but no longer counts itself toward quorums.
       if (this.config.stepDownOnRemoval) this.becomeFollower(this.term, none)
       return result.config
     }
     if (result.config.voters.length === 0) return result.config
-    // A smaller quorum may have been reached already; else newcomers are probed at once.
+    // The new quorum may already be reached. Otherwise, probe new replicas immediately.
     if (this.maybeCommit()) {
       this.broadcastAppend()
     } else {
@@ -1119,7 +1129,7 @@ export class Raft {
 
   private handleTransfer(to: number, progress: Progress): void {
     if (progress.isLearner || to === this.leadTransferee || to === this.id) return
-    // It has one election timeout from now on.
+    // The transfer has one election timeout to complete.
     this.electionElapsed = 0
     this.leadTransferee = to
     if (progress.match === this.log.lastIndex()) this.sendTimeoutNow(to)
@@ -1143,8 +1153,8 @@ export class Raft {
 
   private readIndexAsLeader({ from, context }: ReadRequest): ReadIndexResult {
     const request = { from, context }
-    // Until its first commit a leader does not know how far its predecessors committed: it has all of it (§5.4.3), but its
-    // own commit index may be behind, even when it is the only voter.
+    // A new leader has all committed entries (§5.4.3), but its commit index may lag until it commits in its own term,
+    // even if it is the only voter.
     if (!this.hasCommittedInTerm()) {
       if (this.postponedReads.length >= readsWaitingMax) return 'dropped'
       this.postponedReads.push(request)
@@ -1160,7 +1170,7 @@ export class Raft {
     }
     if (this.readOnly.count >= readsWaitingMax) return false
     this.readOnly.add(request, this.log.committed, this.id)
-    // One heartbeat for all reads of this turn: it is sent with the next Ready.
+    // The next Ready sends one heartbeat for all reads queued since the last one.
     this.isReadHeartbeatDue = true
     return true
   }
@@ -1197,13 +1207,13 @@ export class Raft {
     this.broadcastHeartbeat()
   }
 
-  // What goes out.
+  // Outgoing messages.
 
   private draft(kind: MessageKind, to: number): Draft {
     return draft(kind, to, this.id, this.term)
   }
 
-  /** For promises: see the head of this file. */
+  /** Queues a response until the state that it depends on is durable. See the comment at the top of this file. */
   private sendAfterAppend(message: Message): void {
     this.messagesAfterAppend.push(message)
   }

@@ -1,13 +1,13 @@
 /**
- * A replica as its host drives it: something goes in (`tick`, `step`, `propose…`), then `hasReady`, then `ready` says
- * what is to be done about it.
+ * The interface through which a host drives a replica. After an input (`tick`, `step`, `propose…`), the host checks
+ * `hasReady` and calls `ready` to get the resulting work.
  *
- * What is to be done is in the messages of a Ready, by whom they are for:
+ * The work is expressed as messages, which the host handles by recipient:
  *
- *   to a replica            send, now, before anything is written
+ *   to a replica            Send immediately, without waiting for any write.
  *   to localAppendThread    MsgStorageAppend: write `snapshot`, `entries` and, unless all zero, (term, vote, commit) to
- *                           the journal. When ALL of it is durable: `step` each of its `responses` that is for this
- *                           replica, send the others. A commit index alone may wait for the next sync.
+ *                           the journal. Once ALL of it is durable, `step` the `responses` addressed to this replica
+ *                           and send the others. A change of only the commit index may wait for the next sync.
  *   to localApplyThread     MsgStorageApply: apply the entries in order (`applyConfChange` for each confChange that takes
  *                           effect, before the response), then `step` its one response.
  *
@@ -16,12 +16,12 @@
  *   node 12  ready ──┼─▶ ONE journal batch ── fdatasync ──▶ responses: step own, send others ──▶ ready …
  *                    └─▶ apply queue ── state machine ────▶ responses: step
  *
- * The next Ready may be taken while earlier ones are being written. The host must keep the order of
- * one replica's appends, of its applies, and of its responses; appends and applies don't wait for each other. Before a
- * MsgStorageAppend is answered, its entries must be readable through Storage. After a crash, a response that was not stepped
- * is lost, and what it acknowledged may be lost too.
+ * The next Ready may be taken while earlier ones are being written. For each replica, the host must keep appends in
+ * order, applies in order, and responses in order. Appends and applies do not wait for each other. The entries of a
+ * MsgStorageAppend must be readable through Storage before its responses are delivered. A crash loses the responses
+ * that were not stepped, and possibly the writes that they would have acknowledged.
  *
- * A change of leader, role or term loses all reads that were asked here and not answered: ask again.
+ * A change of leader, role or term drops all pending reads. The host must retry them.
  */
 import { assert } from '../lib/assert.ts'
 import { decodeConfChange, encodeConfChange } from './conf-change.ts'
@@ -74,7 +74,7 @@ export class RawNode {
     return this.raft.term
   }
 
-  /** Who leads, as far as known; 0 = nobody. */
+  /** The known leader, or 0. */
   get lead(): number {
     return this.raft.leader
   }
@@ -100,7 +100,7 @@ export class RawNode {
     this.raft.tick()
   }
 
-  /** From a peer, or a response of this replica's own storage. */
+  /** Handles a message from a peer or a response from this replica's own storage. */
   step(message: Message): StepResult {
     if (isStorageKind(message.kind)) {
       if (!isLocalTarget(message.from)) return 'localMessage'
@@ -114,7 +114,7 @@ export class RawNode {
     return this.raft.propose('normal', [data])
   }
 
-  /** All or none, at consecutive indexes up to `lastIndex`, in one append a follower. */
+  /** Proposes all entries or none, at consecutive indexes ending at `lastIndex`. They are replicated as a batch. */
   proposeAll(data: readonly Uint8Array[]): ProposeResult {
     assert(data.length > 0, 'a proposal of nothing')
     return this.raft.propose('normal', data)
@@ -129,12 +129,12 @@ export class RawNode {
     return decodeConfChange(entry.data)
   }
 
-  /** For each committed confChange entry, when it is applied; a host that declares one void does not call it. */
+  /** Must be called when a committed confChange entry is applied, unless the host voids the change. */
   applyConfChange(change: ConfChange): ConfState {
     return this.raft.applyConfChange(change)
   }
 
-  /** The answer comes in a Ready's `readStates` under `context`, or never if the leadership is lost. */
+  /** The result appears in a Ready's `readStates` under `context`. It never appears if leadership is lost. */
   readIndex(context: Uint8Array): ReadIndexResult {
     return this.raft.readIndex(context)
   }
@@ -159,12 +159,12 @@ export class RawNode {
     this.raft.stepDown()
   }
 
-  /** The snapshot for `id` has arrived there, or failed to. Without a report the leader waits for ever. */
+  /** Reports whether the snapshot for `id` was delivered. Without a report, the leader waits forever. */
   reportSnapshot(id: number, isDelivered: boolean): void {
     this.raft.reportSnapshot(id, isDelivered)
   }
 
-  /** Tries again at once to bring a replica up to date, after `Storage.snapshot` had answered null for it. */
+  /** Retries replication to a replica immediately, after `Storage.snapshot` returned null for it. */
   retry(id: number): void {
     this.raft.retry(id)
   }
@@ -192,7 +192,7 @@ export class RawNode {
     )
   }
 
-  /** Everything since the last Ready. It counts as taken: what it says must be done. */
+  /** Returns all work since the last Ready. It is returned only once, so the host must carry it out. */
   ready(): Ready {
     const { raft } = this
     raft.flushReadHeartbeat()
@@ -233,9 +233,9 @@ export class RawNode {
   }
 
   /**
-   * Attests, once durable, the last entry of this log: appends are durable in order, so all before it are. It carries the
-   * term at which the write was handed out (raft.ts, `stepOld`), and is repeated with later writes of the same entry's
-   * term while something is unacknowledged, so that none that was void leaves entries unstable.
+   * Builds the acknowledgment for the last entry of this log. Appends become durable in order, so it covers all earlier
+   * entries. It carries the term in which the write was issued, and is ignored in later terms (`stepOld` in raft.ts).
+   * Every write repeats it while unstable entries remain, so an ignored one cannot leave them unstable.
    */
   private storageAppendResponse(snapshot: Snapshot | null): Draft | null {
     const { raft } = this
@@ -250,12 +250,12 @@ export class RawNode {
     return response
   }
 
-  /** What this leader knows of a replica; undefined elsewhere, and for one that is not in the configuration. Not a copy. */
+  /** The leader's live progress record for a replica. Undefined on non-leaders and for unknown replicas. */
   progressOf(id: number): Readonly<Progress> | undefined {
     return this.isLeader ? this.raft.tracker.progress.get(id) : undefined
   }
 
-  /** Entries up to here are applied, and sent to every follower: only a lost message makes Raft read one of them again. */
+  /** Entries up to this index are applied and sent to every follower. Raft rereads them only after a lost message. */
   get doneIndex(): number {
     const { log, tracker } = this.raft
     let index = log.applied
@@ -263,7 +263,7 @@ export class RawNode {
     return index
   }
 
-  /** Bytes of proposals that this leader has appended and not seen committed; 0 elsewhere. */
+  /** The bytes of this leader's uncommitted proposals. 0 on other replicas. */
   get uncommittedBytes(): number {
     return this.raft.uncommittedBytes
   }

@@ -1,21 +1,21 @@
 /**
- * Reads without a log entry (Raft §6.4 of the thesis). A leader notes its commit index, makes sure by one round of
- * heartbeats that it still led *after* the read arrived, and answers with the index: a replica that has applied up to it reads
- * linearizably.
+ * ReadIndex: linearizable reads without a log entry (thesis §6.4). The leader records its commit index, confirms with a
+ * round of heartbeats that it was still the leader *after* the read arrived, and returns the index. Any replica that
+ * has applied that index can serve the read.
  *
- * Requests are numbered; a heartbeat carries the number of the latest one, and its answer confirms that and all before.
- * So the number that a quorum has confirmed is found like a commit index, one round serves any number of reads, and a
- * lost heartbeat is made good by the next.
+ * Requests are numbered. A heartbeat carries the latest number, and its response confirms that request and all earlier
+ * ones. The number confirmed by a quorum is computed like a commit index. One round serves any number of reads, and the
+ * next heartbeat covers for a lost one.
  */
 import type { AckedIndexes } from './quorum.ts'
 
-/** Reads that wait for confirmation, and reads that wait for the leader's first commit; more are refused. */
+/** The most reads that may wait for confirmation, and separately for the leader's first commit. */
 export const readsWaitingMax = 4_096
 
 export interface ReadRequest {
-  /** Who asked; the replica itself or one that forwarded. */
+  /** The requester: this replica, or one that forwarded the read. */
   readonly from: number
-  /** The reader's, opaque. */
+  /** An opaque value chosen by the reader. */
   readonly context: Uint8Array
 }
 
@@ -40,14 +40,14 @@ export class ReadOnly implements AckedIndexes {
     return this.waiting.length
   }
 
-  /** The replica `self` confirms by asking. */
+  /** Queues a read. The leader `self` confirms it implicitly. */
   add(request: ReadRequest, commitIndex: number, self: number): void {
     this.latest++
     this.waiting.push({ request, index: commitIndex, number: this.latest })
     this.acked.set(self, this.latest)
   }
 
-  /** What a heartbeat carries: 8 bytes, the latest number, big-endian; null when no read waits. */
+  /** The latest request number as 8 big-endian bytes, or null if no read is waiting. */
   heartbeatContext(): Uint8Array | null {
     if (this.waiting.length === 0) return null
     const context = new Uint8Array(8)

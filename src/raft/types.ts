@@ -1,6 +1,6 @@
 /**
- * What travels through Raft: entries, hard state, configurations, messages. Plain data with the names of etcd's raft, so that
- * its public test scripts run here. Terms, indexes and replica ids are safe integers; 0 is "none".
+ * Raft's data types: entries, hard state, configurations and messages. They use the names of etcd's raft, so that its
+ * public test scripts run here. Terms, indexes and replica ids are safe integers, and 0 means "none".
  */
 import { emptyBytes } from '../lib/bytes.ts'
 
@@ -8,8 +8,8 @@ import { emptyBytes } from '../lib/bytes.ts'
 export const none = 0
 
 /**
- * Addresses of the host's two storage queues. They look like senders and receivers, so that everything a replica waits
- * for is a message: MsgStorageAppend goes to the first, MsgStorageApply to the second, and their answers are stepped.
+ * The addresses of the host's two storage queues. They act as peers, so that everything a replica waits for is a
+ * message. MsgStorageAppend goes to the first and MsgStorageApply to the second, and the host steps their responses.
  */
 export const localAppendThread = -1
 export const localApplyThread = -2
@@ -19,12 +19,12 @@ export const isLocalTarget = (id: number): boolean => id === localAppendThread |
 export interface Entry {
   readonly term: number
   readonly index: number
-  /** The data of a `confChange` is an encoded ConfChange (conf-change.ts); of a `normal` entry it is the user's. */
+  /** A `confChange` entry holds an encoded ConfChange (conf-change.ts). A `normal` entry holds application data. */
   readonly kind: 'normal' | 'confChange'
   readonly data: Uint8Array
 }
 
-/** What must be on disk before an answer that depends on it leaves. `commit` may lag on disk: it is a hint there. */
+/** State that must be durable before a response that depends on it is sent. The stored `commit` may lag. */
 export interface HardState {
   readonly term: number
   readonly vote: number
@@ -34,9 +34,9 @@ export interface HardState {
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
 
 /**
- * Who takes part. Lists are sorted and without doubles. A configuration is *joint* when `votersOutgoing` is not empty:
- * every decision then needs a majority of both voter lists (Raft §6). `learnersNext` are outgoing voters that become
- * learners on leaving the joint configuration; `autoLeave` asks the leader to leave it as soon as it is applied.
+ * The members of a group, as sorted lists without duplicates. A configuration is *joint* if `votersOutgoing` is not
+ * empty. Every decision then needs a majority of both voter lists (Raft §6). `learnersNext` are outgoing voters that
+ * become learners when the joint configuration ends. With `autoLeave`, the leader ends it as soon as it is applied.
  */
 export interface ConfState {
   readonly voters: readonly number[]
@@ -60,12 +60,15 @@ export interface ConfChangeSingle {
   readonly replica: number
 }
 
-/** A change of configuration; conf-change.ts has its meaning and its bytes. */
+/** A configuration change. See conf-change.ts for its semantics and encoding. */
 export interface ConfChange {
-  /** auto: joint only if needed, then left by the leader. implicit: joint, left by the leader. explicit: joint, left on request. */
+  /**
+   * `auto` uses a joint configuration only if needed; `implicit` and `explicit` always do. The leader leaves it
+   * automatically, except with `explicit`.
+   */
   readonly transition: 'auto' | 'implicit' | 'explicit'
   readonly changes: readonly ConfChangeSingle[]
-  /** The host's; Raft passes it through. */
+  /** Host data that Raft passes through. */
   readonly context: Uint8Array
 }
 
@@ -75,7 +78,7 @@ export interface SnapshotMeta {
   readonly confState: ConfState
 }
 
-/** The bulk of a snapshot travels outside Raft; `data` is small and opaque (say, where the bulk was staged). */
+/** Snapshot contents are transferred outside Raft. `data` is a small opaque value, such as a staging location. */
 export interface Snapshot {
   readonly meta: SnapshotMeta
   readonly data: Uint8Array
@@ -92,7 +95,7 @@ export type MessageKind =
   | 'MsgPreVoteResp'
   | 'MsgSnap'
   | 'MsgHeartbeat'
-  /** Ours: what is committed of what this replica has, not answered. */
+  /** Not in etcd: announces the commit index and has no response. */
   | 'MsgCommit'
   | 'MsgHeartbeatResp'
   | 'MsgTransferLeader'
@@ -106,21 +109,22 @@ export type MessageKind =
   | 'MsgStorageApplyResp'
 
 /**
- * One shape for all kinds (one hidden class: the hot path stays monomorphic). What the fields mean by kind:
+ * All kinds share one shape, which keeps the hot path monomorphic. The fields by kind:
  *
- *   MsgApp            entries follow (logTerm, index); commit = the leader's
- *   MsgAppResp        index = acknowledged up to; or reject: index = the refused one, (logTerm, rejectHint) = conflict hint
- *   MsgVote/PreVote   (logTerm, index) = the candidate's last entry; context = `campaignTransfer` or empty
- *   MsgVoteResp/PreVoteResp  context = a position.ts: granted, the log asked about; refused, what is known committed
- *   MsgHeartbeat(Resp) context = the read it confirms, or empty; commit ≤ what the follower acknowledged; leaderCommit
- *   MsgCommit         commit ≤ what the follower acknowledged; leaderCommit; not answered
- *   MsgSnap           snapshot
- *   MsgReadIndex(Resp) context = the reader's; index = the answer
- *   MsgTransferLeader from = who shall lead
- *   MsgStorageAppend  entries, snapshot, hard state (term, vote, commit, all 0 = unchanged); responses: step or send them
- *                     once all of it is durable
- *   MsgStorageAppendResp  (logTerm, index) = last entry written, 0 = none; snapshot = the one installed
- *   MsgStorageApply(Resp) entries to apply / applied
+ *   MsgApp                    entries follow (logTerm, index); commit = the leader's commit index
+ *   MsgAppResp                index = last acknowledged index
+ *                             if reject: index = the rejected index; (logTerm, rejectHint) = conflict hint
+ *   MsgVote, MsgPreVote       (logTerm, index) = the candidate's last entry; context = `campaignTransfer` or empty
+ *   Msg(Pre)VoteResp          context = the candidate's last entry, or if reject, the commit position (position.ts)
+ *   MsgHeartbeat(Resp)        context = the read to confirm, or empty; commit ≤ the follower's match; leaderCommit
+ *   MsgCommit                 commit ≤ the follower's match; leaderCommit
+ *   MsgSnap                   snapshot
+ *   MsgReadIndex(Resp)        context = the reader's context; index = the read index
+ *   MsgTransferLeader         from = the transfer target
+ *   MsgStorageAppend          entries; snapshot; hard state (term, vote, commit; all 0 if unchanged);
+ *                             responses = messages to step or send once all of it is durable
+ *   MsgStorageAppendResp      (logTerm, index) = the last entry written, or 0; snapshot = the installed snapshot
+ *   MsgStorageApply(Resp)     entries = the entries to apply, or that were applied
  */
 export interface Message {
   readonly kind: MessageKind
@@ -133,8 +137,8 @@ export interface Message {
   readonly entries: readonly Entry[]
   readonly commit: number
   /**
-   * All that the leader has committed, once it has committed in its own term: by then that is all that anybody ever
-   * committed before (Raft §8). 0: not told. For readers who want to know what they lack; never for committing.
+   * The leader's uncapped commit index, or 0 until it has committed in its own term. From then on, it covers everything
+   * that earlier leaders committed (Raft §8). Readers use it to measure lag. It must never be used to commit.
    */
   readonly leaderCommit: number
   readonly vote: number
@@ -172,7 +176,7 @@ export function draft(kind: MessageKind, to: number, from: number, term: number)
   }
 }
 
-/** Answers: from a replica outside the configuration they mean nothing. */
+/** Whether the kind is a response. Responses from replicas outside the configuration are ignored. */
 export function isResponse(kind: MessageKind): boolean {
   switch (kind) {
     case 'MsgAppResp':
@@ -186,7 +190,7 @@ export function isResponse(kind: MessageKind): boolean {
   }
 }
 
-/** Their contexts are positions (position.ts). */
+/** Vote responses carry a position as their context (position.ts). */
 export const isVoteResponse = (kind: MessageKind): boolean =>
   kind === 'MsgVoteResp' || kind === 'MsgPreVoteResp'
 
@@ -203,10 +207,10 @@ export function isStorageKind(kind: MessageKind): boolean {
   }
 }
 
-/** Bytes that a limit counts for an entry besides its data: about what its header takes in a frame. */
+/** The per-entry overhead that limits count, roughly the size of an entry's header in a frame. */
 const entryOverheadBytes = 24
 
-/** Bytes as every limit on messages and batches counts them. */
+/** The size of an entry for all limits on messages and batches. */
 export const entryBytes = (entry: Entry): number => entryOverheadBytes + entry.data.length
 
 export function entriesBytes(entries: readonly Entry[]): number {
@@ -215,7 +219,7 @@ export function entriesBytes(entries: readonly Entry[]): number {
   return bytes
 }
 
-/** Data alone: an empty entry weighs nothing, so a new leader's first entry and leaving a joint configuration always fit. */
+/** Counts only data, so that empty entries (a new leader's first, or leaving a joint configuration) always fit. */
 export function payloadBytes(entries: readonly Entry[]): number {
   let bytes = 0
   for (const entry of entries) bytes += entry.data.length

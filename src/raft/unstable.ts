@@ -1,7 +1,7 @@
 /**
- * The end of the log that no storage has acknowledged: entries from `offset` on, and perhaps a snapshot before them.
- * What a Ready has handed out but storage has not acknowledged is *in progress*; it must not be handed out twice, and it
- * stays here, because it may yet be overwritten.
+ * The tail of the log that storage has not acknowledged: the entries from `offset` on, possibly preceded by a snapshot.
+ * Entries that a Ready has handed out are *in progress*. They must not be handed out twice, and they stay here until
+ * acknowledged, because they may still be overwritten.
  *
  *     stable (Storage)   │   in progress   │  not yet handed out
  *   ─────────────────────┼─────────────────┼─────────────────────▶
@@ -22,7 +22,7 @@ export class Unstable {
     this.offsetInProgress = offset
   }
 
-  /** null when the snapshot, if any, does not say. */
+  /** Returns null if there is no unstable snapshot. */
   firstIndex(): number | null {
     return this.snapshot === null ? null : this.snapshot.meta.index + 1
   }
@@ -49,16 +49,16 @@ export class Unstable {
     return this.isSnapshotInProgress ? null : this.snapshot
   }
 
-  /** All that is here has been handed out. */
+  /** Marks all entries and the snapshot as handed out. */
   acceptInProgress(): void {
     this.offsetInProgress = this.offset + this.entries.length
     this.isSnapshotInProgress = this.snapshot !== null
   }
 
   /**
-   * Storage holds the log up to an entry. Only if the entry here is still that one: an append that was replaced while it was
-   * being written says nothing about its replacement. (The term in the acknowledgement ensures that the same term and index
-   * do not stand for *another* write: raft.ts, `step`.)
+   * Marks the log as stable up to an entry, if that entry is still here. The acknowledgment of a write that was
+   * replaced in flight says nothing about its replacement. (`stepOld` in raft.ts ensures that the same term and index
+   * do not refer to a *different* write.)
    */
   stableTo(index: number, term: number): void {
     if (index < this.offset || this.term(index) !== term) return
@@ -81,11 +81,11 @@ export class Unstable {
     this.isSnapshotInProgress = false
   }
 
-  /** `entries` take the place of everything from their first index on. */
+  /** Replaces everything from the first index of `entries` on. */
   truncateAndAppend(entries: readonly Entry[]): void {
     const from = entries[0]!.index
     if (from <= this.offset) {
-      // Entries that storage holds are overwritten too: storage cuts when it is handed the new ones.
+      // Stable entries are overwritten too. Storage truncates them when it receives the new ones.
       this.entries = entries.slice()
       this.offset = from
       this.offsetInProgress = from
@@ -97,7 +97,7 @@ export class Unstable {
     this.offsetInProgress = Math.min(this.offsetInProgress, from)
   }
 
-  /** [from, to), at most `bytesMax` but one at least. A copy: what is handed out must not change when the log is cut. */
+  /** Copies [from, to), up to `bytesMax` but at least one entry. The copy is unaffected by later truncation. */
   slice(from: number, to: number, bytesMax: number): readonly Entry[] {
     const start = from - this.offset
     const end = to - this.offset

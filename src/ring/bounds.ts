@@ -1,19 +1,19 @@
 /**
- * How much a node should and may hold. Bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018) keep every node at or below
- * 1.10 × its fair share, so that small imbalances cost no moves. The same slack is allowed downwards: without a lower
- * bound the eleventh node of a cluster would stay empty, because ten nodes at 1/10 are all within 1.10/11 of the data.
+ * Per-node load bounds. Bounded loads (Mirrokni, Thorup, Zadimoghaddam 2018) keep every node at or below 1.10 × its
+ * fair share, so that small imbalances cause no moves. A lower bound has the same slack. Without it, the eleventh node
+ * of a cluster would stay empty, because ten nodes with 1/10 of the data each are all below 1.10/11.
  */
 import { assert } from '../lib/assert.ts'
 
-/** A node above `(1 + slack) × mean` gives, one below `(1 - slack) × mean` gets. */
+/** A node sheds load above `(1 + slack) × mean` and receives load below `(1 - slack) × mean`. */
 const slack = 0.1
-/** Sums of weights are doubles: a mean this close to an integer is that integer. */
+/** Absorbs floating-point error: a mean this close to an integer counts as that integer. */
 const epsilon = 1e-9
 
-/** One entry a node, all in whole replicas (or leaders) but `mean`. */
+/** One entry per node. All values except `mean` are whole numbers of replicas or leaders. */
 export interface Bounds {
   readonly mean: Float64Array
-  /** ⌊mean⌋: a node that gets is filled to here, and no node gives below it. */
+  /** ⌊mean⌋. A receiving node is filled to this level, and no donor drops below it. */
   readonly share: Int32Array
   /** min(share, ⌈0.90 × mean⌉). */
   readonly lower: Int32Array
@@ -92,7 +92,7 @@ function limitZones(
   }
 }
 
-/** Shares by weight; nodes above the maximum are set to it and the rest is shared anew, until none is above. */
+/** Distributes `total` by weight. Caps nodes at the maximum and redistributes the rest until none exceeds it. */
 function fairShares(weights: readonly number[], total: number, perNodeMax: number): Float64Array {
   const mean = new Float64Array(weights.length)
   const isFull = new Uint8Array(weights.length)

@@ -1,19 +1,19 @@
 /**
- * The second pass of `place`: who leads each shard. Today's leader stays where its node is within the bounds for leaders;
- * the rest is mended by the fewest transfers, along shortest paths as in the replica table. A leader is a voter: one that
- * is chosen among the learners takes the place of the last voter.
+ * The second pass of `place` chooses each shard's leader. The current leader stays if its node is within the leader
+ * bounds. Imbalances are fixed with the fewest transfers, along shortest paths as in the replica table. A leader must
+ * be a voter, so a learner that is chosen swaps places with the last voter.
  */
 import { boundsFor } from './bounds.ts'
 
 export interface LeadersInput {
-  /** One entry a node. */
+  /** One entry per node. */
   readonly weights: readonly number[]
-  /** By shard: its nodes, voters first. Not empty. */
+  /** The nodes of each shard, voters first. Never empty. */
   readonly replicas: readonly (readonly number[])[]
   readonly voterCount: number
-  /** True: only today's voters may lead. */
+  /** If true, only current voters may lead. */
   readonly keepsVoters: boolean
-  /** By shard: today's leader, or -1. */
+  /** The current leader of each shard, or -1. */
   readonly today: readonly number[]
 }
 
@@ -31,7 +31,7 @@ class LeaderTable {
   private readonly nodeCount: number
   private readonly leader: Int32Array
   private readonly load: Int32Array
-  /** By node: the shards it leads, in no order that matters. */
+  /** The shards that each node leads. */
   private readonly led: Set<number>[]
   private readonly candidateCount: number
 
@@ -57,7 +57,7 @@ class LeaderTable {
       else orphans.push(shard)
     }
     for (const shard of orphans) {
-      // The earlier replica at equal load: a voter, and one that has the data already.
+      // On a tie, prefer the earlier replica, since voters and replicas that have the data come first.
       const candidates = this.candidatesOf(shard)
       this.appoint(
         shard,
@@ -68,7 +68,7 @@ class LeaderTable {
     const nodes = weights.map((_, node) => node)
     const emptiest = (accepts: (node: number) => boolean) =>
       nodes.filter(accepts).sort((a, b) => excess(a) - excess(b) || a - b)
-    // Where learners may not lead, or a placement is lopsided by hand, the bounds may be out of reach: no path, no move.
+    // The bounds may be unreachable if learners cannot lead or a manual placement is uneven. Stop if no path exists.
     for (const node of nodes) {
       while (this.load[node]! > upper[node]!) {
         const below = emptiest(each => this.load[each]! < share[each]!)
@@ -121,7 +121,7 @@ class LeaderTable {
     return false
   }
 
-  /** By node: the shard led by `from` that it would best take over, or -1. */
+  /** For each node, the best shard for it to take over from `from`, or -1. */
   private offersOf(from: number): Int32Array {
     const offers = new Int32Array(this.nodeCount).fill(-1)
     const costs = new Int32Array(this.nodeCount)
@@ -138,7 +138,7 @@ class LeaderTable {
     return offers
   }
 
-  /** 0 gives a shard back to today's leader, 1 hands on one that changes anyway, 2 is a transfer more. */
+  /** 0 restores the current leader, 1 redirects a transfer that is already planned, and 2 adds a transfer. */
   private transferCost(shard: number, from: number, to: number): number {
     const today = this.input.today[shard]!
     return today === to ? 0 : today === from ? 2 : 1
@@ -165,7 +165,7 @@ class LeaderTable {
   }
 }
 
-/** `nodes` with `leader` among the first `voterCount`: if need be it changes places with the last voter. */
+/** Returns `nodes` with `leader` among the first `voterCount`, swapping it with the last voter if necessary. */
 function withVoter(nodes: readonly number[], leader: number, voterCount: number): readonly number[] {
   const at = nodes.indexOf(leader)
   if (at < voterCount) return nodes

@@ -1,19 +1,19 @@
 /**
- * Where the shards should be: a pure function of the members and of today's placement. What is within bounds stays; the
- * rest is mended by the fewest moves, each shard asking the nodes in its ring order. (A walk without memory of today was
- * refused: under a tight bound it strands shards and moves up to 1.5 × the minimum.)
+ * Computes the target placement of shards as a pure function of the members and the current placement. Replicas within
+ * the bounds stay. The rest is fixed with the fewest moves, and each shard prefers nodes in its ring order. (A plain
+ * ring walk that ignores the current placement strands shards under a tight bound, and moves up to 1.5 × the minimum.)
  *
- * Replicas first, in four steps, then leaders:
- *   keep     what today's placement has on eligible nodes, at most k a shard
- *   fill     shards that lack replicas
- *   balance  nodes above their upper bound give, nodes below their lower one get
- *   spread   shards that could stand in more zones within the bounds do
+ * Replicas are placed in four steps, and leaders after that:
+ *   keep     retain the current replicas on eligible nodes, at most k per shard
+ *   fill     add the missing replicas
+ *   balance  move replicas off nodes above their upper bound and onto nodes below their lower bound
+ *   spread   distribute each shard over more zones where the bounds allow it
  *
- * Invariants: k = min(replication factor, eligible nodes) distinct nodes a shard; every node at or below its upper bound
- * and at or above its lower one; the answer depends on nothing but its input, and given its own answer as `today` it
- * changes nothing. The zone rule (zones.ts) takes priority over equal load: each shard has enough replicas in different
- * zones to choose its voters by that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone,
- * a join copies exactly the new node's share; with zones, further moves may be needed.
+ * Invariants: each shard has k = min(replication factor, eligible nodes) distinct nodes, and every node is within its
+ * bounds. The result depends only on the input, and passing it back as `today` changes nothing. The zone rule
+ * (zones.ts) takes priority over equal load: each shard has enough replicas in different zones to choose its voters by
+ * that rule. Beyond the rule, distinct zones are a preference within the bounds. In one zone, a join copies exactly the
+ * new node's share; with zones, further moves may be needed.
  */
 
 import { isShardCount, shardCountMax } from '../api/slot.ts'
@@ -24,11 +24,11 @@ import { type Hash64, Ring, vNodeCountDefault } from './ring.ts'
 
 export interface PlacementMember {
   readonly nodeId: string
-  /** Nodes of one zone may fail together. Nodes that name none share the zone ''. */
+  /** Nodes in one zone may fail together. Nodes without a zone share the zone ''. */
   readonly zone: string
-  /** Share of the data relative to the others, > 0; 1 is usual. */
+  /** The node's relative share of the data. Positive, and usually 1. */
   readonly weight: number
-  /** False for nodes that leave, are drained or are given up as dead: they keep and get nothing. */
+  /** False for nodes that are leaving, drained or considered dead. They are assigned no replicas. */
   readonly isEligible: boolean
 }
 
@@ -40,18 +40,18 @@ export interface ShardPlacement {
 }
 
 export interface Placement {
-  /** Voters a shard: `votersFor(replicationFactor, eligible members)`. */
+  /** Voters per shard: `votersFor(replicationFactor, eligible members)`. */
   readonly voterCount: number
-  /** Index = shard. */
+  /** Indexed by shard. */
   readonly shards: readonly ShardPlacement[]
 }
 
 export interface PlaceInput {
-  /** In any order; ids distinct. */
+  /** In any order, with distinct ids. */
   readonly members: readonly PlacementMember[]
   readonly shardCount: number
   readonly replicationFactor: number
-  /** Today's placement, index = shard, replicas with the voters first; empty for a new cluster. */
+  /** The current placement, indexed by shard, with voters first. Empty for a new cluster. */
   readonly today: readonly ShardPlacement[]
   readonly hash64: Hash64
   readonly vNodeCount?: number
@@ -59,13 +59,13 @@ export interface PlaceInput {
 
 export const membersMax = 1000
 
-/** Voters of a group: the largest odd number ≤ min(replicationFactor, members). An even one more would add no safety. */
+/** The largest odd number ≤ min(replicationFactor, members). One more voter would add no fault tolerance. */
 export function votersFor(replicationFactor: number, members: number): number {
   const replicas = Math.min(replicationFactor, members)
   return replicas === 0 ? 0 : replicas - ((replicas + 1) % 2)
 }
 
-/** The target placement. Where no member is eligible, it is today's. */
+/** Returns the target placement, or the current one if no member is eligible. */
 export function place(input: PlaceInput): Placement {
   const { shardCount, replicationFactor, today } = input
   assert(isShardCount(shardCount), `shard count ${shardCount} is no power of two from 1 to ${shardCountMax}`)
@@ -108,8 +108,8 @@ export function place(input: PlaceInput): Placement {
     weights: nodes.map(node => node.weight),
     replicas: table.replicas,
     voterCount,
-    // A second node waits as a learner for a third. Making it the one voter instead would gain no safety, and cost a
-    // change of configuration a shard that the third node's arrival makes superfluous.
+    // A second node stays a learner until a third joins. Making it the sole voter of some shards would add no safety,
+    // and would cost a configuration change per shard that the third node makes redundant.
     keepsVoters: voterCount === 1 && nodes.length < replicationFactor,
     today: shardsToday.map(shard => (shard.leader === null ? -1 : (indexOf.get(shard.leader) ?? -1))),
   })
@@ -124,7 +124,7 @@ export function place(input: PlaceInput): Placement {
 
 const unplaced: ShardPlacement = { replicas: [], leader: null }
 
-/** By code units: the same order on every machine, whatever its locale. */
+/** Compares by code units, so that the order does not depend on the locale. */
 function byNodeId(a: PlacementMember, b: PlacementMember): number {
   return a.nodeId < b.nodeId ? -1 : a.nodeId > b.nodeId ? 1 : 0
 }

@@ -1,8 +1,8 @@
 /**
- * The working table of `place`: which of n nodes (by index) hold which shards, with the loads, and the four steps that
- * turn today's into the target. Moving a replica is an arc between two nodes; where no single move helps, a shortest path
- * of moves does (u gives one to w, w gives another to v). That is the augmenting path of a bipartite flow, so a placement
- * within the bounds is always reached: the fractional one, every shard's replicas shared out by weight, exists.
+ * The working table of `place`. It tracks which nodes (by index) hold which shards, and implements the four steps from
+ * the current placement to the target. A replica move is an edge between two nodes. If no single move helps, a shortest
+ * path of moves does: u moves one replica to w, and w moves another to v. This is an augmenting path in a bipartite
+ * flow. A fractional placement by weight exists, so an integral one within the bounds is always reached.
  *
  * The zone rule (zones.ts) adds a capacity between each shard and each zone. No move breaks it, and the bounds are derived
  * from it, so the fractional placement still exists.
@@ -12,23 +12,23 @@ import { type Bounds, boundsFor } from './bounds.ts'
 import type { Ring } from './ring.ts'
 import { votersPerZoneMax } from './zones.ts'
 
-/** Sweeps of `spread`: each one that is followed by another has mended something. */
+/** The most passes that `spread` makes. It stops early after a pass without changes. */
 const spreadSweepsMax = 8
 
 export interface ReplicaTableInput {
-  /** One entry a node, in node id order. */
+  /** One entry per node, in node id order. */
   readonly zones: readonly string[]
   readonly weights: readonly number[]
-  /** Replicas a shard, ≤ the number of nodes. */
+  /** Replicas per shard, at most the number of nodes. */
   readonly replicas: number
   readonly voterCount: number
   readonly ring: Ring
-  /** By shard: distinct nodes in today's order. */
+  /** The distinct nodes of each shard, in their current order. */
   readonly today: readonly (readonly number[])[]
 }
 
 export class ReplicaTable {
-  /** By shard: its nodes, those that stay in today's order, the new ones after them. */
+  /** The nodes of each shard: retained nodes in their current order, then new ones. */
   readonly replicas: number[][]
   private readonly replicaCount: number
   private readonly nodeCount: number
@@ -43,12 +43,12 @@ export class ReplicaTable {
   private readonly perZoneMax: number | null
   /** The number of replicas per shard that do not vote. They may exceed `perZoneMax`. */
   private readonly learnerCount: number
-  /** 1 at shard × nodeCount + node where the node holds the shard; `heldToday` the same for today. */
+  /** 1 at shard × nodeCount + node if the node holds the shard. `heldToday` is the same for the current placement. */
   private readonly holds: Uint8Array
   private readonly heldToday: Uint8Array
   /** Replicas of the shard in the zone, at shard × zoneCount + zone. */
   private readonly zoneUse: Uint16Array
-  /** Ring order of a shard and each node's place in it, made when first asked for: most shards never move. */
+  /** Each shard's ring order and each node's rank in it. Computed lazily, since most shards never move. */
   private readonly walks: (Uint16Array | undefined)[]
   private readonly ranks: (Uint16Array | undefined)[]
 
@@ -116,7 +116,7 @@ export class ReplicaTable {
           this.add(shard, this.byExcess(outside).at(-1)!)
           continue
         }
-        // All nodes outside the shard are full: one of them takes it and hands on another.
+        // All other nodes are full. One of them takes this shard and passes on another.
         const path = this.pathTo(
           outside,
           this.nodesWhere(each => this.load[each]! < this.bounds.upper[each]!),
@@ -128,7 +128,7 @@ export class ReplicaTable {
     }
   }
 
-  /** Brings every node within its bounds: first the fullest give, then the emptiest are filled to their share. */
+  /** Brings every node within its bounds: drains overloaded nodes, then fills underloaded ones to their share. */
   balance(): void {
     const { share, lower, upper } = this.bounds
     for (let node = 0; node < this.nodeCount; node++) {
@@ -144,7 +144,7 @@ export class ReplicaTable {
       }
     }
     const hungry = this.nodesWhere(each => this.load[each]! < lower[each]!)
-    // In turns, so that two nodes that join together are served alike.
+    // Fill round-robin, so that nodes that join together are treated equally.
     for (let rest = hungry; rest.length > 0; rest = rest.filter(each => this.load[each]! < share[each]!)) {
       for (const node of rest) {
         const donors = this.nodesWhere(each => this.load[each]! > share[each]!)
@@ -153,11 +153,11 @@ export class ReplicaTable {
     }
   }
 
-  /** Moves or swaps replicas of shards that stand in fewer zones than they could, where the bounds allow it. */
+  /** Moves or swaps replicas to spread each shard over more zones, where the bounds allow it. */
   spread(): void {
     const zonesWanted = Math.min(this.replicaCount, this.zoneCount)
     for (let sweep = 0; sweep < spreadSweepsMax; sweep++) {
-      /** 1 at node × zoneCount + zone: no shard of the node could change to a node of that zone without losing one. */
+      /** 1 at node × zoneCount + zone if none of the node's shards can move to that zone without losing a zone. */
       const isBarren = new Uint8Array(this.nodeCount * this.zoneCount)
       let mended = false
       for (let shard = 0; shard < this.shardCount; shard++) {
@@ -215,7 +215,7 @@ export class ReplicaTable {
     return best
   }
 
-  /** The node to take one more replica of `shard`, or -1 where all others are at their upper bound. */
+  /** The node for the next replica of `shard`, or -1 if all candidates are at their upper bound. */
   private nodeToFill(shard: number): number {
     let best = -1
     let bestClass = 4
@@ -234,8 +234,8 @@ export class ReplicaTable {
   }
 
   /**
-   * Moves load by one from one of `givers` to one of `takers`, the fullest and the emptiest first: one move that wins
-   * a zone, else one that costs none, else a shortest path of moves. False if there is none.
+   * Moves one unit of load from `givers` to `takers`, trying the fullest and the emptiest first. Prefers a move that
+   * gains a zone, then one that loses none, then a shortest path of moves. Returns false if there is none.
    */
   private moveOne(givers: readonly number[], takers: readonly number[]): boolean {
     const fullest = this.byExcess(givers)
@@ -276,7 +276,7 @@ export class ReplicaTable {
     return null
   }
 
-  /** From the far end on: each node hands one on before it gets one. */
+  /** Applies a path from its far end, so that each node sheds a replica before it receives one. */
   private follow(path: readonly number[]): void {
     for (let i = path.length - 2; i >= 0; i--) {
       const shard = this.shardToMove(path[i]!, path[i + 1]!, -1)
@@ -286,8 +286,8 @@ export class ReplicaTable {
   }
 
   /**
-   * The shard whose move between the two nodes is best, or -1: one that loses no zone, is cheap, wins a zone, and meets
-   * `to` early in its ring order. Those that win fewer than `gainMin` zones are out of the question.
+   * The best shard to move between two nodes, or -1. In order of priority, it loses no zone, is cheap to move, gains a
+   * zone, and has `to` early in its ring order. Shards that gain fewer than `gainMin` zones are excluded.
    */
   private shardToMove(from: number, to: number, gainMin: number): number {
     let best = -1
@@ -305,13 +305,13 @@ export class ReplicaTable {
     return best
   }
 
-  /** Copies of data that the move adds to the plan: -1 undoes one, 0 changes the place of a copy that is new anyway. */
+  /** The number of data copies that the move adds to the plan: -1 cancels one, and 0 redirects a planned one. */
   private moveCost(shard: number, from: number, to: number): number {
     const row = shard * this.nodeCount
     return (this.heldToday[row + from]! === 1 ? 1 : 0) - (this.heldToday[row + to]! === 1 ? 1 : 0)
   }
 
-  /** Zones that the shard wins (1) or loses (-1) by the move. */
+  /** The change in the shard's number of zones: 1, 0 or -1. */
   private zoneGain(shard: number, from: number, to: number): number {
     const leaves = this.zoneOf[from]!
     const enters = this.zoneOf[to]!
@@ -349,7 +349,7 @@ export class ReplicaTable {
     return [...nodes].sort((a, b) => this.excess(b) - this.excess(a) || a - b)
   }
 
-  /** Load relative to the fair share: 1 is just right. */
+  /** Load relative to the fair share. 1 is balanced. */
   private excess(node: number): number {
     return this.load[node]! / this.bounds.mean[node]!
   }

@@ -1,14 +1,14 @@
 /**
- * The ring of consistent hashing (Karger et al. 1997): every node puts tokens on a circle of 64-bit values, and a shard
- * walks clockwise from its own point. Many tokens a node (virtual nodes) even out the arcs. The ring gives each shard an
- * order of preference over the nodes that hardly changes when one node comes or goes; how far down that order a shard
- * must go is decided by `place`, under its bounds.
+ * A consistent hashing ring (Karger et al. 1997). Every node places tokens on a circle of 64-bit values, and a shard
+ * walks clockwise from its own point. Many tokens per node (virtual nodes) even out the arcs. The ring gives each shard
+ * a preference order over the nodes that barely changes when a node joins or leaves. `place` decides how far down that
+ * order a shard must go to respect the bounds.
  *
- * The hash comes from the caller (xxHash64 in production): its implementation loads asynchronously, and this folder is pure.
+ * The caller supplies the hash (xxHash64 in production), because it loads asynchronously and this folder is pure.
  */
 import { assert } from '../lib/assert.ts'
 
-/** 64 bits of `text` as an unsigned bigint. */
+/** Hashes `text` to an unsigned 64-bit integer. */
 export type Hash64 = (text: string) => bigint
 
 export interface RingNode {
@@ -18,21 +18,21 @@ export interface RingNode {
 }
 
 export const vNodeCountDefault = 128
-/** A node's tokens: v_node_count × weight, at least one, at most this. */
+/** A node has v_node_count × weight tokens, clamped between 1 and this limit. */
 export const tokensPerNodeMax = 4096
 
-/** Values of a token's upper half. */
+/** The number of values of a token's upper 32 bits. */
 const circle = 2 ** 32
 
 export class Ring {
   readonly nodeCount: number
-  /** Tokens in ring order: the upper and lower half of the value, and the index of the node that put it there. */
+  /** Tokens in ring order: the upper and lower halves of the value, and the index of the owning node. */
   private readonly high: Uint32Array
   private readonly low: Uint32Array
   private readonly owner: Uint16Array
   private readonly hash64: Hash64
 
-  /** `nodes` is sorted by node id: two equal tokens stand in that order. */
+  /** `nodes` must be sorted by node id, which breaks ties between equal tokens. */
   constructor(nodes: readonly RingNode[], vNodeCount: number, hash64: Hash64) {
     assert(
       Number.isInteger(vNodeCount) && vNodeCount >= 1,
@@ -78,12 +78,12 @@ export class Ring {
     return order
   }
 
-  /** Where a shard's point is on the circle, 0 to 1. */
+  /** The shard's position on the circle, from 0 to 1. */
   pointOf(shard: number): number {
     return Number(this.hash64(`shard/${shard}`) >> 32n) / circle
   }
 
-  /** Tokens in ring order, for who draws them: where on the circle, 0 to 1, and the index of the node. */
+  /** Tokens in ring order, for display: the position on the circle, from 0 to 1, and the node index. */
   tokens(): (readonly [at: number, node: number])[] {
     return Array.from(this.high, (high, i) => [high / circle, this.owner[i]!] as const)
   }
