@@ -66,14 +66,14 @@ export class ReadOnly implements AckedIndexes {
     return this.acked.get(id)
   }
 
-  /** Takes out all requests up to number `confirmed`. */
+  /** Removes and returns the requests up to number `confirmed`. */
   advance(confirmed: number): readonly Waiting[] {
     let count = 0
     while (count < this.waiting.length && this.waiting[count]!.number <= confirmed) count++
     return this.waiting.splice(0, count)
   }
 
-  /** A replica that no longer leads drops the reads that wait. */
+  /** Drops all waiting reads, as required when leadership is lost. */
   reset(): void {
     this.latest = 0
     this.waiting = []

@@ -1,11 +1,12 @@
 /**
- * What a leader knows of each replica's log, and the configuration it counts quorums in.
+ * A leader's knowledge of each replica's log, and the configuration that defines its quorums.
  *
- * A replica is in one of three states. *probe*: the leader doesn't know where the logs part and sends one append at a
- * time. *replicate*: it does, and sends ahead optimistically within a window of messages and bytes. *snapshot*: the
- * entries it needs are gone from the leader's log and nothing is sent until a snapshot has arrived.
+ * A replica is in one of three states:
+ * - probe: the leader does not know where the logs diverge, and sends one append at a time.
+ * - replicate: the logs match, and the leader pipelines appends within a window of messages and bytes.
+ * - snapshot: the entries that the replica needs are compacted, and appends pause until a snapshot has arrived.
  *
- *              refused append, or unreachable              log compacted
+ *              rejected append, or unreachable             log compacted
  *   replicate ────────────────────────────────▶ probe ─────────────────────▶ snapshot
  *       ▲          acknowledged append           │ ▲    acknowledged, or        │
  *       └────────────────────────────────────────┘ └────reported (un)done───────┘
@@ -14,9 +15,9 @@ import { assert } from '../lib/assert.ts'
 import { type AckedIndexes, jointIndex, jointVote, type VoteResult } from './quorum.ts'
 import { type ConfState, emptyConfState } from './types.ts'
 
-/** The appends on their way to one replica: for each, its last index and its bytes. A ring that grows when needed. */
+/** The last index and size of each append in flight to one replica, in a ring buffer that grows on demand. */
 export class Inflights {
-  /** Named limits of the window; bytesMax 0 = only messages count. */
+  /** The window's limits. A `bytesMax` of 0 means no byte limit. */
   readonly messagesMax: number
   readonly bytesMax: number
   private first = 0
@@ -52,7 +53,7 @@ export class Inflights {
     this.usedBytes += bytes
   }
 
-  /** An acknowledgement of `index` acknowledges everything sent before it. */
+  /** An acknowledgment of `index` covers everything sent before it. */
   freeTo(index: number): void {
     while (this.used > 0 && this.indexes[this.first]! <= index) {
       this.usedBytes -= this.sizes[this.first]!
@@ -68,7 +69,7 @@ export class Inflights {
     this.usedBytes = 0
   }
 
-  /** Doubles up to the limit: most groups are idle, and a window of 128 for each of their replicas would be waste. */
+  /** Doubles the buffer up to the limit. Most groups are idle, so allocating full windows would waste memory. */
   private grow(): void {
     const size = Math.min(Math.max(this.indexes.length * 2, 8), this.messagesMax)
     const indexes = new Array<number>(size).fill(0)
@@ -88,19 +89,19 @@ export type ProgressState = 'probe' | 'replicate' | 'snapshot'
 
 export class Progress {
   state: ProgressState = 'probe'
-  /** The log is known to be the leader's up to here, durably. Grows only. */
+  /** The replica's log durably matches the leader's up to this index. Never decreases. */
   match = 0
-  /** The next entry to send; always > match. In `replicate` what lies between is on its way. */
+  /** The next index to send, always > match. In `replicate`, the entries in between are in flight. */
   next: number
-  /** The highest commit index sent, so that the replica is told of a new one once, not with every answer. */
+  /** The highest commit index sent, so that each one is announced only once. */
   commitSent = 0
-  /** The snapshot on its way, in `snapshot` only. */
+  /** The index of the snapshot in flight. Used only in the `snapshot` state. */
   pendingSnapshot = 0
-  /** Heard of since the last CheckQuorum. */
+  /** True if the replica has responded since the last CheckQuorum. */
   isRecentlyActive = false
-  /** Heard of between the last two CheckQuorums: just after one, `isRecentlyActive` is false of everybody. */
+  /** The value of `isRecentlyActive` before the last CheckQuorum reset it. */
   wasActiveBefore = false
-  /** Nothing more to send before an answer or the next heartbeat's. */
+  /** True if sending is paused until an append or heartbeat response arrives. */
   isPausedByFlow = false
   isLearner: boolean
   readonly inflights: Inflights
@@ -111,7 +112,7 @@ export class Progress {
     this.inflights = inflights
   }
 
-  /** For a configuration under construction. The window is shared: of the two one will be thrown away. */
+  /** Copies the progress for a tentative configuration. The window is shared, since one copy is discarded. */
   copy(): Progress {
     const copy = new Progress(this.next, this.isLearner, this.inflights)
     copy.state = this.state
@@ -132,7 +133,7 @@ export class Progress {
   }
 
   becomeProbe(): void {
-    // After a snapshot that was delivered, probing goes on behind it even if its acknowledgement was lost.
+    // After a delivered snapshot, probe from its end even if its acknowledgment was lost.
     const next = this.state === 'snapshot' ? Math.max(this.match, this.pendingSnapshot) + 1 : this.match + 1
     this.enter('probe')
     this.next = next
@@ -151,7 +152,9 @@ export class Progress {
     this.commitSent = index
   }
 
-  /** After an append of `count` entries: a probe waits for its answer, replication runs ahead until the window is full. */
+  /**
+   * Records an append of `count` entries. Probing pauses until the response, and replication once the window is full.
+   */
   sentEntries(count: number, bytes: number): void {
     if (this.state === 'replicate') {
       if (count > 0) {
@@ -166,7 +169,7 @@ export class Progress {
     }
   }
 
-  /** A higher commit index is worth a message unless one that covers the whole log sent so far is on its way. */
+  /** Whether `commit` is worth sending: it is new, and the last one sent does not cover all sent entries. */
   canBumpCommit(commit: number): boolean {
     return commit > this.commitSent && this.commitSent < this.next - 1
   }
@@ -175,7 +178,7 @@ export class Progress {
     this.commitSent = commit
   }
 
-  /** An acknowledgement; false when it tells nothing new (answers arrive late and twice). */
+  /** Records an acknowledgment. Returns false if it is stale or a duplicate. */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false
     this.match = index
@@ -184,14 +187,14 @@ export class Progress {
     return true
   }
 
-  /** A refusal of the append after `rejected`; false when it is stale. `hint` is where the logs may still agree. */
+  /** Handles a rejected append after `rejected`. `hint` is where the logs may still agree. Returns false if stale. */
   maybeDecrTo(rejected: number, hint: number): boolean {
     if (this.state === 'replicate') {
-      // What is acknowledged is durable: a refusal of it is from before the acknowledgement.
+      // Acknowledged entries are durable, so this rejection predates the acknowledgment.
       if (rejected <= this.match) return false
       this.next = this.match + 1
     } else {
-      // A probe is answered before the next one leaves: a refusal of anything else is old.
+      // Only one probe is in flight, so a rejection of any other index is stale.
       if (this.next - 1 !== rejected) return false
       this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1)
       this.isPausedByFlow = false
@@ -205,7 +208,7 @@ export class Progress {
   }
 }
 
-/** The configuration with the progress of all its replicas; `ids` are sorted, and every walk goes in that order. */
+/** The configuration and the progress of its replicas. Iteration follows the sorted `ids`. */
 export class ProgressTracker implements AckedIndexes {
   config: ConfState = emptyConfState
   progress: Map<number, Progress> = new Map()
@@ -237,7 +240,7 @@ export class ProgressTracker implements AckedIndexes {
     return this.config.voters.includes(id) || this.config.votersOutgoing.includes(id)
   }
 
-  /** `id` alone decides everything. */
+  /** Whether `id` is the only voter. */
   isSoleVoter(id: number): boolean {
     return !this.isJoint() && this.config.voters.length === 1 && this.config.voters[0] === id
   }
@@ -246,7 +249,7 @@ export class ProgressTracker implements AckedIndexes {
     return this.progress.get(id)?.match
   }
 
-  /** What a quorum stored (Raft §5.3); the term is the caller's to check. */
+  /** The highest index stored by a quorum (Raft §5.3). The caller must check its term. */
   committed(): number {
     return jointIndex(this.config.voters, this.config.votersOutgoing, this)
   }
@@ -255,7 +258,7 @@ export class ProgressTracker implements AckedIndexes {
     this.votes.clear()
   }
 
-  /** A replica votes once a term: its first answer counts, a repeated message changes nothing. */
+  /** A replica votes once per term, so only its first response counts. */
   recordVote(id: number, isGranted: boolean): void {
     if (!this.votes.has(id)) this.votes.set(id, isGranted)
   }
@@ -264,7 +267,7 @@ export class ProgressTracker implements AckedIndexes {
     return jointVote(this.config.voters, this.config.votersOutgoing, votes)
   }
 
-  /** Has a quorum of the voters been heard of since the last time (Raft §6.2 of the thesis)? */
+  /** Whether a quorum of voters has responded since the last check (thesis §6.2). */
   isQuorumActive(): boolean {
     const active = new Map<number, boolean>()
     for (const [id, progress] of this.progress) if (progress.isRecentlyActive) active.set(id, true)

@@ -12,8 +12,8 @@ import { Journal } from '../storage/journal.ts'
 import { LmdbStateStore } from '../storage/lmdb-state.ts'
 
 /**
- * Opens a stopped node's directory to see which of its groups have lost their majority, and to force those whose replica
- * here survives. Nothing is written before `force`.
+ * Opens a stopped node's directory to find the groups that have lost their majority, and to force those with a
+ * surviving local replica. No configuration changes until `force` is called.
  */
 export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
   const directory = await openDataDirectory({ path, nodeId: null, random: systemRandom })

@@ -1,4 +1,4 @@
-/** Binds the backups that nodes make by themselves (backup/schedule.ts) to a node. */
+/** Connects scheduled backups (backup/dump/schedule.ts) to a node. */
 import { join } from 'node:path'
 import { slotsOfShard, tagOfSlot } from '../api/slot.ts'
 import { BackupSchedule } from '../backup/dump/schedule.ts'

@@ -47,13 +47,13 @@ import { QuarantineDirectory } from './quarantine-directory.ts'
 import { scheduleBackups } from './schedule-backups.ts'
 
 /**
- * A node on the real world: disk, network, clock. With main.ts, which it is a part of, the one place where ports meet
- * their adapters; `test/sim` is the other.
+ * The composition root: binds a node's ports to the real disk, network and clock. `test/sim` binds them to simulated
+ * ones.
  */
 
-/** What a stopping server grants calls that are under way, ms. */
+/** How long a shutdown waits for requests in flight. */
 const graceMs = 2_000
-/** Between two looks at what is behind the name of the cluster; a start does not wait longer for the first than this. */
+/** The interval between DNS lookups of the cluster name. Startup waits at most `firstLookMsMax` for the first. */
 const clusterNameLookMs = 10_000
 const firstLookMsMax = 2_000
 
@@ -92,10 +92,10 @@ async function start(settings: Settings, log: Logger, memory: Memory): Promise<R
     nodeId: settings.nodeId,
     random: systemRandom,
   })
-  // What an unclean stop left is suspect until a scrub was through, however this process ends.
+  // After an unclean shutdown, the data stays suspect until a scrub completes, however this process exits.
   const trust = { isVerified: directory.wasClean, hadErrors: false }
   const opened: (() => Promise<void> | void)[] = [() => directory.close(trust.isVerified && !trust.hadErrors)]
-  /** Closes what was opened, the last first. */
+  /** Closes everything in reverse order of opening. */
   const close = async () => {
     for (const each of opened.reverse()) {
       try {
@@ -133,7 +133,7 @@ async function bind(
       { path },
     )
   const dns = splitAddress(settings.clusterDns)
-  // The system's resolver is asked: it knows search domains and the hosts file.
+  // Use the system resolver, which honors search domains and the hosts file.
   const clusterName =
     dns === undefined ? null : new ClusterName(dns.host, name => lookup(name, { all: true }))
   const addressesBehind = async (name: ClusterName) =>
@@ -154,7 +154,7 @@ async function bind(
   const storedBytes = () => statSync(join(path, 'state', 'data.mdb'), { throwIfNoEntry: false })?.size ?? 0
   const diskBytes = totalBytes(path)
   let journalBytes = () => 0
-  // Before all that writes: on a full disk it gives the reserve up.
+  // Must precede the journal and the state, so that the reserve is released first on a full disk.
   const space = new DiskSpace({
     disk,
     clock: systemClock,
@@ -194,7 +194,7 @@ async function bind(
     storeId: directory.identity.storeId,
   })
   let node: Node | null = null
-  /** A node without the rules that the others have would be an open door to what it holds. */
+  /** Peers that reject this node. Without the cluster's access rules, it would expose its data to any client. */
   const refusing = new Set<string>()
   const outcast = deferred<void>()
   const onRecognized = (address: string, isRecognized: boolean) => {
@@ -203,10 +203,10 @@ async function bind(
       return
     }
     refusing.add(address)
-    // While rules are introduced node by node, the first ones are no majority.
+    // Require a majority, so that rules can be rolled out one node at a time.
     if (2 * refusing.size > (node?.status().nodes.length ?? 1) - 1) outcast.resolve()
   }
-  /** What was last said of the address of a peer or seed. */
+  /** The last TLS problem logged for each peer or seed address. */
   const tlsProblems = new Map<string, string>()
   const peers = new GrpcPeers({
     identity,
@@ -220,7 +220,7 @@ async function bind(
     explain: async address => {
       const { host, port = settings.port } = splitAddress(address)!
       const why = await tlsProblem(host, port, tls?.certificates() ?? null)
-      // It is asked again and again, and no retry mends what is configured wrong.
+      // Connections are retried constantly, so log each configuration problem only once.
       if (why !== null && tlsProblems.get(address) !== why)
         log.warn('TLS keeps nodes apart', { address, why })
       if (why !== null) tlsProblems.set(address, why)
@@ -232,7 +232,7 @@ async function bind(
   const quarantine = new QuarantineDirectory(path, disk)
   opened.push(() => quarantine.close())
   node = new Node({
-    // Zone, intervals and limits have the names of their settings.
+    // The zone, intervals and limits have the same names as their settings.
     ...settings,
     ...directory.identity,
     peerAddress: settings.advertiseAddr,
@@ -332,7 +332,7 @@ async function bind(
     onRefused: refusal => log.warn('a call was refused', { ...refusal }),
     onUnexpected: error => {
       log.error('a call failed with an unexpected error', { error })
-      // A broken invariant is not the caller's: going on could lose data, so it ends the process like anywhere else.
+      // Continuing after a broken invariant could lose data, so it stops the process here as it does elsewhere.
       if (error instanceof BrokenInvariant)
         setImmediate(() => {
           throw error
@@ -363,9 +363,8 @@ async function bind(
   if (access.control === null && !haveCertificates) warnOfOpenPorts(settings, log)
   const backups = settings.backupDir === '' ? null : scheduleBackups(settings, node, log, path)
   if (backups !== null) opened.push(() => backups.close())
-  // Not before: what the node reads to start, and its callers, go first.
   const stop = async () => {
-    // The clock's timers keep no process alive, and without its port nothing else does.
+    // The clock's timers do not keep the process alive, and nothing else does once the listeners are closed.
     const alive = setInterval(() => {}, graceMs)
     try {
       await node.stop(() => server.drain(graceMs))
@@ -382,7 +381,7 @@ async function bind(
   })
 }
 
-/** Callers are not authenticated. On ports that only this machine reaches that is usual, and still worth a line. */
+/** Logs that clients are not authenticated: as a warning, or as information if the ports are on loopback. */
 function warnOfOpenPorts(settings: Settings, log: Logger): void {
   const { host, port, secondPort, httpPort, redisPort, redisClusterPort } = settings
   const ports = {
@@ -398,8 +397,8 @@ function warnOfOpenPorts(settings: Settings, log: Logger): void {
 }
 
 /**
- * A journal that the disk does not give back stops the start: taken for damage, its end could be cut off, and with it what the
- * node has promised. Rejects with STORAGE_FAILED.
+ * An I/O error in the journal aborts startup with STORAGE_FAILED. Treating it as damage could truncate the journal's
+ * end and lose acknowledged writes or votes.
  */
 async function openJournal(options: JournalOptions): Promise<OpenedJournal> {
   try {
@@ -412,7 +411,7 @@ async function openJournal(options: JournalOptions): Promise<OpenedJournal> {
   }
 }
 
-/** null: TLS is off. */
+/** Returns null if TLS is off. */
 async function openTls(
   settings: Settings,
   log: Logger,
@@ -451,7 +450,7 @@ async function openTls(
   return tls
 }
 
-/** Addresses behind the name come and go while the node runs: those of the last look may prove themselves by it. */
+/** Resolves the name periodically. Addresses from the latest lookup may authenticate with a certificate for it. */
 async function keepLooking(name: ClusterName, log: Logger): Promise<() => void> {
   const look = () =>
     name.look().then(
@@ -463,7 +462,7 @@ async function keepLooking(name: ClusterName, log: Logger): Promise<() => void> 
   return () => clearInterval(timer)
 }
 
-/** What a person gave, of the settings that the cluster has as a whole. */
+/** The cluster-wide settings that the operator set explicitly. */
 function expectedOf({ given, ...settings }: Settings): Partial<ClusterSettings> {
   const { shardCount, replicationFactor, vNodeCount } = settings
   return {
@@ -505,7 +504,7 @@ function run(
     })
     void node.ended.then(async end => {
       if (isStopping) return
-      // After a failed write nothing more is written: the process ends as it is, and the next start recovers.
+      // After a failed write, exit without writing anything more. The next start recovers.
       if (end.kind === 'failed') resolve({ code: 1 })
       else await stop().finally(() => resolve({ code: 0, hadLeft: end.hadLeft }))
     })

@@ -3,17 +3,17 @@ import type { BackgroundBudget } from './background.ts'
 import type { HostOptions, Loop } from './host-options.ts'
 import type { Replica } from './replica.ts'
 
-/** How long a turn may apply entries, ms. */
+/** The time that one turn may spend applying entries. */
 const applyBudgetMs = 10
-/** For so long after somebody read a follower it applies at once. Watches and waiting consumers read it every second. */
+/** A follower applies without delay for this long after a read. Watches and blocked consumers read every second. */
 const readMs = 5_000
 
 /**
- * Applies committed entries, and serves the reads that waited for them.
+ * Applies committed entries and serves the reads that wait for them.
  *
- * A follower that nobody reads lets a few entries gather, for one heartbeat at most. Of writes over many shards each would meet
- * its shard's objects outside of the processor's cache; gathered, only the first does. To Raft that is a slow state machine.
- * A reader calls `catchUp` first, and so sees what it would have seen otherwise.
+ * A follower without readers batches a few entries, for at most one heartbeat interval. With writes spread over many
+ * shards, every entry would otherwise miss the CPU cache; in a batch, only the first does. Raft just sees a slow state
+ * machine. A reader calls `catchUp` first, so it never observes the delay.
  *
  * Background entries (background.ts) are applied after all others of a turn, as far as the turn's budget allows.
  */
@@ -27,9 +27,9 @@ export class Applier {
   /** Replicas whose committed entries wait until a checkpoint has freed memory. */
   private readonly held = new Set<Replica>()
   private areLeadersFirst = true
-  /** Entries since the start. */
+  /** The number of entries applied since startup. */
   count = 0
-  /** Of one replica's entries that were applied together. */
+  /** The time to apply each batch of one replica's entries. */
   readonly durations = new Durations()
 
   constructor(
@@ -44,7 +44,7 @@ export class Applier {
     this.onProgress = onProgress
   }
 
-  /** The end of a turn. `isDue`: what that replica has gathered may wait no longer. */
+  /** Runs at the end of a turn. `isDue` returns true if a replica's batch may not wait any longer. */
   run(dirty: readonly Replica[], isDue: (replica: Replica) => boolean, isShortOfMemory = false): void {
     const nowMs = this.options.clock.now()
     const released = isShortOfMemory || this.held.size === 0 ? [] : [...this.held]
@@ -100,7 +100,7 @@ export class Applier {
     if ((!isThrough && !isDeferred) || replica.raft.hasReady()) this.loop.touch(replica)
   }
 
-  /** Somebody is about to read the replica's rows or changes. */
+  /** Applies delayed entries before the replica's rows or changes are read. */
   catchUp(replica: Replica): void {
     const nowMs = this.options.clock.now()
     const hasGathered = replica.hasCommitted && this.mayGather(replica, nowMs)
@@ -110,20 +110,20 @@ export class Applier {
       this.apply(replica, Number.POSITIVE_INFINITY, this.budget)
       this.loop.touch(replica)
     } catch (error) {
-      // In a turn this would end the process; a reader would take it for its own failure. An entry may be half applied: the
-      // rows must neither be read nor checkpointed any more.
+      // In a turn, this error would stop the process, but a reader would treat it as a failed request. An entry may be
+      // partially applied, so the rows must not be read or checkpointed again.
       replica.halt((error as Error).message, false)
       this.options.onFatal(error as Error)
     }
   }
 
   private mayGather(replica: Replica, nowMs: number): boolean {
-    // The node itself reads the register all the time.
+    // System groups never delay, because the node reads the cluster metadata constantly.
     const isOfUsers = this.options.room?.isOfUsers(replica.group) === true
     return isOfUsers && nowMs - replica.readAtMs >= readMs && replica.mayApplyLater
   }
 
-  /** True when no entry is left. */
+  /** Returns true if no entries remain. */
   private apply(replica: Replica, untilMs: number, budget: BackgroundBudget | null): boolean {
     if (!replica.hasCommitted) return true
     const { clock } = this.options

@@ -7,12 +7,12 @@ import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 import type { Snapshotter } from './snapshotter.ts'
 
-/** A replica whose checkpoint is to be copied may keep so many shares of rows in memory after it. */
+/** The shares of memory that a replica may accumulate while its checkpoint is retained for copying. */
 const copiedMemtables = 4
 
 /**
- * Decides which replica is checkpointed next, and lets the journal drop the entries behind a checkpoint. One checkpoint
- * runs at a time. Waiting loses nothing: the journal has the entries, memory the rows.
+ * Chooses the next replica to checkpoint, and compacts the journal up to each checkpoint. One checkpoint runs at a
+ * time. Waiting is safe: the entries are in the journal and the rows are in memory.
  */
 export class Checkpointer {
   private readonly options: HostOptions
@@ -20,16 +20,16 @@ export class Checkpointer {
   private readonly loop: Loop
   private readonly replicas: Replicas
   private readonly snapshotter: Snapshotter
-  /** By replica: applied entries up to this index can't be read from the journal any more; a checkpoint replaces them. */
+  /** Per replica, the highest applied entry that is unreadable in the journal. A checkpoint must cover it. */
   private readonly broken = new Map<number, number>()
   isRunning = false
-  /** One has ended since the replicas were looked at. */
+  /** True if a checkpoint has finished since the last scan of all replicas. */
   private hasEnded = false
-  /** Of all replicas together, when they were looked at. */
+  /** The total shares of all replicas at the last scan. */
   private shares = 0
-  /** After one that found no room, on the monotonic clock. */
+  /** The earliest retry after a checkpoint ran out of space, on the monotonic clock. */
   private nextMs = 0
-  /** When the last one began. */
+  /** When the last checkpoint started. */
   private begunMs = Number.NEGATIVE_INFINITY
   count = 0
   readonly durations = new Durations()
@@ -49,8 +49,8 @@ export class Checkpointer {
   }
 
   /**
-   * Starts the next checkpoint if one is due and none runs. All replicas are looked at only once a heartbeat, after a checkpoint,
-   * and when one is due of those that had this turn.
+   * Starts a checkpoint if one is due and none is running. All replicas are scanned only once per heartbeat, after a
+   * checkpoint, or when a replica processed in this turn is due.
    */
   startNext(isHeartbeat: boolean, dirty: readonly Replica[]): void {
     const nowMs = this.options.clock.now()
@@ -95,7 +95,7 @@ export class Checkpointer {
     return found
   }
 
-  /** In this order: VERIFY waits for it, broken entries, a full journal, any that is due. */
+  /** In priority order: a pending VERIFY, corrupt entries, a full journal, then any replica that is due. */
   private candidate(): Replica | null {
     for (const replica of this.replicas.all())
       if (replica.markedAt !== null && replica.halted === null && !replica.isInstalling) return replica
@@ -104,11 +104,11 @@ export class Checkpointer {
     for (const id of this.options.journal.pinnedBy()) {
       const replica = this.replicas.get(id)
       if (replica === undefined || replica.halted !== null) continue
-      // First: under steady writes a replica is always behind its checkpoint, and would keep its entries past any budget.
+      // Compact first. Under steady writes a replica is always ahead of its checkpoint, and would never free entries.
       this.compact(replica, 0)
       if (this.isBehind(replica) && this.snapshotter.pinnedIndex(replica) === null) return replica
     }
-    // The one that has waited longest: on a slow disk the first few would be due again and again, and the others grow for ever.
+    // Pick the oldest checkpoint. Otherwise, on a slow disk, the first replicas would starve the rest.
     let oldest: Replica | null = null
     const nowMs = this.options.clock.now()
     for (const replica of this.replicas.all())
@@ -124,19 +124,19 @@ export class Checkpointer {
     const { memtableBytesMax, busySharesMax, checkpointAgeMsMax } = this.limits
     if (!this.isBehind(replica)) return false
     if (replica.copiedAt !== null) {
-      // Until that checkpoint is made, memory still holds what came before it.
+      // Until that checkpoint is durable, the earlier rows are still in memory too.
       const before = (replica.state.checkpointed?.index ?? 0) < replica.copiedAt ? busySharesMax : 0
       if (replica.state.memtableBytes < (before + copiedMemtables) * memtableBytesMax) return false
       replica.copiedAt = null
     }
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
     if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
-    // All replicas come of age together. One after another without a pause, their checkpoints would hold up writes.
+    // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)
     return nowMs - replica.checkpointedAtMs > checkpointAgeMsMax && nowMs - this.begunMs >= pauseMs
   }
 
-  /** What it has applied since its last checkpoint, in shares (host-options.ts). */
+  /** The work applied since the replica's last checkpoint, in shares (host-options.ts). */
   private sharesOf({ state, appliedIndex }: Replica): number {
     const entries = appliedIndex - (state.checkpointed?.index ?? 0)
     const { memtableBytesMax, entriesBetweenCheckpointsMax } = this.limits
@@ -145,14 +145,14 @@ export class Checkpointer {
 
   private sharesAllowed(replica: Replica): number {
     const { memtableBytesMax, busySharesMax, nodeSharesMax } = this.limits
-    // Records of streams are in no memtable, and yet the checkpoint must sync them.
+    // Stream records bypass the memtable, but the checkpoint must still sync them.
     const isLight = replica.appliedBytes < busySharesMax * memtableBytesMax
     return isLight && this.shares < nodeSharesMax ? busySharesMax : 1
   }
 
   /**
-   * An entry of a replica can't be read from the journal any more. If it was applied, its effect is in memory, and the next
-   * checkpoint makes that durable. Otherwise an acknowledged write may be lost: the replica halts.
+   * Handles an unreadable journal entry. If it was applied, its effect is in memory and the next checkpoint makes it
+   * durable. Otherwise an acknowledged write may be lost, and the replica halts.
    */
   entryLost(replica: Replica, index: number, why: string): void {
     const { id, group } = replica
@@ -170,7 +170,7 @@ export class Checkpointer {
       else if (checkpointed < index) {
         if (this.isBehind(replica)) return replica
       } else {
-        // A snapshot that is being sent may pin them a while longer.
+        // An outgoing snapshot may pin the entries a while longer.
         this.compact(replica, 0)
         if (this.options.journal.firstIndex(id) > index) this.broken.delete(id)
       }
@@ -178,7 +178,7 @@ export class Checkpointer {
     return null
   }
 
-  /** Lets the journal drop what is checkpointed, but for `kept` entries: a follower that was down briefly needs those. */
+  /** Compacts the journal up to the checkpoint, retaining `kept` entries for followers that were briefly down. */
   compact(replica: Replica, kept = this.limits.entriesKept): void {
     const { journal } = this.options
     const checkpoint = replica.state.checkpointed?.index ?? 0
@@ -196,7 +196,7 @@ export class Checkpointer {
     return replica.appliedIndex > (replica.state.checkpointed?.index ?? 0)
   }
 
-  /** Checkpoints all replicas, as far as time allows: the next start replays the rest from the journal. */
+  /** Checkpoints as many replicas as time allows. The next start replays the rest from the journal. */
   async checkpointAll(untilMs: number): Promise<void> {
     const { clock } = this.options
     for (const replica of this.replicas.all()) {
@@ -206,7 +206,7 @@ export class Checkpointer {
     }
   }
 
-  /** Makes the replica's rows durable as of now. */
+  /** Makes the replica's current rows durable. */
   async checkpoint(replica: Replica): Promise<void> {
     assert(!this.isRunning, 'two checkpoints at a time')
     this.isRunning = true
@@ -216,7 +216,7 @@ export class Checkpointer {
     replica.checkpointedAtMs = this.begunMs = started
     replica.appliedBytes = 0
     try {
-      // The rows are frozen when the call returns, so applying can go on.
+      // The rows are frozen when the call returns, so applying can continue.
       const durable = replica.state.checkpoint(meta)
       replica.beginMark()
       this.loop.touch(replica)

@@ -3,26 +3,28 @@ import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { ConfState } from '../raft/types.ts'
 
 /**
- * The replicas of a group, as of one index of its log. Only this configuration decides who votes; the meta register holds the
- * target. It travels in checkpoints, snapshots and in the context of configuration entries, so that a replica can reach its
- * peers by nothing but its own log.
+ * The members of a group as of one log index. This configuration alone decides who votes; the cluster metadata holds
+ * only the target. It is stored in checkpoints, snapshots and the context of configuration entries, so a replica can
+ * find its peers from its own state.
  */
 export interface Configuration {
   readonly group: number
-  /** Index of the entry that made it: what an operation expects, and compares at apply. */
+  /** The index of the entry that created it. A change applies only if it expects this index. */
   readonly index: number
-  /** The latest operation that changed it: steps of an older one, from a leader with an outdated register, are ignored. */
+  /**
+   * The latest operation that changed it. Steps of older operations, from a leader with stale metadata, are ignored.
+   */
   readonly operation: number
   readonly members: readonly Member[]
   readonly confState: ConfState
   /**
-   * Why this node's replica is quarantined for good: it may have lost a vote or an acknowledged entry. Set in its own journal
-   * only.
+   * Why the local replica is permanently quarantined: it may have lost a vote or an acknowledged entry. Set only in
+   * that replica's own journal.
    */
   readonly quarantined?: string
   /**
-   * An operator made this replica the only voter (forced.ts), at this time; its log goes on behind `applied`. In the journal
-   * it stands above the configuration of any checkpoint that does not have it yet.
+   * Set if an operator made this replica the sole voter (forced.ts) at time `at`. Its log continues after `applied`. A
+   * forced configuration in the journal overrides any checkpoint that predates it.
    */
   readonly forced?: {
     readonly at: number
@@ -31,16 +33,16 @@ export interface Configuration {
 }
 
 export interface Member {
-  /** Replica id: never reused, so a replica that left and came back is another one. */
+  /** Replica ids are never reused, so a node that rejoins a group gets a new replica. */
   readonly replica: number
   readonly node: string
 }
 
-/** The context of a configuration entry: applied only when `expectedIndex` is still the configuration's index. */
+/** The context of a configuration entry. The entry applies only if `expectedIndex` is the configuration's index. */
 export interface ChangeContext {
   readonly operation: number
   readonly expectedIndex: number
-  /** Nodes of replicas that the change brings in. */
+  /** The replicas that the change adds, with their nodes. */
   readonly added: readonly Member[]
 }
 
@@ -57,7 +59,7 @@ export function blankConfiguration(group: number): Configuration {
   return { group, index: 0, operation: 0, members: [], confState: noConfState }
 }
 
-/** After a change: the members that the new ConfState still names, and those it brings in. */
+/** Builds the configuration after a change, with the existing and added members that `confState` lists. */
 export function nextConfiguration(
   current: Configuration,
   index: number,
@@ -90,7 +92,7 @@ export function initialConfiguration(group: number, first: Member): Configuratio
 
 const initialIndex = 1
 
-/** Where the log of a replica begins that was made with this configuration and has no checkpoint yet. */
+/** The initial log position of a replica that was created with this configuration and has no checkpoint. */
 export function initialPosition({ index }: Configuration): { readonly index: number; readonly term: number } {
   return index === initialIndex ? { index: initialIndex, term: 1 } : { index: 0, term: 0 }
 }
@@ -107,8 +109,8 @@ interface Start {
 }
 
 /**
- * What a replica starts from: the configuration that counts, and where its state ends. That is its checkpoint's, unless an
- * operator forced another one since (`noted`: the journal's); null: nobody knows it. Throws CORRUPT.
+ * Returns a replica's starting configuration and applied position. They come from its checkpoint, unless the journal's
+ * configuration `noted` was forced later. Returns null if there is no configuration. Throws CORRUPT.
  */
 export function startOf(noted: Configuration, checkpoint: Checkpointed | null): Start
 export function startOf(noted: Configuration | null, checkpoint: Checkpointed | null): Start | null
@@ -129,7 +131,7 @@ export function nodesOf(configuration: Configuration, replicas: readonly number[
   return replicas.map(replica => configuration.members.find(member => member.replica === replica)?.node ?? '')
 }
 
-/** JSON: it is written once a configuration, and an operator may want to read it. */
+/** Uses JSON, since configurations are small and operators may need to read them. */
 export function encodeConfiguration(configuration: Configuration): Bytes {
   return fromUtf8(JSON.stringify(configuration))
 }
@@ -145,7 +147,7 @@ export function encodeChange(context: ChangeContext): Bytes {
   return fromUtf8(JSON.stringify(context))
 }
 
-/** null for the empty context of the entry by which Raft leaves a joint configuration by itself. */
+/** Returns null for an empty context, which Raft uses to leave a joint configuration automatically. */
 export function decodeChange(bytes: Bytes): ChangeContext | null {
   if (bytes.length === 0) return null
   const value = parse(bytes, 'configuration change') as ChangeContext | null

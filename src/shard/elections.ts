@@ -3,12 +3,12 @@ import type { JournalWriter } from './journal-writer.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas } from './replicas.ts'
 
-/** A follower may lack so many entries and still be handed the leadership: it gets them before it campaigns. */
+/** The most entries by which a transfer target may lag. It receives them before it campaigns. */
 const successorLagMax = 1_000
 
 /**
- * When replicas of this node campaign, and when they hand leadership over, beyond what Raft's own time-outs do: a leader's
- * process is known to be dead, this node is about to stop, or its disk hangs.
+ * Triggers elections and leadership transfers ahead of Raft's own timeouts: when a leader's process is known to be
+ * dead, when this node is shutting down, or when its disk hangs.
  */
 export class Elections {
   private readonly options: HostOptions
@@ -27,7 +27,7 @@ export class Elections {
     this.journal = journal
   }
 
-  /** Has the replica campaign at the next tick. */
+  /** Schedules a campaign for the next tick. */
   campaign(replica: Replica): void {
     this.campaigns.set(replica, 0)
   }
@@ -36,13 +36,13 @@ export class Elections {
     this.campaigns.delete(replica)
   }
 
-  /** The process of `node` is known to be down: its followers need not wait for a time-out. */
+  /** Records that the process of `node` is down, so that its followers need not wait for a timeout. */
   noteDead(node: string): void {
     this.deadNodes.push(node)
     this.loop.wake()
   }
 
-  /** Followers of a dead process forget their leader and campaign after a random number of ticks, so that votes don't split. */
+  /** Followers of a dead process forget their leader and campaign after a random delay, to avoid split votes. */
   replaceDeadLeaders(): void {
     const nodes = this.deadNodes
     this.deadNodes = []
@@ -67,15 +67,15 @@ export class Elections {
     }
   }
 
-  /** Whether Raft's election time-out may run. While the disk hangs it may not: a candidate must write its own vote. */
+  /** Whether election timers may run. They pause while the disk hangs, since a candidate must persist its vote. */
   get mayCampaign(): boolean {
     return !this.journal.isHung && !this.isStandingDown
   }
 
   /**
-   * While the disk hangs this node can acknowledge no write, so it transfers leadership to a follower that is caught up,
-   * which takes no write here. If no follower has taken it after an election time-out, the leader steps down. A sole voter
-   * goes on leading: what is committed can still be read.
+   * A node with a hung disk cannot acknowledge writes, so it transfers leadership to a caught-up follower. The transfer
+   * needs no local write. If it has not completed after an election timeout, the leader steps down. A sole voter keeps
+   * leading, so that committed data stays readable.
    */
   private onDiskState(): void {
     const { journal } = this

@@ -4,12 +4,12 @@ import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
 /**
- * The entries of one turn of one replica, small ones written one after the other into one array: they come and go together,
- * and an array each would cost more than its bytes.
+ * Encodes one replica's entries for one turn. Small entries share a buffer: they have the same lifetime, and a separate
+ * buffer would cost more than their contents.
  */
 export class EntryWriter {
   private readonly writer = new ByteWriter(spareBytes)
-  /** Where each small entry ends; a long one is its own. */
+  /** The end offset of each small entry, or the buffer of a large one. */
   private readonly made: (number | Bytes)[] = []
   private readonly arena: Arena
 
@@ -17,7 +17,7 @@ export class EntryWriter {
     this.arena = arena
   }
 
-  /** Answers the entry's bytes. */
+  /** Returns the entry's size in bytes. */
   add(envelope: Envelope): number {
     if (envelopeBytes(envelope) > smallBytesMax) {
       const entry = encodeEnvelope(envelope)
@@ -30,7 +30,7 @@ export class EntryWriter {
     return this.writer.written - from
   }
 
-  /** The entries, in the order in which they were added. Ends the writer. */
+  /** Returns the entries in order. The writer cannot be used afterward. */
   finish(): Bytes[] {
     const small = this.writer.finish(this.arena)
     if (this.made.length === 1 && typeof this.made[0] === 'number') return [small]
@@ -44,7 +44,7 @@ export class EntryWriter {
   }
 }
 
-/** What most turns need. */
+/** Enough for most turns. */
 const spareBytes = 4 * 1024
-/** Copying more than this once more costs more than an array of its own. */
+/** Above this size, an extra copy costs more than a separate buffer. */
 const smallBytesMax = 2 * 1024

@@ -1,7 +1,7 @@
 /**
- * What an operator may force when a group's majority is lost for good: one surviving replica becomes its only voter, with
- * all that is in its log. That breaks Raft's promise knowingly: what the lost majority had acknowledged and this replica
- * never got is lost, and what it had and nobody acknowledged counts. Pure; the caller writes the result to the journal.
+ * Forced recovery after a group has permanently lost its majority. An operator makes one surviving replica the sole
+ * voter, with its entire log. This deliberately breaks Raft's guarantees: acknowledged entries that never reached the
+ * survivor are lost, and its unacknowledged entries are committed. The caller writes the result to the journal.
  */
 import { RoundhouseError } from '../errors.ts'
 import type { Random } from '../lib/prng.ts'
@@ -15,12 +15,12 @@ import { RaftStorage } from './raft-storage.ts'
 export interface Survivor {
   readonly replica: number
   readonly configuration: Configuration
-  /** Where its state ends: its checkpoint, or its birth. */
+  /** The position of its checkpoint, or its initial position. */
   readonly applied: { readonly index: number; readonly term: number }
   readonly lastIndex: number
 }
 
-/** `configuration` with the changes of it that follow in the log, committed or not: that can't be known any more. */
+/** Applies all later configuration changes in the log, since it is no longer known which of them were committed. */
 export function configurationAtEnd(
   journal: Journal,
   survivor: Survivor & { readonly hardState: HardState },
@@ -52,16 +52,16 @@ export function configurationAtEnd(
 }
 
 export type Verdict =
-  /** Enough voters are left: the group elects a leader by itself. */
+  /** A quorum survives, so the group can elect a leader without help. */
   | { readonly kind: 'healthy' }
-  /** Voters are left on other nodes too: only one of the replicas may be forced, and `wins` does not say which. */
+  /** Voters survive on other nodes too. Only one replica may be forced, and `wins` was not set. */
   | { readonly kind: 'others'; readonly nodes: readonly string[] }
   | { readonly kind: 'forced'; readonly configuration: Configuration; readonly lost: readonly string[] }
 
 /**
- * @param lost nodes that will never come back
- * @param wins this replica is taken although voters are left on other nodes
- * @param at a number above that of every earlier force in this directory (the time, ms)
+ * @param lost the nodes that will never return
+ * @param wins forces this replica even if voters survive on other nodes
+ * @param at the time in ms, which must exceed that of every earlier forced recovery in this directory
  */
 export function forceConfiguration(
   survivor: Survivor,
@@ -88,7 +88,7 @@ export function forceConfiguration(
       .sort(),
     configuration: {
       group: configuration.group,
-      // Past everything in its log: no configuration entry there was made for this configuration, so none is applied.
+      // No configuration entry in the log expects an index past its end, so none of them will apply.
       index: lastIndex + 1,
       operation: configuration.operation,
       members: [{ replica, node: nodeOf(replica) }],

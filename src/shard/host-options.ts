@@ -6,7 +6,7 @@ import type { FreeSpace, Journal, Outbox, StateStore } from './ports.ts'
 import type { RaftSettings, Replica } from './replica.ts'
 import type { SnapshotFetch } from './snapshot-receiver.ts'
 
-/** What a host (host.ts) is made with: its ports, its limits, and the callbacks of the node around it. */
+/** The ports, limits and node callbacks of a host (host.ts). */
 export interface HostOptions {
   readonly nodeId: string
   readonly journal: Journal
@@ -16,44 +16,44 @@ export interface HostOptions {
   readonly random: Random
   readonly log: Logger
   readonly raft: RaftSettings
-  /** Proposed and not committed, all groups together; nodeUncommittedBytesMax if not given. */
+  /** The limit on uncommitted bytes across all groups. Defaults to nodeUncommittedBytesMax. */
   readonly uncommittedBytesMax?: number | undefined
   /** The memtables of all replicas together. No limit by default. */
   readonly memtablesBytesMax?: number | undefined
-  /** In place of hostLimits: a simulation makes them small, so that it reaches them. */
+  /** Overrides hostLimits. Simulations use small limits in order to reach them. */
   readonly limits?: Partial<HostLimits>
-  /** Calls `run` soon, not within this call (setImmediate). */
+  /** Calls `run` soon but not synchronously, like setImmediate. */
   readonly schedule: (run: () => void) => void
   readonly tableOf: (group: number) => CommandTable
   readonly clusterMs: (voters: readonly string[]) => number
   readonly fetch: SnapshotFetch
-  /** How fast snapshots are pulled at most, all together. */
+  /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
-  /** Tells the node that offered a snapshot that its receiver could not get it. */
+  /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
-  /** Absent: disks never fill up. */
+  /** If absent, disks are assumed never to fill up. */
   readonly room?: FreeSpace
-  /** A write can't be made durable any more (failed sync, failed commit): the node must stop serving. */
+  /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */
   readonly onFatal: (error: Error) => void
-  /** After a turn: replicas that applied entries or whose leadership or configuration changed. */
+  /** Called after a turn with the replicas that applied entries or changed leadership or configuration. */
   readonly onProgress: (replicas: ReadonlySet<Replica>) => void
 }
 
 export interface HostLimits {
   /** A replica is checkpointed when its memtable holds this much. */
   readonly memtableBytesMax: number
-  /** … or so many entries after its last checkpoint, or so long after it: a restart replays what came since. */
+  /** It is also checkpointed after this many entries or `checkpointAgeMsMax`, to bound replay after a restart. */
   readonly entriesBetweenCheckpointsMax: number
   readonly checkpointAgeMsMax: number
   /**
-   * Those bytes, or those entries, are a replica's *share*. A busy one may have so many shares, while all together have fewer
-   * than `nodeSharesMax`: what it writes again and again then reaches the disk once.
+   * A *share* is `memtableBytesMax` bytes or `entriesBetweenCheckpointsMax` entries. A busy replica may accumulate this
+   * many shares while the node's total is below `nodeSharesMax`, so that frequently overwritten rows are written once.
    */
   readonly busySharesMax: number
   readonly nodeSharesMax: number
-  /** Checkpointed entries that stay in the journal while there is room. */
+  /** The number of checkpointed entries that the journal retains while it has space. */
   readonly entriesKept: number
-  /** Messages waiting for a turn. More are dropped; Raft repeats them. */
+  /** The most messages that may wait for a turn. Further ones are dropped, and Raft resends them. */
   readonly inboxMax: number
 }
 
@@ -67,14 +67,14 @@ export const hostLimits: HostLimits = {
   inboxMax: 100_000,
 }
 
-/** After a checkpoint or an install that found no room, ms until the next attempt. */
+/** The delay before retrying a checkpoint or install that ran out of space. */
 export const noSpaceRetryMs = 1_000
 
-/** The host's loop, as its parts see it. */
+/** The host's loop as its components see it. */
 export interface Loop {
   /** Schedules a turn. */
   wake(): void
-  /** Runs `work` in the next turn; at once when the host has stopped. */
+  /** Runs `work` in the next turn, or immediately if the host has stopped. */
   complete(work: () => void): void
   /** Replicas that the next turn processes. */
   readonly dirty: Set<Replica>

@@ -19,13 +19,13 @@ import { Snapshotter } from './snapshotter.ts'
 import { SweepScheduler } from './sweep-scheduler.ts'
 
 /**
- * The loop that drives all replicas of a node. It has no clock and no I/O of its own: frames, completions, callers and
- * ticks come in, effects go out through ports, and the order of a turn is always the same:
+ * The loop that drives all replicas of a node. It has no clock or I/O of its own. Its inputs are frames, completions,
+ * requests and ticks, and its effects go through ports. Every turn runs in the same order:
  *
  *   inbound frames → completions → proposals → at most one tick → the Ready of every dirty replica in id order → frames out
  *   → one journal batch → apply → reads
  *
- * Appends to followers leave at once, before the leader's own write is durable.
+ * Appends are sent to followers immediately, before the leader's own write is durable.
  */
 export class Host implements Loop {
   readonly snapshotter: Snapshotter
@@ -48,11 +48,11 @@ export class Host implements Loop {
   private completions: (() => void)[] = []
   private isTickDue = false
   private isScheduled = false
-  /** Whose callers wait for `release`. */
+  /** Replicas with requests that wait for `release`. */
   private readonly held = new Set<Replica>()
   private endHold: (() => void) | null = null
   private ticks = 0
-  /** What was left when all replicas were counted, less what was proposed since. */
+  /** The remaining budget at the last full count, minus the bytes proposed since. */
   private readonly uncommitted: UncommittedRoom = { bytesLeft: 0 }
   private onQuiet: (() => void) | null = null
   readonly counters = {
@@ -62,7 +62,7 @@ export class Host implements Loop {
     /** Entries and snapshots dropped because the disk is full. */
     messagesWithoutRoom: 0,
   }
-  /** Of snapshots, by step: make, receive, install. */
+  /** Snapshot durations by step: make, receive, install. */
   readonly snapshotDurations = new Durations(longDurationBoundsMs)
 
   constructor(options: HostOptions) {
@@ -115,7 +115,7 @@ export class Host implements Loop {
 
   // --- Replicas -----------------------------------------------------------------------------------------------------
 
-  /** Opens the replicas that are on disk. Call once, before anything else. */
+  /** Opens the replicas on disk. Must be called once, before any other method. */
   recover(recoveries: readonly ReplicaRecovery[]): void {
     this.recovery.recover(recoveries)
   }
@@ -129,7 +129,7 @@ export class Host implements Loop {
     return this.replicas.ofGroup(group)
   }
 
-  /** The same for who reads its rows or changes without asking the leader; null where it has halted. */
+  /** Like `group`, but catches up for a local read of rows or changes. Returns null if the replica has halted. */
   readable(group: number): Replica | null {
     const replica = this.group(group)
     if (replica !== undefined) this.applier.catchUp(replica)
@@ -140,7 +140,7 @@ export class Host implements Loop {
     return this.replicas.all()
   }
 
-  /** Whether this node has the replica, in whatever condition. */
+  /** Whether this node has the replica, in any state. */
   knows(id: number): boolean {
     return this.replicas.has(id)
   }
@@ -174,20 +174,20 @@ export class Host implements Loop {
     return destroyed
   }
 
-  /** A check found the replica's rows broken: it goes no further, and is replaced. */
+  /** Quarantines a replica whose rows were found corrupt, so that it is replaced. */
   declareLost(id: number, why: string): void {
     this.recovery.declareLost(id, why)
   }
 
-  /** A check found an entry in the journal that can't be read. */
+  /** Handles a journal entry that was found unreadable. */
   entryLost(id: number, index: number, why: string): void {
     const replica = this.replicas.get(id)
-    // What is applied can be saved by a checkpoint.
+    // A checkpoint can preserve the entry once it is applied.
     if (replica !== undefined) this.applier.catchUp(replica)
     if (replica?.halted === null) this.checkpointer.entryLost(replica, index, why)
   }
 
-  /** The latest time stamp that was applied here, ms since 1970; 0 before the first. */
+  /** The latest timestamp applied on this node, in Unix milliseconds, or 0. */
   get stampedMs(): number {
     let latestMs = 0
     for (const { logClockMs } of this.all()) latestMs = Math.max(latestMs, logClockMs)
@@ -198,14 +198,14 @@ export class Host implements Loop {
     return this.journal.isHung
   }
 
-  /** How long journal writes take now, ms; 0 if there was none recently. */
+  /** The current journal write latency, or 0 if there was no recent write. */
   get syncMs(): number {
     return this.journal.syncMs
   }
 
-  // --- What comes in ------------------------------------------------------------------------------------------------
+  // --- Inputs -------------------------------------------------------------------------------------------------------
 
-  /** Frames of a peer. */
+  /** Queues messages from a peer. */
   receive(from: string, messages: readonly PeerMessage[]): void {
     for (const { message } of messages) {
       if (this.inbox.length >= this.limits.inboxMax) {
@@ -217,7 +217,7 @@ export class Host implements Loop {
     this.wake()
   }
 
-  /** Time passed. Ticks that a stalled loop missed are not made up for: a burst would start elections by itself. */
+  /** Schedules a tick. Ticks missed during a stall are dropped, because a burst would trigger elections. */
   tick(): void {
     this.isTickDue = true
     this.wake()
@@ -228,10 +228,7 @@ export class Host implements Loop {
     this.wake()
   }
 
-  /**
-   * Until `release`, and for `ms` at most, nothing is begun that callers ask of shards: it waits in its order. What is under way
-   * goes on.
-   */
+  /** Holds new requests to user shards in order, until `release` or for at most `ms`. Requests in progress continue. */
   hold(ms: number): void {
     this.release()
     this.endHold = this.options.clock.after(ms, () => this.release())
@@ -249,14 +246,14 @@ export class Host implements Loop {
     return this.endHold !== null
   }
 
-  /** The process of `node` is known to be down: its followers here need not wait for a time-out. */
+  /** Reports that the process of `node` is down, so that its local followers need not wait for a timeout. */
   refused(node: string): void {
     this.elections.noteDead(node)
   }
 
   /**
-   * From now on no replica here campaigns, asked by its leader or not: this node is about to stop, and the leadership would
-   * change hands again. Replicas that lead go on leading, a sole voter to the end.
+   * Stops all campaigns, including requested transfers, because this node is shutting down and leadership would only
+   * move again. Current leaders keep leading, and a sole voter leads until the end.
    */
   standDown(): void {
     this.elections.isStandingDown = true
@@ -267,13 +264,13 @@ export class Host implements Loop {
     for (const replica of this.all()) if (replica.isLeader) this.sweeps.request(replica)
   }
 
-  /** Settles everybody who waits, and resolves when no write is in flight any more: the ports may then be closed. */
+  /** Fails all pending requests. Resolves when no write is in flight, after which the ports may be closed. */
   async stop(): Promise<void> {
     this.isStopped = true
     const error = new RoundhouseError('SHUTTING_DOWN', {})
     for (const replica of this.all()) replica.close(error)
     this.background.stop()
-    // No turn comes any more: what is complete already is noted here.
+    // There are no more turns, so run the pending completions now.
     for (const work of this.completions.splice(0)) work()
     if (this.isBusy) await new Promise<void>(resolve => (this.onQuiet = resolve))
   }
@@ -314,11 +311,11 @@ export class Host implements Loop {
     const isTick = this.isTickDue
     if (isTick) this.tickAll()
     this.sweeps.propose(this.applier.isBehind)
-    // A checkpoint may end after its replica was destroyed, whose entries have left the journal by then.
+    // A checkpoint may finish after its replica was destroyed and its entries were removed from the journal.
     const dirty = [...this.dirty]
       .filter(each => this.replicas.get(each.id) === each)
       .sort((a, b) => a.id - b.id)
-    // Not cleared: the tables of a long-lived Set are made in the old generation (lib/busy-map.ts).
+    // Replace the Set instead of clearing it: a long-lived Set allocates in the old generation (lib/busy-map.ts).
     this.dirty = new Set()
     if (dirty.some(replica => replica.hasQueuedWrites)) this.countUncommitted()
     const { isHolding: isHeld } = this
@@ -345,7 +342,7 @@ export class Host implements Loop {
     }
   }
 
-  /** What was committed meanwhile only adds room: while nearly all is left, no turn needs to look at every replica. */
+  /** Recounts the budget. Commits only increase it, so the scan is skipped while it is nearly unused. */
   private countUncommitted(): void {
     let bytesLeft = this.options.uncommittedBytesMax ?? nodeUncommittedBytesMax
     if (this.uncommitted.bytesLeft > (bytesLeft * 63) / 64) return
@@ -353,7 +350,7 @@ export class Host implements Loop {
     this.uncommitted.bytesLeft = bytesLeft
   }
 
-  /** One tick of each heartbeat is the replica's, for what it has put off: not all of them do that at once. */
+  /** Each replica does its deferred work on one tick per heartbeat, which spreads that work over the ticks. */
   private isTickOf(replica: Replica): boolean {
     return (this.ticks + replica.id) % this.options.raft.heartbeatTicks === 0
   }
@@ -367,7 +364,7 @@ export class Host implements Loop {
     const isFull = room?.isFull() === true
     for (const { from, message } of inbox) {
       const replica = this.replicas.get(message.to)
-      // Not one of ours (any more): dropped. A replica is never created because a message arrived.
+      // Drop messages for unknown or halted replicas. A message never creates a replica.
       if (replica === undefined || replica.halted !== null) continue
       if (this.elections.isStandingDown && message.kind === 'MsgTimeoutNow') continue
       if (isFull && room.isOfUsers(replica.group) && storesData(message, tableOf(replica.group))) {
@@ -391,7 +388,7 @@ export class Host implements Loop {
     for (const replica of this.all()) {
       if (replica.halted !== null) continue
       if (mayCampaign || replica.isLeader) replica.raft.tick()
-      // A leader that has not heard of a quorum steps down without a word to anybody.
+      // A leader that loses its quorum steps down without producing a Ready.
       if (replica.raft.hasReady() || replica.isRoleNew) this.dirty.add(replica)
       if (replica.waitsForDeadlines) replica.expire(now)
       if (!this.isTickOf(replica)) continue
@@ -405,8 +402,8 @@ export class Host implements Loop {
     if (!replica.noticeLeadership()) return
     this.progressed.add(replica)
     if (!replica.isLeader) return
-    // All leaders of this node send heartbeats in the same tick: otherwise a node of many groups would send a frame to every
-    // peer at nearly every tick. Safe: the next heartbeat comes no later than without it.
+    // Align the heartbeats of all local leaders, or a node with many groups would send a frame to every peer on nearly
+    // every tick. This is safe because it never delays the next heartbeat.
     replica.raft.alignHeartbeat(this.ticks % this.options.raft.heartbeatTicks)
     this.options.log.info('leads', { group: replica.group, replica: replica.id, term: replica.raft.term })
   }

@@ -2,22 +2,22 @@ import type { Entry, Message } from '../raft/types.ts'
 import type { JournalRecord } from './ports.ts'
 
 /**
- * What the next journal write will hold: one record a replica, however many Readies went into it while the write before
- * was in flight, and the messages that may leave once it is durable.
+ * The contents of the next journal write: one record per replica, merged from all Readies that arrived during the
+ * previous write, and the messages to send once it is durable.
  */
 export class JournalBatch {
   private readonly records = new Map<number, JournalRecord>()
   private readonly waited = new Set<number>()
   private readonly waiting: { readonly replica: number; readonly responses: readonly Message[] }[] = []
 
-  /** Whether anything in it is waited for. A commit index alone is not: it may go with the next write, or be lost. */
+  /** Whether anything waits for this batch. A commit index alone is not urgent: it may be written later or lost. */
   isUrgent = false
 
   get size(): number {
     return this.records.size
   }
 
-  /** `responses` promise what `record` says: they are handed out by `responses()` when it is on disk. */
+  /** Adds a record. Its `responses` depend on it, and may be sent only once the batch is durable. */
   add(record: JournalRecord, responses: readonly Message[], isUrgent = true): void {
     this.isUrgent ||= isUrgent
     const { replica } = record
@@ -27,12 +27,12 @@ export class JournalBatch {
     if (responses.length > 0) this.waiting.push({ replica, responses })
   }
 
-  /** Whether something of this replica in it is waited for. */
+  /** Whether the batch has an urgent record for this replica. */
   isWaitedFor(replica: number): boolean {
     return this.waited.has(replica)
   }
 
-  /** Forgets what waits for a replica. */
+  /** Discards the replica's pending record. */
   drop(replica: number): void {
     this.records.delete(replica)
   }
@@ -49,7 +49,7 @@ export class JournalBatch {
 function merge(earlier: JournalRecord, later: JournalRecord): JournalRecord {
   const configuration = later.configuration ?? earlier.configuration
   const reset = later.reset ?? earlier.reset
-  // A reset empties the log, also of what was about to be written.
+  // A reset empties the log, including the entries that were about to be written.
   const kept = later.reset === undefined ? earlier.entries : []
   return {
     replica: later.replica,
@@ -60,7 +60,7 @@ function merge(earlier: JournalRecord, later: JournalRecord): JournalRecord {
   }
 }
 
-/** Entries replace what stands at and after their first index. */
+/** Later entries replace those at and after their first index. */
 function join(earlier: readonly Entry[], later: readonly Entry[]): readonly Entry[] {
   const first = later[0]
   if (first === undefined || earlier.length === 0) return first === undefined ? earlier : later

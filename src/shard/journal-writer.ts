@@ -5,14 +5,14 @@ import type { JournalRecord } from './ports.ts'
 
 /** A journal write that takes longer is logged. */
 const slowSyncMs = 500
-/** For so long after it began, a write's duration predicts the next one's. */
+/** For this long after a write starts, its duration serves as the current latency. */
 const freshSyncMs = 1_000
 
 type Done = (error: Error | null) => void
 
 /**
- * Writes the journal for all replicas of a node. ONE batch is in flight and the next fills meanwhile: that is the group
- * commit, without a timer. It also measures how long the disk takes, and detects one that hangs.
+ * Writes the journal for all replicas of a node. One batch is in flight while the next one fills, which gives group
+ * commit without a timer. The writer also measures disk latency and detects a hung disk.
  */
 export class JournalWriter {
   private readonly options: HostOptions
@@ -25,9 +25,9 @@ export class JournalWriter {
   private removals: { readonly id: number; readonly done: Done }[] = []
   /** A batch or a removal is in flight. */
   isWriting = false
-  /** Ticks since the write in flight began. */
+  /** Ticks since the write in flight started. */
   ticks = 0
-  /** Of the write in flight, or the last one, on the monotonic clock. */
+  /** When the current or last write started, on the monotonic clock. */
   private beganMs = 0
   private lastWriteMs = 0
 
@@ -37,7 +37,7 @@ export class JournalWriter {
     this.onDurable = onDurable
   }
 
-  /** Puts a record into the next batch. `responses` promise what it says: they are handed on when it is durable. */
+  /** Adds a record to the next batch. Its `responses` are delivered once it is durable. */
   add(record: JournalRecord, responses: readonly Message[] = [], isUrgent = true): void {
     this.next.add(record, responses, isUrgent)
   }
@@ -48,15 +48,15 @@ export class JournalWriter {
     return this.settled(done => this.nextDone.push(done))
   }
 
-  /** Calls `done` when the next batch was written. */
+  /** Calls `done` after the next batch is written. */
   afterNextWrite(done: Done): void {
     this.nextDone.push(done)
     this.loop.wake()
   }
 
-  /** Removes all of a replica. Resolves when its tombstone is durable. */
+  /** Removes a replica from the journal. Resolves when its tombstone is durable. */
   remove(id: number): Promise<void> {
-    // A record that is written behind the tombstone would create the replica anew.
+    // A record written after the tombstone would recreate the replica.
     this.next.drop(id)
     return this.settled(done => this.removals.push({ id, done }))
   }
@@ -68,17 +68,17 @@ export class JournalWriter {
     })
   }
 
-  /** Whether the next batch holds something of the replica that somebody waits for. */
+  /** Whether the next batch has an urgent record for the replica. */
   isQueued(replica: number): boolean {
     return this.next.isWaitedFor(replica)
   }
 
-  /** Whether something of the replica that somebody waits for is not durable yet. */
+  /** Whether an urgent record for the replica is queued or in flight. */
   isPending(replica: number): boolean {
     return this.isQueued(replica) || this.inFlight?.isWaitedFor(replica) === true
   }
 
-  /** Starts the next write if none is in flight and somebody waits for one. */
+  /** Starts the next write if one is needed and none is in flight. */
   write(): void {
     if (this.isWriting) return
     const { journal, clock, log } = this.options
@@ -122,19 +122,17 @@ export class JournalWriter {
     })
   }
 
-  /** The write in flight has taken half of the shortest time after which followers give up a leader. */
+  /** True if the write in flight has taken half of the minimum election timeout. */
   get isHung(): boolean {
     return this.isWriting && this.ticks >= this.hungTicks
   }
 
-  /** Half, so that others lead before followers would have noticed a leader's death. */
+  /** Half the election timeout, so that leadership moves sooner than it would after a crash. */
   get hungTicks(): number {
     return Math.ceil(this.options.raft.electionTicks / 2)
   }
 
-  /**
-   * How long journal writes take now, ms: the last one, or the one in flight if that is longer. 0: none was written recently.
-   */
+  /** The duration of the last write, or of the one in flight if that is longer. 0 if there was no recent write. */
   get syncMs(): number {
     const sinceMs = this.options.clock.now() - this.beganMs
     if (this.isWriting) return Math.max(sinceMs, this.lastWriteMs)

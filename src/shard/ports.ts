@@ -3,43 +3,47 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { Entry, HardState, Message } from '../raft/types.ts'
 
 /**
- * What the replicas of a node need from the world. The adapters are `storage/` and `peer/`; a simulation binds twins. Replica
- * ids are safe integers > 0, given by the meta shard and never reused; whatever is on disk refers to them.
+ * The ports that a node's replicas depend on. `storage/` and `peer/` implement them, and the simulator has its own
+ * implementations. Replica ids are positive safe integers, assigned by the meta shard and never reused. All on-disk
+ * state is keyed by them.
  */
 
 // --- The journal: durability of Raft's logs and hard states -------------------------------------------------------
 
-/** One replica's part of a batch; at most one a replica. */
+/** One replica's part of a batch. A batch has at most one record per replica. */
 export interface JournalRecord {
   readonly replica: number
-  /** null = unchanged. */
+  /** Null if unchanged. */
   readonly hardState: HardState | null
-  /** Replace what stands at and after their first index. */
+  /** These replace any entries at and after their first index. */
   readonly entries: readonly Entry[]
-  /** Who the group's replicas are, opaque; replaces the last one. */
+  /** The group's encoded configuration, opaque to the journal. Replaces the previous one. */
   readonly configuration?: Bytes
-  /** A snapshot was installed: the log is emptied and goes on after (index, term). */
+  /** Set after a snapshot install: the log is emptied and continues after (index, term). */
   readonly reset?: { readonly index: number; readonly term: number }
 }
 
 export interface Journal {
-  /** One batch = one write + one fdatasync; at most one in flight. Entries are readable when this returns, durable at done(null). */
+  /**
+   * Writes a batch with one write and one fdatasync. Only one batch may be in flight. Its entries are readable on
+   * return, and durable at done(null).
+   */
   write(batch: readonly JournalRecord[], done: (error: Error | null) => void): void
-  /** Nothing of the replica is recovered any more once done(null) was called. */
+  /** After done(null), recovery no longer returns anything for the replica. */
   remove(replica: number, done: (error: Error | null) => void): void
   firstIndex(replica: number): number
   lastIndex(replica: number): number
-  /** undefined outside [firstIndex - 1, lastIndex]. */
+  /** Returns undefined outside [firstIndex - 1, lastIndex]. */
   term(replica: number, index: number): number | undefined
-  /** from ≤ index < to, at least one, then up to bytesMax. */
+  /** Returns the entries [from, to), up to `bytesMax` but at least one. */
   entries(replica: number, from: number, to: number, bytesMax: number): Entry[]
-  /** Entries up to `index` are durable, and nobody is about to read them: they need not stay in memory. */
+  /** Evicts entries up to `index` from memory. They must be durable, and are unlikely to be read again. */
   release(replica: number, index: number): void
-  /** What the replica's entries behind `index` take. Looks at each of them. */
+  /** The size of the replica's entries after `index`. Takes linear time. */
   bytesAfter(replica: number, index: number): number
-  /** Entries up to `index` are in a durable checkpoint and no follower needs them: they may go. */
+  /** Allows entries up to `index` to be deleted. A durable checkpoint covers them, and no follower needs them. */
   compact(replica: number, index: number, term: number): void
-  /** The replicas whose unapplied or uncompacted entries keep the oldest segment, when the budget asks for space. */
+  /** If the journal is over its budget, the replicas whose uncompacted entries pin the oldest segment. */
   pinnedBy(): readonly number[]
 }
 
@@ -47,19 +51,19 @@ export interface ReplicaRecovery {
   readonly replica: number
   readonly hardState: HardState
   readonly configuration: Bytes | null
-  /** The log begins after this. */
+  /** The log starts after this position. */
   readonly snapshotPoint: { readonly index: number; readonly term: number }
   readonly lastIndex: number
   /**
-   * Indexes [from, to) that were lost: the replica is quarantined when they still matter. `to` is Number.MAX_SAFE_INTEGER
-   * when it is unknown how far, or when a term or a vote may be lost: then it matters whatever has been applied.
+   * The lost indexes [from, to). The replica is quarantined if it still needs them. `to` is Number.MAX_SAFE_INTEGER if
+   * the extent is unknown or a term or vote may be lost, which forces quarantine regardless of the applied index.
    */
   readonly damaged: { readonly from: number; readonly to: number } | null
 }
 
 // --- The state: rows, checkpoints, snapshots ----------------------------------------------------------------------
 
-/** What a checkpoint says beside its rows, in the same transaction. */
+/** Metadata that a checkpoint commits in the same transaction as its rows. */
 export interface CheckpointMeta {
   readonly index: number
   readonly term: number
@@ -67,7 +71,7 @@ export interface CheckpointMeta {
   readonly configuration: Bytes
 }
 
-/** How many rows, and two sums over their checksums that don't depend on their order. */
+/** The row count and two order-independent sums of the row checksums. */
 export interface RowsDigest {
   readonly count: number
   readonly sum: number
@@ -85,34 +89,34 @@ export interface StateStore {
 }
 
 /**
- * One replica's rows: a memtable over the last checkpoint. Reads see every put at once; a put is durable only through
- * `checkpoint` (until then the journal has the entry that made it).
+ * One replica's rows: a memtable on top of the last checkpoint. A put is visible immediately, but durable only after
+ * `checkpoint`. Until then, the journal holds the entry that produced it.
  */
 export interface ReplicaState extends RowStore {
-  /** Of the last durable checkpoint; null before the first. */
+  /** The metadata of the last durable checkpoint, or null. */
   readonly checkpointed: CheckpointMeta | null
-  /** Of all rows as of the last durable checkpoint; the same on every replica at the same index. null before the first. */
+  /** The digest of the last durable checkpoint, or null. It is equal on all replicas at the same index. */
   readonly checkpointDigest: RowsDigest | null
   readonly memtableBytes: number
   /** The approximate size of the rows and stream records, including those not yet checkpointed. */
   readonly storedBytes: number
   readonly rowCount: number
-  /** Opens the logs of records that the checkpoint names, if that has not happened yet. Throws CORRUPT where some are missing. */
+  /** Opens the checkpoint's record logs if they are not open yet. Throws CORRUPT if records are missing. */
   openRecords(): void
   /**
-   * Freezes the memtable and makes all rows put so far durable, together with `meta`, off the main thread. Rows put
-   * meanwhile belong to the next one. At most one at a time a replica. Rejects with NO_SPACE when there is no room: all is
-   * as it was and may be tried again. Any other rejection is final for the node.
+   * Freezes the memtable and makes its rows durable together with `meta`, off the main thread. Later puts belong to the
+   * next checkpoint. A replica runs one checkpoint at a time. A NO_SPACE rejection changes nothing and may be retried.
+   * Any other rejection is fatal for the node.
    */
   checkpoint(meta: CheckpointMeta): Promise<void>
-  /** Copies the last checkpoint into a file of named parts, off the main thread; it lives until `release`. */
+  /** Copies the last checkpoint into named parts, off the main thread. The copy exists until `release`. */
   takeSnapshot(): Promise<Snapshot>
-  /** Begins to receive, or goes on with what an earlier attempt of the same id already staged and synced. */
+  /** Starts receiving a snapshot, or resumes from the synced data of an earlier attempt with the same id. */
   stage(manifest: SnapshotManifest): StagedSnapshot
 }
 
 export interface SnapshotManifest {
-  /** Made by the sender, unique for all time; a receiver resumes only the same id. */
+  /** A unique id chosen by the sender. A receiver resumes a transfer only for the same id. */
   readonly id: string
   readonly index: number
   readonly term: number
@@ -138,11 +142,11 @@ export interface StagedSnapshot {
   /** The next bytes to fetch; null when all parts are complete. */
   next(): { readonly part: string; readonly position: number; readonly length: number } | null
   write(part: string, position: number, bytes: Bytes): void
-  /** Checks every part's CRC and syncs it. Rejects with CORRUPT (and forgets the parts) when one does not fit. */
+  /** Verifies and syncs every part. On a CRC mismatch, discards the parts and rejects with CORRUPT. */
   verify(): Promise<void>
   /**
-   * After `verify`: one durable flip makes the staged rows the replica's rows and `checkpointed` the manifest's. Rejects
-   * with NO_SPACE when there is no room: it may be tried again.
+   * Atomically and durably replaces the replica's rows and `checkpointed` with the snapshot's. Must follow `verify`. A
+   * NO_SPACE rejection may be retried.
    */
   install(): Promise<void>
   discard(): void
@@ -150,32 +154,32 @@ export interface StagedSnapshot {
 
 // --- FreeSpace -----------------------------------------------------------------------------------------------------------
 
-/** What a host knows of the room on disks: its own, by asking it, and the others', by what they say. */
+/** The free space of the local disk, as measured, and of other nodes' disks, as they report it. */
 export interface FreeSpace {
-  /** This node's disk takes no more entries of users: the reserve is left for votes, elections and compaction. */
+  /** True if the local disk accepts no more user entries. The reserve is for votes, elections and compaction. */
   isFull(): boolean
-  /** The node says that its disk is nearly full, or full. */
+  /** True if the node reports its disk as nearly full or full. */
   isNearlyFull(node: string): boolean
-  /** Groups of the cluster's own go on: they need little, and the way out may lead through them. */
+  /** False for system groups. They keep running on a full disk: they write little, and may be needed to recover. */
   isOfUsers(group: number): boolean
 }
 
 // --- The peers ------------------------------------------------------------------------------------------------------
 
 /**
- * One Raft message between two replicas of a group. `group` is the shard's id; a frame is a list of them. A reader drops
- * what is not for a replica it has: a replica is never made because a message arrived.
+ * A Raft message between two replicas of a group. `group` is the shard id, and a frame is a list of these messages. The
+ * receiver drops messages for replicas that it does not have; a message never creates a replica.
  */
 export interface PeerMessage {
   readonly group: number
   readonly message: Message
 }
 
-/** Sends frames to another node. Loses, never blocks: what does not fit in its queue is dropped and counted. */
+/** Sends frames to other nodes without blocking. Frames that do not fit in the queue are dropped and counted. */
 export interface Outbox {
   /**
-   * `appends` carries MsgApp and MsgSnap, `control` heartbeats, votes and acks, so that a vote never waits behind a
-   * megabyte of entries.
+   * The `appends` lane carries MsgApp and MsgSnap. The `control` lane carries heartbeats, votes and acknowledgments, so
+   * that a vote never waits behind a megabyte of entries.
    */
   send(node: string, lane: 'appends' | 'control', frame: readonly PeerMessage[]): void
 }

@@ -4,7 +4,7 @@ import { RoundhouseError } from '../errors.ts'
 import type { SessionUse } from '../keyspace/sessions.ts'
 import type { Bytes } from '../lib/bytes.ts'
 
-/** What callers bring to a replica. Each is settled exactly once; `settle` must not throw. */
+/** A write request to a replica. Every request is settled exactly once, and `settle` must not throw. */
 
 export interface Write {
   readonly operations: readonly Operation[]
@@ -12,14 +12,14 @@ export interface Write {
   /** See `Envelope`. */
   readonly level?: number
   readonly isIndependent?: boolean
-  /** True once a write that it must not overtake was refused. */
+  /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined
   /** On the node's monotonic clock. */
   readonly deadline: number
   settle(result: Settled): void
 }
 
-/** Refuses the write if it is withdrawn, and answers whether it was. */
+/** Rejects the write if it is withdrawn, and returns whether it was. */
 export function withdraw(write: Write): boolean {
   if (write.isWithdrawn?.() !== true) return false
   const error = new RoundhouseError('NOT_READY', { why: 'the write before it was refused' })
@@ -35,7 +35,7 @@ export interface Read {
 }
 
 export type Settled =
-  /** One reply an operation. `index`: the entry of the write, or the applied index that the read saw. */
+  /** One reply per operation. `index` is the write's entry, or the applied index that the read saw. */
   | { readonly ok: true; readonly replies: readonly Reply[]; readonly index: number }
-  /** `isDefinite`: it certainly was not and will not be applied, so it may be tried elsewhere. */
+  /** `isDefinite` means that the request was not and will not be applied, so it may be retried elsewhere. */
   | { readonly ok: false; readonly error: Error; readonly isDefinite: boolean }

@@ -1,31 +1,31 @@
 import { type Clock, sleep } from '../lib/clock.ts'
 
 /**
- * How fast this node pulls snapshots: below the bandwidth that was set, and below that in proportion to what it costs
- * others. What a chunk took, from being asked for until it is written, says how long everything takes here now: it waits
- * for the same event loops, processors and disks as clients' writes do, and its sender adds what its journal's syncs take
- * (Node.readChunk). So after each chunk comes a rest of `restFactor` times that: on a machine that nobody else uses the
- * limit is hardly felt, on a busy one pulls take a bounded share of it, and the busier it gets the rarer they are.
+ * Paces snapshot downloads: never above the configured bandwidth, and slower when the nodes are busy. A chunk's latency
+ * from request to write measures the current load, because it competes with client writes for event loops, CPUs and
+ * disks, and the sender adds its journal sync latency (Node.readChunk). Each chunk is followed by a pause of
+ * `restFactor` times that latency. On an idle machine the pause is negligible. On a busy one, downloads take a bounded
+ * share and slow down as the load grows.
  *
- * No baseline has to be measured, and there is no learned value that could be outdated. A rest is bounded, and with it the
- * least speed: a whole chunk each `gapMsMax`, 3.3 MiB/s. So every move ends, and of 16 pulls in line each asks again long
- * before its sender gives the copy up. A smaller chunk rests in proportion: a thousand shards with nothing in them are not a
- * move worth pacing.
+ * The method needs no baseline and learns no value that could become stale. The pause is capped, which guarantees one
+ * full chunk per `gapMsMax`, or 3.3 MiB/s. Every move therefore finishes, and each of 16 queued downloads sends its
+ * next request long before the sender discards the snapshot. Smaller chunks pause proportionally less, so that a
+ * thousand empty shards move quickly.
  *
- * Refused: halving and raising a rate by the syncs' time against a quiet value (AIMD). What is quiet changes with the load,
- * and a load caused by the move itself (a new node's first entries) would keep it at the minimum for ever.
+ * AIMD against an idle sync latency would not work here. The baseline changes with the load, and load caused by the
+ * move itself (a new node's first entries) would hold the rate at its minimum forever.
  */
 export const restFactor = 3
 export const gapMsMax = 150
-/** What a whole rest is for. */
+/** The chunk size that is followed by a full pause. */
 export const wholeChunkBytes = 512 * 1024
 
 export class PullPace {
   private readonly clock: Clock
   private readonly bytesPerSecond: number
-  /** Of the latest chunks, ms; half of it is the last one's. */
+  /** A moving average of chunk latency, in which the last chunk has half the weight. */
   private chunkMs = 0
-  /** When the next chunk may be asked for, on the monotonic clock. */
+  /** The earliest time for the next request, on the monotonic clock. */
   private nextAtMs = 0
 
   constructor(clock: Clock, bytesPerSecond: number) {
@@ -33,7 +33,7 @@ export class PullPace {
     this.bytesPerSecond = bytesPerSecond
   }
 
-  /** Resolves when `bytes` may be asked for. All pulls of the node stand in one line. */
+  /** Resolves when `bytes` may be requested. All downloads of a node share one queue. */
   async turn(bytes: number): Promise<void> {
     const nowMs = this.clock.now()
     const atMs = Math.max(nowMs, this.nextAtMs)
@@ -42,7 +42,7 @@ export class PullPace {
     if (atMs > nowMs) await sleep(this.clock, atMs - nowMs)
   }
 
-  /** A chunk was here `ms` after it was asked for. */
+  /** Records the latency of a chunk. */
   note(ms: number): void {
     this.chunkMs = (this.chunkMs + ms) / 2
   }

@@ -5,8 +5,8 @@ import type { ConfState, Entry, HardState, Snapshot } from '../raft/types.ts'
 import type { Journal } from './ports.ts'
 
 /**
- * Raft's view of one replica's log: a window on the node's journal. The snapshot is the one thing that the journal does
- * not know; the snapshot maker is asked, and null (not ready yet) makes Raft ask again at the next heartbeat.
+ * Raft's view of one replica's log in the node's journal. Snapshots come from the snapshotter instead. If it returns
+ * null (not ready), Raft retries at the next heartbeat.
  */
 export class RaftStorage implements Storage {
   private readonly journal: Journal
@@ -40,7 +40,7 @@ export class RaftStorage implements Storage {
     } catch (error) {
       if (!isError(error, 'CORRUPT')) throw error
       this.onCorrupt(error.message)
-      // Nothing more is asked of this replica: it falls silent with this turn.
+      // The replica has halted and sends nothing after this turn.
       return null
     }
   }

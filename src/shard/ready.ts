@@ -19,13 +19,13 @@ interface ReadyOptions {
 }
 
 /**
- * Does what Raft asks for in its Ready: messages go to peers, entries to the journal or to the state machine, snapshots are
- * installed. Messages that promise something (acks, votes) are responses of the batch that makes it durable: they leave when
- * it is, not before (Raft §5.2, §5.3: persist before you answer).
+ * Carries out Raft's Ready: sends messages to peers, passes entries to the journal or the state machine, and installs
+ * snapshots. Acknowledgments and votes are attached to the batch that makes them true, and are sent only once it is
+ * durable (Raft §5.2, §5.3: persist before responding).
  */
 export class ReadyHandler {
   private readonly options: ReadyOptions
-  /** By node; sent at the end of a turn. Made anew then: a cleared Map would keep the messages alive (lib/busy-map.ts). */
+  /** Outgoing frames by node. Replaced after each send, since a cleared Map retains its messages (lib/busy-map.ts). */
   private frames = new Map<string, { appends: PeerMessage[]; control: PeerMessage[] }>()
 
   constructor(options: ReadyOptions) {
@@ -35,7 +35,7 @@ export class ReadyHandler {
   take(replica: Replica): void {
     while (replica.halted === null && replica.raft.hasReady()) {
       const ready = replica.raft.ready()
-      // An entry that it was to apply is damaged.
+      // The replica halts if an entry to apply is corrupt.
       if (replica.halted !== null) return
       for (const { context, index } of ready.readStates) replica.confirm(toLatin1(context), index)
       for (const message of ready.messages) this.dispatch(replica, message)
@@ -45,7 +45,7 @@ export class ReadyHandler {
   private dispatch(replica: Replica, message: Message): void {
     const isForStorage = message.kind === 'MsgStorageAppend' || message.kind === 'MsgStorageApply'
     if (isForStorage && replica.isInstalling) {
-      // Behind the install, in order. Until then the replica answers only what needs no write.
+      // Queue the message behind the install. Until then, the replica sends only responses that need no write.
       replica.heldForInstall.push(message)
       return
     }
@@ -59,7 +59,7 @@ export class ReadyHandler {
   private append(replica: Replica, message: Message): void {
     const { journal, replicas } = this.options
     if (replicas.get(replica.id) !== replica) return
-    // Term, vote and commit come together (a vote of 0 is none); a message that changes none of them has a term of 0.
+    // Term, vote and commit are reported together. A term of 0 means that none of them changed.
     const hardState =
       message.term === 0 ? null : { term: message.term, vote: message.vote, commit: message.commit }
     const { entries, responses, snapshot } = message
@@ -70,19 +70,19 @@ export class ReadyHandler {
       return
     }
     const isUpdate = replica.isVoteNew(hardState) || entries.length > 0
-    // A refused vote, or an append that brought only a commit index, promises nothing new: if no write of this replica is
-    // pending, the response may leave at once.
+    // A rejected vote, or an append with only a commit index, depends on no new state. If the replica has no write
+    // pending, the response can be sent immediately.
     const isDurable = !isUpdate && !journal.isPending(replica.id)
     if (isDurable) for (const response of responses) this.send(replica, response)
     else if (isUpdate || responses.length > 0) journal.add(recordOf(replica, entries), responses)
   }
 
-  /** A commit index that no record of its replica has taken along goes with the journal's next write. Nobody waits for it. */
+  /** Adds an unwritten commit index to the next journal batch, without triggering a write. */
   writeCommit(replica: Replica): void {
     if (replica.unwritten !== null) this.options.journal.add(recordOf(replica, []), [], false)
   }
 
-  /** The rows are durable first, then the journal's reset, then the response leaves. The replica does nothing else meanwhile. */
+  /** Makes the rows durable, then the journal reset, and then responds. Other storage work waits meanwhile. */
   private install(replica: Replica, snapshot: Snapshot, reset: () => void): void {
     const { host, loop, replicas, snapshotReceiver, onInstalled } = this.options
     replica.isInstalling = true
@@ -96,7 +96,7 @@ export class ReadyHandler {
         return
       }
       if (isError(error, 'CORRUPT')) {
-        // Raft's log begins after the snapshot already: without the rows this replica can't go on.
+        // Raft's log already starts after the snapshot, so the replica cannot continue without the rows.
         replica.isInstalling = false
         replica.halt(error.message)
         return
@@ -115,7 +115,7 @@ export class ReadyHandler {
     install()
   }
 
-  /** Sends what waited for the batch to become durable. */
+  /** Sends the responses that waited for the batch to become durable. */
   written(batch: JournalBatch): void {
     for (const { replica: id, responses } of batch.responses()) {
       const replica = this.options.replicas.get(id)
@@ -154,8 +154,8 @@ export class ReadyHandler {
 }
 
 /**
- * Each of these takes the newest hard state along. So no entry is on disk without the commit index that came with it or before
- * it: a change of configuration is never there without the knowledge that the one before it is committed.
+ * Every record carries the latest hard state, so no entry reaches the disk without the commit index that accompanied or
+ * preceded it. A stored configuration change thus always comes with proof that the previous one is committed.
  */
 function recordOf(replica: Replica, entries: readonly Entry[]): JournalRecord {
   const hardState = replica.unwritten

@@ -6,14 +6,14 @@ import type { JournalRecord, ReplicaRecovery } from './ports.ts'
 import type { Replica } from './replica.ts'
 import type { Replicas, StartingPoint } from './replicas.ts'
 
-/** Until files that could not be read at the start are tried again. */
+/** The delay before retrying files that were unreadable at startup. */
 const unreadableRetryMs = 2_000
 
 /**
- * What a start does with each replica that it finds on disk: open it, quarantine it, or try again later.
+ * Decides at startup whether to open, quarantine or later retry each replica on disk.
  *
- * A replica that has lost something it promised (a vote, an acknowledged entry) must never take part again: its group could
- * elect two leaders or lose a committed write. One whose files can't be read for now is as if it were down.
+ * A replica that has lost a vote or an acknowledged entry must never participate again: its group could elect two
+ * leaders or lose a committed write. A replica whose files are temporarily unreadable is treated as down.
  */
 export class Recovery {
   private readonly options: HostOptions
@@ -49,7 +49,7 @@ export class Recovery {
     this.loop.wake()
   }
 
-  /** Trouble with one replica does not keep the others from starting. */
+  /** Keeps one replica's failure from preventing the others from starting. */
   private guard(recovery: ReplicaRecovery, work: () => void): void {
     try {
       work()
@@ -69,7 +69,7 @@ export class Recovery {
     })
   }
 
-  /** A quarantine would be for good, and disks that fail together would cost the group all its replicas. */
+  /** Retries instead of quarantining. Quarantine is permanent, so correlated disk errors could cost all replicas. */
   private retryLater(recovery: ReplicaRecovery, why: string): void {
     const { replica: id, configuration } = recovery
     const { log, clock } = this.options
@@ -83,7 +83,7 @@ export class Recovery {
         const start = this.examine(recovery)
         if (start === null) return
         const open = () => isWaiting() && this.open(recovery, start)
-        // The reset that an unfinished install still needs must be in the journal before Raft reads there.
+        // The reset for an unfinished install must be in the journal before Raft reads the log.
         if (this.journal.isQueued(id))
           this.journal.afterNextWrite(error => error === null && this.loop.complete(open))
         else open()
@@ -92,7 +92,7 @@ export class Recovery {
     clock.after(unreadableRetryMs, () => this.loop.complete(retry))
   }
 
-  /** Where to go on, or null: it was quarantined. */
+  /** Returns the replica's starting point, or quarantines it and returns null. */
   private examine(recovery: ReplicaRecovery): StartingPoint | null {
     const found = startingPointOf(recovery, this.options)
     if (typeof found === 'string') {
@@ -103,7 +103,7 @@ export class Recovery {
     return found.start
   }
 
-  /** The replica's rows were found broken: it goes no further, and is replaced. */
+  /** Quarantines a replica whose rows were found corrupt, so that it is replaced. */
   declareLost(id: number, why: string): void {
     const unreadable = this.replicas.unreadable.get(id)
     if (unreadable === undefined) this.replicas.get(id)?.halt(why)
@@ -114,20 +114,20 @@ export class Recovery {
     const { replica: id, configuration: bytes } = recovery
     let configuration: Configuration | null = null
     try {
-      // Where the journal's record of the configuration is damaged, the checkpoint has one. The quarantine must be written: the
-      // next start may find the checkpoint and no trace of the damage, and would let the replica vote.
+      // If the journal's configuration is damaged, use the checkpoint's. The quarantine must be persisted: the next
+      // start might find the checkpoint but no trace of the damage, and would let the replica vote.
       configuration =
         bytes === null
           ? (startOf(null, this.options.state.open(id).checkpointed)?.configuration ?? null)
           : decodeConfiguration(bytes)
     } catch {
-      // Its group stays unknown. Without a checkpoint and a configuration no start opens the replica.
+      // The group stays unknown. That is safe: a replica without a checkpoint or configuration is never opened.
     }
     this.replicas.quarantine(id, configuration, why)
   }
 }
 
-/** Where a replica goes on, with the journal record to write first if there is one; or why it must not go on. */
+/** Returns a replica's starting point and any journal record to write first, or the reason to quarantine it. */
 function startingPointOf(
   recovery: ReplicaRecovery,
   { journal, state }: HostOptions,
@@ -137,7 +137,7 @@ function startingPointOf(
   if (noted?.quarantined !== undefined) return noted.quarantined
   const start = startOf(noted, state.open(id).checkpointed)
   if (start === null) return 'nobody knows its configuration'
-  // Throws CORRUPT where records are missing.
+  // Throws CORRUPT if records are missing.
   state.open(id).openRecords()
   const { configuration, applied } = start
   const { damaged, snapshotPoint, lastIndex, hardState } = recovery
@@ -145,12 +145,12 @@ function startingPointOf(
     return damaged.to > lastIndex + 1
       ? `its log is damaged from entry ${damaged.from} on`
       : `entries ${damaged.from} to ${damaged.to - 1} of its log are damaged`
-  // The commit index is written with the entries it covers: a log that ends before it has lost acknowledged entries.
+  // The commit index is written with the entries that it covers, so a shorter log has lost acknowledged entries.
   if (hardState.commit > Math.max(lastIndex, applied.index))
     return `commit ${hardState.commit} is past its last entry ${lastIndex}`
   if (applied.index < snapshotPoint.index)
     return `its log begins after ${snapshotPoint.index}, its checkpoint ends at ${applied.index}`
-  // The term of a checkpoint may be newer where an install's reset was written and the start is tried again.
+  // The checkpoint's term may be newer, for example when startup is retried after an install's reset was written.
   const after = {
     term: Math.max(hardState.term, applied.term),
     vote: hardState.vote,
@@ -161,8 +161,8 @@ function startingPointOf(
     applied.index > lastIndex ||
     (term !== undefined && term !== applied.term && hardState.commit < applied.index)
   if (isUnfinishedInstall) {
-    // A snapshot was installed (its rows are durable) and the crash came before the journal's reset: the log begins after
-    // it. (A checkpoint never passes the synced log by itself: only durable entries are applied here.)
+    // The crash came after a snapshot's rows were durable but before the journal reset, so the log starts after the
+    // snapshot. (An ordinary checkpoint is never ahead of the synced log, because only durable entries are applied.)
     const reset = { index: applied.index, term: applied.term }
     const record = { replica: id, hardState: after, entries: [], reset }
     return { start: { id, configuration, applied, hardState: after }, reset: record }
@@ -170,10 +170,11 @@ function startingPointOf(
   if (term !== undefined && term !== applied.term)
     return `its log has another entry ${applied.index} than its checkpoint`
   if (damaged !== null) {
-    // Entries behind a damaged one follow the checkpoint only if the log had committed so far: a snapshot may have replaced it.
+    // Entries after the damage continue the checkpoint only if the log had committed that far. Otherwise a snapshot may
+    // have replaced this log.
     if (term === undefined && hardState.commit < applied.index && applied.index < lastIndex)
       return `entry ${applied.index} of its log, where its checkpoint ends, is damaged`
-    // Nobody needs entries up to the checkpoint, whose term it knows itself: damaged ones are dropped, so that nothing reads them.
+    // The checkpoint covers these entries and has its own term. Drop the damaged ones so that they are never read.
     journal.compact(id, applied.index, applied.term)
   }
   return { start: { id, configuration, applied, hardState: after }, reset: null }

@@ -44,11 +44,11 @@ import { type Read, type Settled, type Write, withdraw } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 
 /**
- * One replica: Raft, the state machine under it, and the callers who wait for either.
+ * One replica: its Raft node, its state machine, and the requests that wait for either.
  *
- * It does no I/O and never waits: the host loop steps messages into it, takes its Ready, and reports to it what became
- * durable. A write goes queued → proposed (it has an index) → applied; a read goes queued → asked (its ReadIndex is under
- * way) → confirmed → served. Each is settled exactly once.
+ * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
+ * become durable. A write moves from queued → proposed (it has an index) → applied. A read moves from queued → asked
+ * (its ReadIndex is in flight) → confirmed → served. Every request is settled exactly once.
  */
 export interface ReplicaOptions {
   readonly id: number
@@ -62,20 +62,20 @@ export interface ReplicaOptions {
   /** As of `applied`. */
   readonly configuration: Configuration
   readonly applied: { readonly index: number; readonly term: number }
-  /** A snapshot for that replica, or null: being prepared. */
+  /** Returns a snapshot for replica `to`, or null while one is being prepared. */
   readonly snapshotFor: (replica: Replica, to: number) => Snapshot | null
-  /** The replica was halted; a lasting halt must be remembered over restarts. */
+  /** Called when the replica halts. A lasting halt must survive restarts. */
   readonly onHalt: (replica: Replica, why: string, isLasting: boolean) => void
-  /** The cluster's time, ms since 1970; NaN while it is not known, nor the clocks of a majority of these nodes. */
+  /** The cluster time in Unix milliseconds. NaN until it is known or a majority of these nodes' clocks are. */
   readonly clusterMs: (voters: readonly string[]) => number
-  /** The node says that its disk is nearly full; absent: no disk ever is. */
+  /** Whether the node reports its disk as nearly full. If absent, no disk is. */
   readonly isNearlyFull?: (node: string) => boolean
 }
 
 export interface RaftSettings {
   readonly electionTicks: number
   readonly heartbeatTicks: number
-  /** In place of production's: a simulation makes them small, so that it meets them. */
+  /** Overrides the production limits. Simulations use small limits in order to reach them. */
   readonly limits?: RaftLimits
 }
 
@@ -90,23 +90,23 @@ export type RaftLimits = Partial<
   >
 >
 
-/** The most by which two nodes' views of the cluster's time differ, ms. */
+/** The maximum difference between two nodes' views of the cluster time. */
 const clocksApartMsMax = 1_000
-/** Callers that may wait at one replica for a proposal, and as many for a read. Further ones are refused at once. */
+/** The most writes, and separately the most reads, queued at one replica. Further ones are rejected. */
 export const queuedMax = 50_000
-/** Senders remembered that are not in the configuration. */
+/** The most senders outside the configuration that a replica remembers. */
 export const sendersMax = 64
 /** Entries applied between two checks of the clock. */
 const entriesBetweenLooks = 64
-/** Of the entries that a follower may gather (applier.ts), each counted with 1 KiB more than it has. */
+/** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
 
 const divergedWhy = 'the leader contradicts entries that were committed here'
 
-/** All groups of a node together may keep so much proposed and not committed. */
+/** The limit on uncommitted proposal bytes across all groups of a node. */
 export const nodeUncommittedBytesMax = 256 * 1024 * 1024
 
-/** What is left of it; the groups share it. */
+/** The unused part of that limit, shared by all groups. */
 export interface UncommittedRoom {
   bytesLeft: number
 }
@@ -128,7 +128,7 @@ const bytesOf = (made: readonly Made[]) => made.reduce((sum, { data }) => sum + 
 
 interface Proposed {
   readonly term: number
-  /** null: the cluster's own (a clock entry, a sweep), or its caller has given up. */
+  /** Null for an internal entry, such as a clock entry or a sweep, and after the request has timed out. */
   write: Write | null
 }
 
@@ -144,46 +144,46 @@ export class Replica {
   readonly state: ReplicaState
   /** Recent changes of keys, as of `revision`. */
   readonly changes = new ChangeRing()
-  /** The same of located things. */
+  /** Recent movements of geo objects. */
   readonly movements = new MovementRing()
   raft: RawNode
   configuration: Configuration
   appliedIndex: number
   appliedTerm: number
-  /** When its last checkpoint began, on the monotonic clock. */
+  /** When the last checkpoint started, on the monotonic clock. */
   checkpointedAtMs: number
-  /** Of the entries that it has applied since then. */
+  /** The size of the entries applied since then. */
   appliedBytes = 0
-  /** Why this replica has stopped taking part; null while it works. */
+  /** Why this replica has halted, or null while it runs. */
   halted: string | null = null
   /** The leader's log contradicts entries that are committed here. The rows may be the only copy of acknowledged writes. */
   isDiverged = false
-  /** Set while a snapshot replaces the rows: what is for the storage waits. */
+  /** True while a snapshot replaces the rows. Storage messages wait meanwhile. */
   isInstalling = false
-  /** A VERIFY entry was just applied: nothing more is until a checkpoint has frozen the rows as they are at it. */
+  /** The index of a just-applied VERIFY entry. Applying pauses until a checkpoint has frozen the rows there. */
   markedAt: number | null = null
-  /** Somebody waits for a checkpoint that has this entry. */
+  /** A caller is waiting for a checkpoint that covers this index. */
   checkpointWantedAt = 0
-  /** The checkpoint at this entry is to be copied: while memory allows no other takes its place. */
+  /** The index of a checkpoint that will be copied. No newer checkpoint replaces it while memory allows. */
   copiedAt: number | null = null
-  /** What the last checkpoint at such an entry found. */
+  /** The digest from the last VERIFY checkpoint. */
   verified: { readonly index: number; readonly digest: RowsDigest } | null = null
   readonly heldForInstall: Message[] = []
-  /** The hard state, where the journal has not been given its commit index yet. */
+  /** A hard state whose commit index has not been passed to the journal yet. */
   unwritten: HardState | null = null
-  /** When its rows were last read without asking the leader, on the monotonic clock. */
+  /** The time of the last local read that bypassed the leader, on the monotonic clock. */
   readAtMs = Number.NEGATIVE_INFINITY
 
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
-  /** Its entries leave memory in their order. */
+  /** An arena suits entries because they are released in log order. */
   private readonly entryArena = new Arena()
   private queuedWrites: Write[] = []
   private queuedReads: Read[] = []
   private readonly proposed = new BusyMap<number, Proposed>()
   private readonly asked = new BusyMap<string, Read[]>()
   private confirmed: { readonly index: number; readonly reads: readonly Read[] }[] = []
-  /** Reads that met a key which only the wall clock calls expired: they are served again behind a clock entry. */
+  /** Reads of a key that has expired by the wall clock but not by the log clock. They rerun after a clock entry. */
   private awaitingClock: Read[] = []
   private clockEntryIndex: number | null = null
   private sweepEntryIndex: number | null = null
@@ -192,29 +192,29 @@ export class Replica {
   /** The last `applyCommitted` stopped in front of a background entry. */
   isAtBackground = false
   private readonly applyQueue: ApplyBatch[] = []
-  /** Of the entries that came since the queue was empty. */
+  /** Total size of the entries queued since the apply queue was last empty. */
   private gatheredBytes = 0
   private askedCount = 0
   private marking: number | null = null
   private lastRefusal: ProposeResult = 'ok'
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }
-  /** Set once nothing will be settled any more: new callers are refused with it. */
+  /** Set when the replica is closed. New requests are rejected with this error. */
   private closed: RoundhouseError | null = null
   private readonly senders = new Map<number, string>()
   private voters: { readonly of: Configuration; readonly nodes: readonly string[] } | null = null
   private wasLeader = false
-  /** The first full commit index that a leader sent since this start; stale reads wait until it is applied. */
+  /** The first complete commit index received from a leader since startup. Stale reads wait until it is applied. */
   private freshFrom: number | null = null
   private readonly lastAtStart: { readonly index: number; readonly term: number }
-  /** The term whose leader is known to have committed in it: its commit index is all that there is. */
+  /** The term whose leader is known to have committed an entry of its own, so that its commit index is complete. */
   private freshTerm = 0
-  /** A received commit index that is not applied yet, and when it came. */
+  /** A received commit index that is not applied yet, and its arrival time. */
   private awaited: { readonly index: number; readonly atMs: number } | null = null
   private caughtUpAtMs = 0
   /**
-   * The time by which stale reads judged expiries last, ms since 1970: what was gone stays gone.
-   * Not 0 at first: the first large number here would make V8 compile anew all that touches a replica.
+   * The latest time that stale reads used for expiry, in Unix milliseconds. It never decreases, so expired keys stay
+   * expired. It starts as a double so that V8 does not deoptimize on the first timestamp.
    */
   private staleMs = Number.NEGATIVE_INFINITY
 
@@ -256,7 +256,7 @@ export class Replica {
     return this.halted === null && this.raft.isLeader
   }
 
-  /** Node that leads as far as this replica knows, null when it knows of none. */
+  /** The node of the known leader, or null. */
   get leaderNode(): string | null {
     const { lead } = this.raft
     if (lead === 0 || this.halted !== null) return null
@@ -267,12 +267,12 @@ export class Replica {
     return this.machine.logClockMs
   }
 
-  /** Of the last entry that its rows show; entries without commands, such as changes of configuration, don't count. */
+  /** The index of the last applied entry with commands. Configuration changes and empty entries do not count. */
   get revision(): number {
     return this.machine.revision
   }
 
-  /** The rows as they are here, however old: for what must not wait for a leader. */
+  /** Reads the local rows, however stale. For callers that must not wait for a leader. */
   peek(command: Command, args: readonly Uint8Array[]): Reply | null {
     if (this.halted !== null || this.isInstalling) return null
     const result = this.machine.read(command, args, { wallNowMs: null })
@@ -280,18 +280,19 @@ export class Replica {
     return result.kind === 'reply' ? result.reply : null
   }
 
-  /** A leader that has applied an entry of its own term has applied all that was ever committed before (Raft §8). */
+  /** A leader that has applied an entry of its own term has applied everything committed earlier (Raft §8). */
   private get leadsKnowingly(): boolean {
     return this.isLeader && this.appliedTerm === this.raft.term
   }
 
   /**
-   * Whether its rows are no older than what this node has shown or acted on before its last start: after a restart they
-   * may be, until all is applied that a leader has committed since.
+   * Whether the rows are at least as new as anything this node served or acted on before it restarted. They may be
+   * older until the replica has applied a commit index received from a leader since.
    */
   get isFresh(): boolean {
     if (this.leadsKnowingly) return true
-    // A leader's message may be older than this start. Nothing was shown but what the log had then: it is applied, or replaced.
+    // A leader's message may predate the restart. The node served only entries that were in its log then, so also wait
+    // until those are applied or replaced.
     const isReplayed = this.appliedIndex >= this.lastAtStart.index || this.appliedTerm > this.lastAtStart.term
     return isReplayed && this.freshFrom !== null && this.appliedIndex >= this.freshFrom
   }
@@ -300,7 +301,7 @@ export class Replica {
     return this.proposed.size + this.asked.size + this.confirmed.length + this.awaitingClock.length > 0
   }
 
-  /** Whether callers of this replica still wait, even after it lost the leadership. */
+  /** Whether any request is still pending, even after a loss of leadership. */
   get owesAnswers(): boolean {
     return this.hasQueued || this.waitsForDeadlines
   }
@@ -322,8 +323,8 @@ export class Replica {
   }
 
   /**
-   * A replica that does not find the sender in its configuration (it is new, or lags behind a change) answers to the node
-   * that the message came from: otherwise a new candidate could lack the deciding vote.
+   * Remembers the node of a sender that is missing from the configuration, because this replica is new or lags behind a
+   * change. Without a route for the response, a new candidate could miss the deciding vote.
    */
   noteSender(replica: number, node: string): void {
     const { senders } = this
@@ -332,7 +333,7 @@ export class Replica {
     } else if (senders.size < sendersMax) senders.set(replica, node)
   }
 
-  // --- What callers bring -------------------------------------------------------------------------------------------
+  // --- Requests -----------------------------------------------------------------------------------------------------
 
   enqueueWrite(write: Write): void {
     if (this.refuse(write, this.queuedWrites.length)) return
@@ -361,9 +362,9 @@ export class Replica {
   }
 
   /**
-   * Answers from this replica's state as it is; `lagMs` is how long ago it knew to have all that its leader had, and no key
-   * is in the answer whose time has been over for longer. Throws NOT_READY before it has applied the first commit index that
-   * a leader sent since its start, and what the command refuses with.
+   * Reads the local state without contacting the leader. `lagMs` is the time since the replica was last known to be
+   * caught up, and no key in the result expired longer ago than that. Throws NOT_READY until the replica has applied
+   * the first commit index received since startup. Also throws the command's own errors.
    */
   readStale(
     command: Command,
@@ -371,7 +372,7 @@ export class Replica {
   ): { readonly reply: Reply; readonly index: number; readonly lagMs: number } {
     const { group } = this
     if (this.halted !== null) throw new RoundhouseError('QUARANTINED', { shard: group, why: this.halted })
-    // Rows and logs of a snapshot change places one after the other.
+    // An install replaces rows and record logs in separate steps, so do not read during one.
     if (!this.isFresh || this.isInstalling)
       throw new RoundhouseError('NOT_READY', {
         why: `its replica of shard ${group} has not caught up since its start`,
@@ -381,8 +382,8 @@ export class Replica {
     let lagMs = this.leadsKnowingly
       ? 0
       : Math.max(0, Math.round(this.options.clock.now() - this.caughtUpAtMs))
-    // The log clock stands still while a shard gets no entries, so expiry goes by the cluster's time as of this state, less
-    // the most that clocks differ. Otherwise a key could be expired here and still exist at the leader.
+    // The log clock stops while a shard is idle, so expiry uses the cluster time as of this state, minus the maximum
+    // clock difference. Otherwise a key could be expired here but still exist on the leader.
     this.staleMs = Math.max(this.staleMs, Math.floor(clusterMs - clocksApartMsMax - lagMs))
     let result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs })
     if (result.kind === 'clock-wanted') {
@@ -422,17 +423,17 @@ export class Replica {
   }
 
   /**
-   * Notes how far the cluster is. What a leader of a new term has committed may be less than this node has served: only
-   * its heartbeats say when it is all (`leaderCommit`); from then on its appends' commit index is all, too.
+   * Tracks the leader's commit index. A new leader's may be lower than what this node has already served. It is
+   * complete only once the leader sends `leaderCommit`; from then on, the commit index in its appends is complete too.
    */
   private noteLeaderCommit({ kind, term, commit, leaderCommit }: Message): void {
     if (leaderCommit > 0) this.freshTerm = term
     const told = kind === 'MsgApp' ? commit : leaderCommit
     if (told === 0 || term !== this.freshTerm) return
-    // It comes late: what it knows is older than what is applied here, and says nothing about now.
+    // A delayed message that is behind the applied index proves nothing about freshness.
     if (told < this.appliedIndex) return
     this.freshFrom ??= told
-    // The oldest that is awaited stays: replaced by each newer one it would never be reached under load.
+    // Keep the oldest target. Under load, a target that followed every message would never be reached.
     if (this.awaited === null || this.appliedIndex >= this.awaited.index)
       this.awaited = { index: told, atMs: this.options.clock.now() }
     this.noteCaughtUp()
@@ -445,15 +446,15 @@ export class Replica {
   }
 
   /**
-   * Hands what callers queued to Raft: each write becomes an entry, all reads share one ReadIndex (Raft §6.4). `room` is
-   * what all groups of the node may still keep uncommitted; what is proposed here is taken off.
+   * Passes queued requests to Raft. Each write becomes an entry, and all reads share one ReadIndex (thesis §6.4).
+   * Proposed bytes are subtracted from `room`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(room: UncommittedRoom): void {
     if (this.queuedWrites.length > 0) {
       const writes = this.queuedWrites
       this.queuedWrites = []
       const isOutOfRoom = this.isLeader && !this.hasRoomAtQuorum()
-      // Nothing is applied meanwhile and the turn is short: one stamp serves all of them.
+      // The turn is short and nothing is applied meanwhile, so all writes share one timestamp.
       const stampMs = this.stampMs()
       const made: Made[] = []
       const entries = new EntryWriter(this.entryArena)
@@ -488,8 +489,8 @@ export class Replica {
   }
 
   /**
-   * Whether enough voters have room that an entry can be committed by those alone. It is asked before an entry is made, so
-   * that what is refused is refused for certain; what was accepted before, the reserves of the others hold.
+   * Whether the voters with free disk space form a quorum. This is checked before an entry is created, so a rejection
+   * is definite. Entries that were already accepted fit in the nodes' reserves.
    */
   private hasRoomAtQuorum(): boolean {
     const { isNearlyFull } = this.options
@@ -502,14 +503,14 @@ export class Replica {
     })
   }
 
-  /** Takes rows away and adds none: the way out of a full disk. */
+  /** Whether the write only deletes rows, which is allowed on a full disk. */
   private frees(write: Write): boolean {
     return write.operations.every(({ command }) => this.options.table.get(command)?.frees === true)
   }
 
   /**
-   * Writes what Raft is to carry for a write, and answers its bytes; null where the write is settled instead. One stamp for the
-   * entry and for what `prepare` makes absolute: a TTL counts from the moment that the log notes.
+   * Encodes a write's entry and returns its size, or rejects the write and returns null. The entry and `prepare` use
+   * the same timestamp, so a TTL counts from the time recorded in the log.
    */
   private writeEntry(entries: EntryWriter, write: Write, timestampMs: number | null): number | null {
     try {
@@ -532,9 +533,9 @@ export class Replica {
     }
   }
 
-  /** In one append a follower; where there is no room for all of them, for as many as there is, in their order. */
+  /** Proposes the entries as one batch. If they do not all fit, proposes as many as fit, in order. */
   private proposeMade(made: readonly Made[]): void {
-    // Raft accepts a first proposal of any size, since a limit would block it for good; that exception is for one entry only.
+    // Raft accepts a first proposal of any size, to ensure progress. Allow that only for a single entry.
     const isOne = made.length === 1
     this.lastRefusal =
       isOne || this.raft.uncommittedBytes + bytesOf(made) <= this.uncommittedBytesMax
@@ -557,7 +558,7 @@ export class Replica {
     return this.raft.raft.config.maxUncommittedEntriesSize
   }
 
-  /** An entry of the cluster's own: a clock entry, a sweep. */
+  /** Proposes an internal entry, such as a clock entry or a sweep. */
   private proposeOwn(envelope: Envelope): number | null {
     this.lastRefusal = this.raft.propose(encodeEnvelope(envelope))
     if (this.lastRefusal !== 'ok') return null
@@ -567,7 +568,7 @@ export class Replica {
   }
 
   private noteProposed(index: number, write: Write | null): void {
-    // An earlier leadership proposed another entry at this index. That one can still win while neither is committed.
+    // This replica proposed another entry at this index in an earlier term. Either entry may still commit.
     this.proposed.get(index)?.write?.settle({
       ok: false,
       error: new RoundhouseError('OUTCOME_UNKNOWN', { why: `shard ${this.group} changed its leader` }),
@@ -591,7 +592,7 @@ export class Replica {
     return new RoundhouseError('NOT_LEADER', { shard: this.group, leader: this.leaderNode, address: null })
   }
 
-  /** The stamp of an entry made now: the cluster's time, and never before the last entry's. null: it is not known yet. */
+  /** The timestamp for a new entry: the cluster time, but never before the log clock. Null if the time is unknown. */
   private stampMs(): number | null {
     const clusterMs = this.clusterMs()
     return Number.isNaN(clusterMs) ? null : Math.max(this.machine.logClockMs, Math.floor(clusterMs))
@@ -634,13 +635,13 @@ export class Replica {
     return (this.state.checkpointed?.index ?? 0) < this.checkpointWantedAt
   }
 
-  /** Asks all replicas for a digest of their rows at one entry, and answers its index; null where this one does not lead. */
+  /** Proposes a VERIFY entry, at which all replicas compute a digest. Returns its index, or null if not proposed. */
   proposeVerify(): number | null {
     const stampMs = this.isLeader ? this.stampMs() : null
     return stampMs === null ? null : this.proposeOwn(verifyEnvelope(stampMs))
   }
 
-  /** A checkpoint has frozen the rows as of the mark: applying goes on, `verified` follows when it is durable. */
+  /** A checkpoint has frozen the rows at the mark, so applying resumes. `verified` is set once it is durable. */
   beginMark(): void {
     this.marking = this.markedAt
     this.markedAt = null
@@ -652,7 +653,7 @@ export class Replica {
     this.marking = null
   }
 
-  /** There was no room for the checkpoint: the rows as of the mark are gone, another VERIFY must come. */
+  /** The checkpoint ran out of space. The frozen rows are gone, so another VERIFY is needed. */
   abandonMark(): void {
     this.marking = null
   }
@@ -661,7 +662,7 @@ export class Replica {
     return this.markedAt === index || this.marking === index
   }
 
-  /** ReadIndex answers: these reads may be served once `index` is applied. */
+  /** Handles a ReadIndex result: the reads may be served once `index` is applied. */
   confirm(context: string, index: number): void {
     const reads = this.asked.get(context)
     if (reads === undefined) return
@@ -669,7 +670,7 @@ export class Replica {
     this.confirmed.push({ index, reads })
   }
 
-  /** Whether the hard state to be written holds another term or vote than the one before it. */
+  /** Whether `hardState` changes the term or the vote since the last write. */
   isVoteNew(hardState: HardState | null): boolean {
     if (hardState === null) return false
     const { term, vote } = hardState
@@ -683,7 +684,7 @@ export class Replica {
     return this.applyQueue.length > 0
   }
 
-  /** It follows, nobody here waits for it, and its entries are few and change no configuration. */
+  /** True for a follower without pending requests whose queued entries are few and change no configuration. */
   get mayApplyLater(): boolean {
     return this.gatheredBytes < gatheredBytesMax && !this.raft.isLeader && !this.waitsForDeadlines
   }
@@ -696,8 +697,8 @@ export class Replica {
   }
 
   /**
-   * A snapshot is about to pass over what waits to be applied. Raft has taken its configuration already: no older change
-   * of configuration may be applied after that.
+   * Drops the queued entries that a snapshot supersedes. Raft has already adopted the snapshot's configuration, so no
+   * older configuration change may be applied.
    */
   dropApplicable(): void {
     for (const batch of this.applyQueue.splice(0))
@@ -711,7 +712,7 @@ export class Replica {
   applyCommitted(untilMs: number, budget: BackgroundBudget | null): boolean {
     this.isAtBackground = false
     const isThrough = this.applyQueued(untilMs, budget)
-    // On every way out: the same turn may freeze the rows for a checkpoint, which must hold the index of its last entry.
+    // End the batch on every path: this turn may freeze the rows for a checkpoint, which must include the last index.
     this.machine.endBatch()
     return isThrough
   }
@@ -734,7 +735,7 @@ export class Replica {
       }
       this.applyQueue.shift()
       for (const response of batch.responses) this.raft.step(response)
-      // Only what is durable here is applied (raft-log.ts), so what is released can be read from the disk.
+      // Only locally durable entries are applied (raft-log.ts), so released entries can be reread from disk.
       this.options.journal.release(this.id, this.raft.doneIndex)
     }
     return true
@@ -747,7 +748,7 @@ export class Replica {
   }
 
   private applyEntry(entry: Entry): void {
-    // By the million: no message is made before it is needed.
+    // Avoids `assert`, so that the hot path does not build a message.
     if (entry.index !== this.appliedIndex + 1)
       throw new BrokenInvariant(`apply ${entry.index} after ${this.appliedIndex}`)
     const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
@@ -756,10 +757,10 @@ export class Replica {
       if (entry.kind === 'normal') applied = this.machine.applyInBatch(entry.index, entry.data, entry.term)
       else this.applyChange(entry)
     } catch (error) {
-      // A disk that fails ends the process, as a failed write does: the next one reads again.
+      // A disk error stops the process, as a failed write does. The next start retries the read.
       if (!isError(error) || error.code === 'STORAGE_FAILED') throw error
-      // What this version does not understand, or rows that fail their checksum: going on would make this replica differ
-      // from the others for ever. It stops here and says nothing more. An upgrade cures the first; nothing was lost.
+      // The entry is unknown to this version, or rows failed their checksum. Continuing would make the replica diverge,
+      // so it halts. An unknown entry loses no data, and an upgrade resolves it.
       this.halt(error.message, error.code !== 'UNSUPPORTED_ENTRY')
       return
     }
@@ -779,13 +780,13 @@ export class Replica {
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
     if (waiting.write === null) return
-    // Another term at this index: the entry that was proposed here lost, and an entry exists at one index only.
+    // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
     if (waiting.term !== entry.term || applied === null)
       waiting.write.settle({ ok: false, error: this.notLeader(), isDefinite: true })
     else waiting.write.settle(settledOf(applied))
   }
 
-  /** Terms never fall along a log: behind this committed entry, none of an earlier term is ever committed (Raft §5.3). */
+  /** Terms never decrease along a log, so no entry of an earlier term can commit after this one (Raft §5.3). */
   private refuseOvertaken(committed: Entry): void {
     for (const [index, { term, write }] of this.proposed.entries()) {
       if (index <= committed.index || term >= committed.term) continue
@@ -797,13 +798,13 @@ export class Replica {
   private applyChange(entry: Entry): void {
     const change = this.raft.decodeConfChange(entry)
     const context = decodeChange(change.context)
-    // An operation names the configuration it was made for; one that comes late (its step was done by another leader, or the
-    // target has changed) changes nothing. Leaving a joint configuration has no context and always counts.
+    // A change names the configuration that it expects. A stale one (another leader completed the step, or the target
+    // changed) is a no-op. Leaving a joint configuration has no context and skips this check.
     const { index, operation } = this.configuration
     if (context !== null && (context.expectedIndex !== index || context.operation < operation)) {
       return
     }
-    // The joint configuration that it would leave was never entered: this one was forced (forced.ts).
+    // A forced configuration (forced.ts) replaced the joint one that this entry would leave.
     if (context === null && !isJoint(this.configuration)) return
     const confState = this.raft.applyConfChange(change)
     this.configuration = nextConfiguration(this.configuration, entry.index, confState, context)
@@ -838,26 +839,26 @@ export class Replica {
       if (result.error.code === 'CORRUPT') this.halt(result.error.message)
       read.settle({ ok: false, error: result.error, isDefinite: true })
     } else {
-      // The key has expired by the wall clock, but not by the log clock: that must be committed before it is reported, or the
-      // next leader, whose clock is behind, would bring the key back.
+      // The key has expired by the wall clock but not by the log clock. The expiry must be committed before it is
+      // reported, or a new leader with a slower clock could bring the key back.
       this.awaitingClock.push(read)
       this.clockEntryIndex ??= this.proposeOwn(clockEnvelope(wallNowMs))
       if (this.clockEntryIndex === null) this.failReads()
     }
   }
 
-  // --- When things change -------------------------------------------------------------------------------------------
+  // --- State changes ------------------------------------------------------------------------------------------------
 
-  /** It has begun or ceased to lead, and nobody has been told. */
+  /** True if leadership changed since the last `noticeLeadership`. */
   get isRoleNew(): boolean {
     return this.isLeader !== this.wasLeader
   }
 
-  /** Fails the callers whom only a leader can serve, once it leads no more. True when leadership changed either way. */
+  /** Returns true if leadership was gained or lost. On a loss, fails the requests that need a leader. */
   noticeLeadership(): boolean {
     if (!this.isRoleNew) return false
     this.wasLeader = this.isLeader
-    // Entries of the cluster's own that an earlier leadership proposed may have been lost with it.
+    // Internal entries proposed in an earlier term may have been lost.
     this.clockEntryIndex = null
     this.sweepEntryIndex = null
     if (!this.isLeader) {
@@ -883,7 +884,7 @@ export class Replica {
     for (const read of reads) read.settle({ ok: false, error: this.notLeader(), isDefinite: true })
   }
 
-  /** Gives up on callers whose deadline has passed. A proposed write may still be applied: its outcome is unknown. */
+  /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
     for (const proposed of this.proposed.values()) {
       const { write } = proposed
@@ -911,7 +912,7 @@ export class Replica {
     this.awaitingClock = this.awaitingClock.filter(read => !late(read))
   }
 
-  /** The rows are those of a snapshot now. */
+  /** Reloads the replica after a snapshot has replaced its rows. */
   installed(): void {
     const meta = this.state.checkpointed
     assert(meta !== null, 'a snapshot was installed and left no checkpoint')
@@ -925,7 +926,7 @@ export class Replica {
     for (const [index, { write }] of this.proposed.entries()) {
       if (index > meta.index) continue
       this.proposed.delete(index)
-      // The outcome of that entry is inside the snapshot and can't be known.
+      // The snapshot covers this index but does not reveal the write's outcome.
       const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot passed over the entry' })
       write?.settle({ ok: false, error, isDefinite: false })
     }
@@ -939,7 +940,7 @@ export class Replica {
     }
   }
 
-  /** Stops taking part; for good when votes or acknowledged entries may be lost, because nothing it sends may count then. */
+  /** Stops participating. The halt must be lasting if votes or acknowledged entries may be lost. */
   halt(why: string, isLasting = true): void {
     if (this.halted !== null) return
     this.halted = why
@@ -947,7 +948,7 @@ export class Replica {
     this.close(new RoundhouseError('QUARANTINED', { shard: this.group, why }))
   }
 
-  /** Settles everybody who waits. */
+  /** Fails all pending requests. */
   close(error: RoundhouseError): void {
     this.closed ??= error
     const writes = this.queuedWrites
@@ -960,12 +961,12 @@ export class Replica {
     this.failReads()
   }
 
-  /** As far as this leader knows: the replica is being sent entries, and lacks no more than so many. */
+  /** Whether this leader is replicating to an active replica that lags by at most `lagEntriesMax` entries. */
   isCaughtUp(replica: number, lagEntriesMax: number): boolean {
     const progress = this.raft.progressOf(replica)
     if (progress?.state !== 'replicate') return false
-    // Within two election timeouts: the shorter memory is empty just after each CheckQuorum, and a candidate that asks at the
-    // same interval would be told "no" for ever.
+    // Accept activity in either of the last two election timeouts. CheckQuorum resets `isRecentlyActive`, so a caller
+    // that polls at the same interval could otherwise see false forever.
     if (!progress.isRecentlyActive && !progress.wasActiveBefore) return false
     return progress.match + lagEntriesMax >= this.raft.lastIndex
   }

@@ -21,7 +21,7 @@ export interface StartingPoint {
   readonly hardState: HardState
 }
 
-/** A replica that must not take part any more. `group` is null when its configuration is lost. */
+/** A replica that must never participate again. `group` is null if its configuration is lost. */
 export interface Quarantined {
   readonly group: number | null
   readonly why: string
@@ -41,15 +41,15 @@ interface ReplicasOptions {
 }
 
 /**
- * The replicas of this node. They are created and destroyed only as the meta shard says, never because a message came:
- * a destroyed replica that came back with an empty log could vote a second time.
+ * The replicas of this node. Only the meta shard can have one created or destroyed. A message never creates one,
+ * because a destroyed replica that returned with an empty log could vote twice.
  */
 export class Replicas {
   private readonly options: ReplicasOptions
   private readonly byId = new Map<number, Replica>()
   private readonly byGroup = new Map<number, Replica>()
   readonly quarantined = new Map<number, Quarantined>()
-  /** Those whose files could not be read at the start. They are tried again (recovery.ts). */
+  /** Replicas whose files were unreadable at startup. They are retried (recovery.ts). */
   readonly unreadable = new Map<number, Unreadable>()
 
   constructor(options: ReplicasOptions) {
@@ -73,7 +73,7 @@ export class Replicas {
     return this.byId.values()
   }
 
-  /** Whether this node has the replica, in whatever condition. */
+  /** Whether this node has the replica, in any state. */
   has(id: number): boolean {
     return this.byId.has(id) || this.quarantined.has(id) || this.unreadable.has(id)
   }
@@ -87,8 +87,8 @@ export class Replicas {
   }
 
   /**
-   * Creates a replica that waits for its group's leader. With `first`, the group's first replica, it starts from the initial
-   * configuration, which every replica knows: a group whose log still begins there (a new cluster's) needs no snapshot.
+   * Creates a replica that waits for its group's leader. Given the group's `first` replica, it starts from the initial
+   * configuration. It then needs no snapshot if the group's log is still uncompacted, as in a new cluster.
    */
   async create(group: number, id: number, first: Member | null): Promise<void> {
     if (this.has(id)) return
@@ -110,7 +110,7 @@ export class Replicas {
     return this.byId.get(id) ?? this.open({ id, configuration, applied, hardState })
   }
 
-  /** Starts a replica that is durable already. */
+  /** Starts a replica that is already durable. */
   open({ id, configuration, applied, hardState }: StartingPoint): Replica {
     const { host, loop, snapshotFor, onHalt } = this.options
     const { journal, state, clock, random, raft, clusterMs, tableOf, log, room } = host
@@ -141,7 +141,7 @@ export class Replicas {
     return replica
   }
 
-  /** Keeps a replica out for good: it sends nothing and never votes, after a restart neither. */
+  /** Permanently excludes a replica. It never sends messages or votes again, even after a restart. */
   quarantine(id: number, configuration: Configuration | null, why: string): void {
     const group = configuration?.group ?? null
     this.options.host.log.error('replica is quarantined', { group, replica: id, why })
@@ -153,7 +153,7 @@ export class Replicas {
     this.options.loop.wake()
   }
 
-  /** Destroys a replica that has left its group for good. The journal's tombstone is durable before the rows go. */
+  /** Destroys a replica that has left its group. The journal tombstone is durable before the rows are deleted. */
   async destroy(id: number): Promise<void> {
     if (!this.has(id)) return
     const replica = this.byId.get(id)

@@ -9,8 +9,9 @@ import { PullPace } from './pull-pace.ts'
 import type { Replica } from './replica.ts'
 
 /**
- * Receives snapshots: MsgSnap → pull, check and sync all chunks → only then is the message stepped, so that Raft never
- * acknowledges a snapshot that is not here → install when Raft's Ready says so.
+ * Receives snapshots. On MsgSnap, the receiver downloads, verifies and syncs all chunks. Only then does it step the
+ * message, so Raft never acknowledges a snapshot that is not stored locally. The install follows when a Ready requests
+ * it.
  */
 export type SnapshotFetch = (
   node: string,
@@ -28,16 +29,16 @@ interface SnapshotReceiverOptions {
   readonly log: Logger
   readonly durations: Durations
   readonly fetch: SnapshotFetch
-  /** How fast snapshots are pulled at most, all together. */
+  /** The combined rate limit for all snapshot downloads. */
   readonly fetchBytesPerSecond: number
-  /** How long journal writes take now. */
+  /** Returns the current journal write latency. */
   readonly syncMs: () => number
-  /** Tells the node that offered a snapshot that its receiver could not get it. */
+  /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
   readonly touch: (replica: Replica) => void
 }
 
-/** What travels in MsgSnap. */
+/** The payload of MsgSnap. */
 export interface Offer {
   readonly node: string
   readonly manifest: Omit<SnapshotManifest, 'configuration'> & { readonly configuration: string }
@@ -47,11 +48,11 @@ interface Incoming {
   readonly staged: StagedSnapshot
   readonly message: Message
   isCancelled: boolean
-  /** Raft's log begins behind it: nothing else can take its place, whoever leads. */
+  /** True once Raft's log starts after this snapshot. No other snapshot may replace it then, from any leader. */
   isTaken: boolean
 }
 
-/** Receiving at one time: each holds a chunk in memory. */
+/** The most concurrent downloads. Each holds one chunk in memory. */
 export const incomingMax = 16
 const fetchAttemptsMax = 5
 const fetchPauseMs = 200
@@ -77,19 +78,19 @@ export class SnapshotReceiver {
     this.incoming.delete(id)
   }
 
-  /** MsgSnap arrived. It is stepped when all that it names is here and synced; a second one meanwhile is dropped. */
+  /** Handles MsgSnap, which is stepped once its data is synced. Further offers from the same term are dropped. */
   receive(replica: Replica, message: Message): void {
     const { snapshot } = message
     if (snapshot === null || snapshot === undefined) return
     const running = this.incoming.get(replica.id)
     if (running !== undefined) {
       if (running.isTaken) return
-      // Raft would not take the first any more, and the node that offered it may be gone: a later leader's comes instead.
+      // A later term's offer replaces the first, which Raft would now ignore and whose sender may be gone.
       if (message.term <= running.message.term) return
       this.drop(replica, running)
     }
     if (this.incoming.size >= incomingMax || snapshot.meta.index <= replica.appliedIndex) {
-      // Too many at once: the sender asks again. Too old: Raft answers with what this replica has.
+      // At the download limit, the sender will offer again. For a stale snapshot, Raft responds with its position.
       if (snapshot.meta.index <= replica.appliedIndex) replica.step(message)
       return
     }
@@ -111,7 +112,7 @@ export class SnapshotReceiver {
     void this.pull(replica, offer.node, incoming)
   }
 
-  /** null: no room for it now, or an invalid manifest. The sender offers it again. */
+  /** Returns null if the disk is full or the manifest is invalid. The sender then offers again. */
   private stage(replica: Replica, manifest: SnapshotManifest): StagedSnapshot | null {
     try {
       return replica.state.stage(manifest)
@@ -135,7 +136,7 @@ export class SnapshotReceiver {
         durations.observe('receive', clock.now() - beganMs)
         replica.step(incoming.message)
         this.options.touch(replica)
-        // Raft had no use for it (a newer leader, a longer log): then no install comes.
+        // Raft ignores the snapshot if there is a newer leader or the log already covers it. No install follows then.
         incoming.isTaken = replica.raft.hasPendingSnapshot
         if (!incoming.isTaken) this.drop(replica, incoming)
       })
@@ -180,7 +181,7 @@ export class SnapshotReceiver {
     }
   }
 
-  /** Makes the staged rows the replica's. `done` runs in the loop. */
+  /** Replaces the replica's rows with the staged ones. `done` runs in the loop. */
   install(replica: Replica, snapshot: RaftSnapshot, done: (error: Error | null) => void): void {
     const incoming = this.incoming.get(replica.id)
     if (incoming === undefined || incoming.staged.manifest.index !== snapshot.meta.index) {

@@ -10,11 +10,11 @@ import type { Replica } from './replica.ts'
 import type { Offer } from './snapshot-receiver.ts'
 
 /**
- * Sends snapshots. Raft moves only the metadata (MsgSnap); the receiver pulls the rows (snapshot-receiver.ts).
+ * Sends snapshots. Raft carries only the metadata (MsgSnap), and the receiver pulls the rows (snapshot-receiver.ts).
  *
- * Raft asks for a snapshot for a follower whose next entries are compacted → a checkpoint that names the follower → a copy of
- * it in files → MsgSnap with the manifest. Until the follower has caught up or stopped asking, the copy lives and the journal
- * behind it is kept.
+ * Raft requests a snapshot for a follower whose next entries are compacted. The snapshotter waits for a checkpoint
+ * whose configuration includes that follower, copies it to files, and offers the manifest in MsgSnap. The copy and the
+ * journal entries after it are retained until the follower has caught up or stopped requesting chunks.
  */
 interface SnapshotterOptions {
   readonly nodeId: string
@@ -28,14 +28,14 @@ interface SnapshotterOptions {
 }
 
 /**
- * The journal keeps what is behind a copy, outside of its budget, while the copy is made and until its receiver has caught
- * up: not for ever, nor on a disk that fills up. Then the pin is lifted. The copy is of use as long as the log still goes
- * on where it ends; where it does not, another is taken.
+ * Retains the journal entries after a copy, beyond the journal's budget, from the start of copying until the receiver
+ * has caught up. The pin is lifted if it gets too old or too large, or if the disk fills up. The copy remains usable
+ * while the log still continues from its end; after that, a new copy is made.
  */
 interface Pin {
   readonly index: number
   readonly sinceMs: number
-  /** When somebody last read of the copy; until it is made, when that began. */
+  /** The time of the last read of the copy, or of the start of copying. */
   usedAtMs: number
   isLifted: boolean
 }
@@ -43,17 +43,17 @@ interface Pin {
 interface Outgoing {
   readonly snapshot: Snapshot
   readonly pin: Pin
-  /** When somebody last asked for it or for a chunk of it, on the monotonic clock. */
+  /** When the copy was last offered or read, on the monotonic clock. */
   usedAtMs: number
   readonly madeAtMs: number
   readonly receivers: Set<number>
 }
 
-/** A copy that nobody asked for this long is given up, and the follower is probed again. */
+/** After this long without use, a copy is offered again to waiting followers, or discarded. */
 const idleMsMax = 5_000
-/** The longest that the journal behind a copy is kept while nobody reads it, and one that nobody asks for is offered again. */
+/** The longest that an unread copy pins the journal, and the age after which an idle copy is not offered again. */
 const ageMsMax = 600_000
-/** The most that is kept of it, a replica. */
+/** The most journal bytes that a replica may pin. */
 export const pinnedBytesMax = 1024 * 1024 * 1024
 /** Interval between checks of pinned copies. */
 const pinLookMs = 1_000
@@ -61,11 +61,11 @@ export class Snapshotter {
   private readonly options: SnapshotterOptions
   /** Hands work back to the loop. */
   private readonly complete: (work: () => void) => void
-  /** By replica, the oldest first. An older copy lives on while somebody pulls it. */
+  /** Copies by replica, oldest first. An older copy is retained while a receiver downloads it. */
   private readonly outgoing = new Map<number, readonly Outgoing[]>()
-  /** Replicas of which a copy is wanted, and for whom; the host checkpoints them. */
+  /** Replicas that need a copy, with its receivers. The host checkpoints them. */
   private readonly wanted = new Map<Replica, Set<number>>()
-  /** Destroyed here. */
+  /** Replicas that were destroyed on this node. */
   private readonly gone = new WeakSet<Replica>()
   /** Copies being made, by replica. */
   private readonly taking = new Map<number, Pin>()
@@ -77,7 +77,10 @@ export class Snapshotter {
     this.complete = complete
   }
 
-  /** Raft's question: a snapshot for that follower, or null: it is being prepared, and `onReady` will tell. */
+  /**
+   * Returns a snapshot for follower `to`. Returns null while one is prepared, and calls Raft's `retry` when it is
+   * ready.
+   */
   offer(replica: Replica, to: number): RaftSnapshot | null {
     const ready = this.newestGoodFor(replica, to)
     if (ready !== null) {
@@ -97,7 +100,7 @@ export class Snapshotter {
     return null
   }
 
-  /** It must name the receiver (Raft ignores one that does not), and the log must go on where it ends. */
+  /** A copy must include the receiver in its configuration, or Raft ignores it. The log must continue from its end. */
   private newestGoodFor(replica: Replica, to: number): Outgoing | null {
     for (const outgoing of [...this.outgoingOf(replica.id)].reverse()) {
       const { configuration, index } = outgoing.snapshot.manifest
@@ -110,7 +113,7 @@ export class Snapshotter {
     return this.outgoing.get(replica) ?? []
   }
 
-  /** The host checkpoints these soon, whatever their memtables hold. */
+  /** Whether the replica needs a checkpoint soon, regardless of its memtable size. */
   wantsCheckpoint(replica: Replica): boolean {
     return this.wanted.size > 0 && this.wanted.has(replica) && !this.taking.has(replica.id)
   }
@@ -119,7 +122,7 @@ export class Snapshotter {
   checkpointed(replica: Replica): void {
     const receivers = this.wanted.get(replica)
     if (receivers === undefined) return
-    // Whom the configuration does not name any more needs no snapshot.
+    // A replica that has left the configuration needs no snapshot.
     for (const to of receivers)
       if (!replica.configuration.members.some(each => each.replica === to)) receivers.delete(to)
     if (receivers.size === 0) this.wanted.delete(replica)
@@ -145,7 +148,7 @@ export class Snapshotter {
             return
           }
           if (replica.raft.firstIndex > snapshot.manifest.index + 1) {
-            // The log went on without it: whom it was for must not wait for ever.
+            // The log was compacted past this copy. Start another, so that the receivers do not wait forever.
             snapshot.release()
             for (const to of receivers) this.offer(replica, to)
             this.options.touch(replica)
@@ -175,13 +178,13 @@ export class Snapshotter {
     return this.gone.has(replica)
   }
 
-  /** Bytes of a copy that this node holds. */
+  /** Reads a chunk of a local copy. */
   read(id: string, part: string, position: number, length: number): Bytes {
     for (const each of this.outgoing.values()) {
       const outgoing = each.find(({ snapshot }) => snapshot.manifest.id === id)
       if (outgoing === undefined) continue
       outgoing.usedAtMs = this.options.clock.now()
-      // However slow the pull is, it gets on: the journal behind it is kept, up to `pinnedBytesMax`.
+      // Keep the pin while the download makes any progress, up to `pinnedBytesMax`.
       outgoing.pin.usedAtMs = outgoing.usedAtMs
       const bytes = outgoing.snapshot.read(part, position, length)
       this.counters.bytesSent += bytes.length
@@ -190,7 +193,7 @@ export class Snapshotter {
     throw new RoundhouseError('NO_SUCH_TRANSFER', { id })
   }
 
-  /** The index behind which the journal must keep the replica's entries, null when nothing is on its way. */
+  /** The index after which the journal must retain the replica's entries, or null if nothing is pinned. */
   pinnedIndex(replica: Replica): number | null {
     const indexes = this.pinsOf(replica.id)
       .filter(({ isLifted }) => !isLifted)
@@ -222,7 +225,7 @@ export class Snapshotter {
     }
   }
 
-  /** A receiver could not get what was offered: its leader probes it anew, and offers again. */
+  /** Handles a failed download: the leader probes the receiver and offers again. */
   failed(replica: Replica, receiver: number): void {
     replica.raft.reportSnapshot(receiver, false)
     replica.raft.retry(receiver)
@@ -238,8 +241,8 @@ export class Snapshotter {
       const replica = this.options.find(id)
       for (const outgoing of idle) {
         const { madeAtMs, receivers, snapshot } = outgoing
-        // Raft still waits for a receiver: the offer or its answer was lost, or it installs for long. It is offered the
-        // copy again (a receiver that has it already ignores that), and so the copy lives on.
+        // Raft is still waiting for a receiver: the offer or its response was lost, or the install is slow. Keep the
+        // copy and offer it again. A receiver that already has it ignores the offer.
         const waiting = [...receivers].filter(to => replica?.raft.progressOf(to)?.state === 'snapshot')
         if (replica !== undefined && waiting.length > 0 && now - madeAtMs < ageMsMax) {
           outgoing.usedAtMs = now

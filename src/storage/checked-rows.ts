@@ -13,13 +13,13 @@ import {
 } from './lmdb-env.ts'
 import { RowDigest } from './row-codec.ts'
 
-/** Sees every row of a checkpoint, in key order, with its `rowChecksum`. */
+/** Called for every row of a checkpoint in key order, with its `rowChecksum`. */
 export type RowVisitor = (key: string, value: Bytes, checksum: number) => void
 
 /**
- * Reads a whole checkpoint in one read transaction and verifies all of it: every row must fit its checksum, and rows and
- * digest together must be the record's, so a row that a broken page hides is missed. Throws CORRUPT otherwise. `begin` sees
- * the record before the rows come. Nobody may drop this generation meanwhile.
+ * Reads and verifies a whole checkpoint in one read transaction. Every row must match its checksum, and the row count
+ * and digest must match the checkpoint record, which detects rows hidden by a corrupt page. Throws CORRUPT otherwise.
+ * `begin` receives the record before the rows. The generation must not be dropped meanwhile.
  */
 export function readCheckpoint(
   root: Root,
@@ -35,7 +35,7 @@ export function readCheckpoint(
   }
   root.resetReadTxn()
   const { generation } = recordBytes()
-  // Opening a database ends the read transaction: what counts is read again in the next one.
+  // Opening a database ends the read transaction, so the record is read again in the next one.
   const rows = openRows(root, rowsName(replica, generation))
   const transaction = root.useReadTransaction()
   try {

@@ -5,8 +5,8 @@ import type { CheckpointMeta } from '../shard/ports.ts'
 import { bufferOf } from './row-codec.ts'
 
 /**
- * What the directory database holds for a replica: which generation of rows is the valid one, and what is true of them.
- * It is written in the transaction that writes the rows, so the two can't differ.
+ * A replica's record in the directory database: the valid generation of rows and its metadata. It is written in the
+ * same transaction as the rows, so the two always agree.
  *
  *     format u32 | generation u32 | index u64 | term u64 | row count u64 | sum u32 | mixed u32 |
  *     configuration length u32 | configuration | CRC-32 u32, seeded with the replica's low 32 bits        (little-endian)
@@ -37,7 +37,7 @@ export function encodeRecord(replica: number, record: CheckpointRecord): Bytes {
   return out
 }
 
-/** Throws CORRUPT when a byte changed, CORRUPT naming the format when a newer program wrote it. */
+/** Throws CORRUPT if the record is damaged or has an unknown format. */
 export function decodeRecord(replica: number, bytes: Bytes): CheckpointRecord {
   const fail = (what: string) =>
     new RoundhouseError('CORRUPT', { where: `replica ${replica}'s checkpoint`, what })

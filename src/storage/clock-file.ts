@@ -1,11 +1,11 @@
 /**
- * The cluster's time over a restart of the process. The file `clock` in the data directory says what it was when the machine's
- * own clock, which no setting of the time moves, stood at zero; it holds until the machine boots again.
+ * Preserves the cluster time across a process restart. The file `clock` in the data directory holds the cluster time at
+ * which the machine's monotonic clock was zero. It is valid until the machine reboots.
  *
- *     { "boot": the kernel's id of this boot, "originMs": ms since 1970, "sleptMs": ms }
+ *     { "boot": the kernel's boot id, "originMs": Unix time in ms, "sleptMs": ms }
  *
- * The machine's clock stands still while it sleeps; `sleptMs` is how long it had slept by then. The file is a hint: it is not synced,
- * for a loss of power voids it anyway, and one that can't be read or written is none.
+ * The monotonic clock stops during suspend, so `sleptMs` records the total suspended time at the moment of writing. The
+ * file is only a hint. It is not synced, since a power loss invalidates it anyway, and I/O errors are ignored.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { uptime } from 'node:os'
@@ -14,7 +14,7 @@ import type { ClockMemory } from '../node/ports.ts'
 
 const fileName = 'clock'
 const bootIdPath = '/proc/sys/kernel/random/boot_id'
-/** Differences below are noise: of uptime, which some systems tell in seconds. */
+/** Smaller differences are noise, because some systems report uptime in whole seconds. */
 const noiseMs = 2_000
 const writePauseMs = 10_000
 
@@ -25,9 +25,9 @@ interface Kept {
 }
 
 export interface MachineClock {
-  /** null: this system has none. */
+  /** The boot id, or null if the system has none. */
   readonly boot: string | null
-  /** Ms since the boot, without and with the time that the machine slept. */
+  /** The time since boot. `awakeMs` excludes suspend, and `upMs` includes it. */
   readonly awakeMs: () => number
   readonly upMs: () => number
 }
@@ -55,7 +55,7 @@ export class ClockFile implements ClockMemory {
 
   recall(): number | null {
     if (this.kept === null) return null
-    // Less than before: a container whose uptime is its own has started again.
+    // The difference is negative if a container with its own uptime has restarted.
     const sleptMs = this.sleptMs - this.kept.sleptMs
     return this.machine.awakeMs() + this.kept.originMs + (sleptMs > noiseMs ? sleptMs : 0)
   }
@@ -74,7 +74,7 @@ export class ClockFile implements ClockMemory {
       renameSync(`${this.path}.tmp`, this.path)
       this.written = kept
     } catch {
-      // No room, most likely: tried again later.
+      // The disk is probably full. A later call retries.
     }
   }
 

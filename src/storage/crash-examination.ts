@@ -5,9 +5,10 @@ import { readMarks } from './read-marks.ts'
 import { type ScrubFinding, scrubState } from './state-scrub.ts'
 
 /**
- * Before the state is opened: reads again, in a process of its own, what the last one was reading when it ended. A page that
- * ended it ends that process too, and its replica is named here, so that nobody reads there. One that was killed by somebody
- * else, in the middle of a read, costs a look at a replica or two. Throws DATA_DIR where pages are bad that all replicas need.
+ * Before the state is opened, a child process rereads whatever the previous process was reading when it died. A page
+ * that crashed that process crashes the child too, and the replica is reported so that it is never read. If the process
+ * was merely killed during a read, this costs a check of one or two replicas. Throws DATA_DIR if pages shared by all
+ * replicas are corrupt.
  */
 export async function examineCrash(directory: string): Promise<ScrubFinding[]> {
   const statePath = join(directory, 'state')

@@ -1,15 +1,15 @@
 /**
- * A node's data directory: whose it is, and that only one process uses it.
+ * A node's data directory: its identity, and the lock that limits it to one process.
  *
- *     node.json   who lives here, five facts and their checksum:
+ *     node.json   the node's identity and its checksum:
  *                 { "format": 1, "clusterId": text or null, "nodeId", "storeId": 32 hex digits,
  *                   "startCount": a number, "crc32": 8 hex digits, over the compact JSON of the facts before it }
- *     LOCK        held while the directory is open (lib/directory-lock.ts)
- *     CLEAN       there while nobody uses the directory whose last user closed all that is in it; a start removes it
+ *     LOCK        held while the directory is open (directory-lock.ts)
+ *     CLEAN       written by a clean shutdown and removed at startup
  *
- * node.json is the first thing made here and never missing after. It is only ever replaced whole (temporary file, fsync,
- * rename, fsync of the directory), so a crash leaves the old one or the new one; one that can't be read is damage, and
- * is left as it is: a store id that was guessed anew could let a node vote that has lost its memory.
+ * node.json is created first and always exists after that. It is replaced atomically (temporary file, fsync, rename,
+ * fsync of the directory), so a crash leaves the old or the new version. An unreadable node.json is treated as
+ * corruption and left untouched: guessing a store id could let a node vote after it has lost its state.
  */
 import {
   accessSync,
@@ -41,9 +41,9 @@ const format = 1
 const fileName = 'node.json'
 const temporaryName = 'node.json.tmp'
 const cleanName = 'CLEAN'
-/** More than any node.json; a longer file is not read. */
+/** Larger than any valid node.json. A longer file is not read. */
 const fileBytesMax = 4096
-/** What may lie in a directory that is not ours yet: what file systems and operators put there. */
+/** Names that file systems and operators may have put in an otherwise unused directory. */
 const harmlessNames = ['lost+found', 'logs', temporaryName]
 
 const nodeIdPattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
@@ -51,28 +51,29 @@ const clusterIdPattern = /^[\x21-\x7e]{1,128}$/
 const storeIdPattern = /^[0-9a-f]{32}$/
 
 export interface NodeIdentity {
-  /** null until the node has founded or joined a cluster; then the same for ever. */
+  /** Null until the node bootstraps or joins a cluster. It never changes after that. */
   readonly clusterId: string | null
   readonly nodeId: string
-  /** Random, made with the directory: a node that lost its disk can't pass for the one that it was. */
+  /** Generated randomly with the directory, so that a node that lost its disk cannot pass as its former self. */
   readonly storeId: string
   /** The version of the directory's layout. */
   readonly format: number
-  /** How often the directory was opened, this time included: higher than in every earlier life of the node. */
+  /** The number of times that the directory was opened, including this one. */
   readonly startCount: number
 }
 
 export interface DataDirectoryOptions {
-  /** Made where it does not exist. */
+  /** Created if it does not exist. */
   readonly path: string
-  /** null takes whatever node lives there, and makes none. */
+  /** Null accepts any existing node and never creates one. */
   readonly nodeId: string | null
   readonly random: Random
 }
 
 /**
- * Opens and locks the directory; counts the start. Throws DATA_DIR, having changed nothing: held by another process,
- * another node's, of a newer format, damaged, not ours, not a directory, not writable.
+ * Opens and locks the directory, and increments the start count. Throws DATA_DIR without changing anything if the path
+ * is locked, belongs to another node, has a newer format, is damaged, holds foreign files, or is not a writable
+ * directory.
  */
 export async function openDataDirectory({
   path: given,
@@ -82,7 +83,7 @@ export async function openDataDirectory({
   assert(nodeId === null || nodeIdPattern.test(nodeId), `node id ${nodeId}`)
   const path = resolve(given)
   makeDirectory(path, nodeId)
-  // Once before the lock, so that nothing is put into a directory that is not ours; what counts is read behind it.
+  // Check before locking, so that no lock is created in a foreign directory. The read under the lock is authoritative.
   readIdentity(path, nodeId)
   let lock = await lockDirectory(path, random)
   if (lock.kind === 'no_space' && giveUpReserve(path)) lock = await lockDirectory(path, random)
@@ -116,9 +117,9 @@ type Lock = Extract<LockResult, { kind: 'locked' }>
 export class DataDirectory {
   /** Absolute. */
   readonly path: string
-  /** Whether this call made it. A directory without a cluster id may be older: its node was stopped before it had one. */
+  /** Whether this call initialized the directory. An older one may also lack a cluster id, if its node never joined. */
   readonly isNew: boolean
-  /** Its last user ended by itself, everything closed. Otherwise what is in it may have been left half-way. */
+  /** True if the previous process closed everything. Otherwise its writes may have been interrupted. */
   readonly wasClean: boolean
   private current: NodeIdentity
   private failure: RoundhouseError | null = null
@@ -138,8 +139,8 @@ export class DataDirectory {
   }
 
   /**
-   * The node belongs to this cluster from now on: durable on return. Throws DATA_DIR when it belongs to another one,
-   * INVALID_ARGUMENT for what is no cluster id, STORAGE_FAILED when the disk refuses, then and ever after.
+   * Durably assigns the node to a cluster. Throws DATA_DIR if it belongs to another one, and INVALID_ARGUMENT for an
+   * invalid id. After a disk error, this and all later calls throw STORAGE_FAILED.
    */
   setClusterId(id: string): void {
     assert(this.lock !== null, `${this.path}: used after close`)
@@ -162,13 +163,13 @@ export class DataDirectory {
     this.current = next
   }
 
-  /** A write of the start found no room: the DATA_DIR error to end with. The reserve goes, so that the next start has that room. */
+  /** Builds the DATA_DIR error for a full disk at startup, and releases the reserve for the next start. */
   noRoomToStart(error: Error): RoundhouseError {
     const advice = giveUpReserve(this.path) ? 'its reserve was given up: start again' : 'free some space'
     return refusal(this.path, `no room to start (${systemReason(error)}); ${advice}`)
   }
 
-  /** Lets the next process in. The directory's files must be closed before; `isClean`: and they were, without trouble. */
+  /** Releases the lock. All files must be closed first; `isClean` means that they closed without errors. */
   close(isClean = false): void {
     if (isClean && this.lock !== null && this.failure === null) noteClean(this.path)
     this.lock?.release()
@@ -176,7 +177,7 @@ export class DataDirectory {
   }
 }
 
-/** Whether the last user left it clean. From now on it is not, durably: this one has yet to end. */
+/** Returns whether the last shutdown was clean, and durably removes the marker. */
 function takeClean(path: string): boolean {
   const file = join(path, cleanName)
   if (statSync(file, { throwIfNoEntry: false }) === undefined) return false
@@ -190,7 +191,7 @@ function noteClean(path: string): void {
     writeFileSync(join(path, cleanName), '')
     syncDirectory(path)
   } catch {
-    // Without it the next start looks through everything: slower, never wrong.
+    // Without the marker, the next start scrubs everything, which is slower but safe.
   }
 }
 
@@ -198,14 +199,14 @@ function refusal(path: string, why: string): RoundhouseError {
   return new RoundhouseError('DATA_DIR', { path, why })
 }
 
-/** Makes the directory and its parents, durably, unless it is there; then checks that it can be used. */
+/** Durably creates the directory and its parents if needed, and checks that it is usable. */
 function makeDirectory(path: string, nodeId: string | null): void {
   try {
     const found = statSync(path, { throwIfNoEntry: false })
     if (found === undefined) {
       if (nodeId === null) throw refusal(path, 'it does not exist')
       const first = mkdirSync(path, { recursive: true, mode: 0o700 })
-      // A directory is durable when its parent's list of names is.
+      // A new directory is durable once its parent is synced.
       if (first !== undefined) {
         for (let made = path; made.length >= first.length; made = dirname(made)) syncDirectory(dirname(made))
       }
@@ -226,12 +227,12 @@ function makeDirectory(path: string, nodeId: string | null): void {
   }
 }
 
-/** The node whose directory it is; null: none's, and `nodeId` may take it. Throws DATA_DIR. */
+/** Returns the directory's identity, or null if it is unused and `nodeId` may claim it. Throws DATA_DIR. */
 function readIdentity(path: string, nodeId: string | null): NodeIdentity | null {
   let bytes: Buffer | null
   let foreign: string[]
   try {
-    // In this order: another starter makes node.json before anything else.
+    // List first: a concurrent process creates node.json before any other file.
     foreign = readdirSync(path).filter(name => !harmlessNames.includes(name) && !isLockName(name))
     bytes = readSmallFile(join(path, fileName))
   } catch (error) {
@@ -253,15 +254,15 @@ function readIdentity(path: string, nodeId: string | null): NodeIdentity | null 
   return parsed
 }
 
-/** null when there is none. */
+/** Returns null if the file does not exist. */
 function readSmallFile(file: string): Buffer | null {
   const found = statSync(file, { throwIfNoEntry: false })
   if (found === undefined) return null
-  // Something huge under this name is damage as well, found by its length.
+  // An oversized file is corrupt. Return a placeholder that fails the length check.
   return found.isFile() && found.size > fileBytesMax ? Buffer.alloc(fileBytesMax + 1) : readFileSync(file)
 }
 
-/** A node.json's identity, or what is wrong with it. */
+/** Parses node.json. Returns an error message if it is invalid. */
 export function parseIdentity(bytes: Uint8Array): NodeIdentity | string {
   const damaged = (what: string) =>
     `${fileName} is damaged: ${what}; nothing was changed: restore the file, or replace this node by a new one`
@@ -276,7 +277,7 @@ export function parseIdentity(bytes: Uint8Array): NodeIdentity | string {
   if (typeof value !== 'object' || value === null || Array.isArray(value))
     return damaged('it is no JSON object')
   const fields = value as Record<string, unknown>
-  // The format comes before all else: a newer one may have other fields.
+  // Check the format first, since a newer one may have other fields.
   if (!isCount(fields.format)) return damaged('"format" is no version number')
   if (fields.format > format) {
     return `${fileName} has format ${fields.format}, this program knows ${format}: use a newer one`
@@ -295,7 +296,7 @@ export function parseIdentity(bytes: Uint8Array): NodeIdentity | string {
 
 const isText = (pattern: RegExp) => (value: unknown) => typeof value === 'string' && pattern.test(value)
 
-/** One less than the greatest: there is always a next start. */
+/** Excludes the largest safe integer, so that the count can always be incremented. */
 function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 1 && (value as number) < Number.MAX_SAFE_INTEGER
 }
@@ -319,7 +320,7 @@ function checksumOf(identity: NodeIdentity): string {
     .padStart(8, '0')
 }
 
-/** On a disk that filled up while the node was down, the lock and the first write are the first to need it. False: there is none. */
+/** Deletes the reserve, for a disk that filled up while the node was down. Returns false if there is none. */
 function giveUpReserve(path: string): boolean {
   const reserve = join(path, reserveName)
   if (!existsSync(reserve)) return false
@@ -336,11 +337,11 @@ function writeWithReserve(path: string, identity: NodeIdentity): void {
   }
 }
 
-/** Replaces node.json; durable on return. */
+/** Durably replaces node.json. */
 function writeIdentity(path: string, identity: NodeIdentity): void {
   const temporary = join(path, temporaryName)
   const text = JSON.stringify({ ...ordered(identity), crc32: checksumOf(identity) }, null, 2)
-  // Removed first, so that whatever lies there is never written through, were it a link.
+  // Remove any leftover first, so that the write never follows a link.
   rmSync(temporary, { force: true })
   const descriptor = openSync(temporary, 'wx', 0o600)
   try {

@@ -1,20 +1,21 @@
 /**
- * One process at a time in a directory: who holds it listens on the Unix socket `LOCK` there. The kernel closes the
- * socket with the process, kill -9 included, and finds it by its inode, so containers that share a volume see each
- * other where process ids and abstract names don't reach. One kernel only: over NFS another machine's lock looks dead.
+ * Limits a directory to one process. The holder listens on the Unix socket `LOCK` in the directory. The kernel closes
+ * the socket when the process exits, even on kill -9. It finds the socket by inode, so the lock also works between
+ * containers that share a volume, unlike process ids or abstract socket names. It does not work across kernels: over
+ * NFS, another machine's lock looks dead.
  *
- * Finding `LOCK` dead and taking it over are two steps, and no call does both. So no process may act on a single check of
- * `LOCK`; instead (the flag principle; Herlihy, Shavit, The Art of Multiprocessor Programming §2):
+ * No system call atomically detects a dead `LOCK` and replaces it, so a single check is not enough. Contenders use the
+ * flag principle (Herlihy, Shavit, The Art of Multiprocessor Programming §2):
  *
- * 1. raise a flag: listen on `LOCK.<random>`;
- * 2. look: list the directory, connect to every other flag, then to `LOCK`;
- * 3. all dead → rename the flag to `LOCK`. A live `LOCK` → give up. A live flag → the greater name gives up, the
- *    smaller waits until it is gone and looks again.
+ * 1. Raise a flag by listening on `LOCK.<random>`.
+ * 2. List the directory, and connect to every other flag and then to `LOCK`.
+ * 3. If all are dead, rename the flag to `LOCK`. If `LOCK` is live, abort. If another flag is live, the greater name
+ *    aborts, and the smaller one waits for it to disappear and checks again.
  *
- * Of two processes, the one whose flag rose later looks after both stand, so it sees the other: they can't both pass.
- * A rename hides nobody: `LOCK` is looked at after the flags that become it. The smallest flag gives up for a holder
- * only, so somebody wins. A flag that is bound but does not listen yet looks dead and may be swept by a holder; its
- * owner then meets that holder or, if it has died since, finds nothing to rename, and gives up.
+ * Of two contenders, the later one checks after both flags are up and sees the other, so they cannot both succeed. A
+ * rename cannot hide a contender, because `LOCK` is checked after the flags. The smallest flag yields only to a holder,
+ * so one contender wins. A flag that is bound but not yet listening looks dead, and a holder may remove it. Its owner
+ * then finds that holder or, if the holder has died, finds no flag to rename, and aborts.
  */
 import { once } from 'node:events'
 import { lstatSync, mkdtempSync, readdirSync, renameSync, rmSync, type Stats, symlinkSync } from 'node:fs'
@@ -27,27 +28,27 @@ import { isNoSpace } from './no-space.ts'
 
 export const lockName = 'LOCK'
 const flagPattern = /^LOCK\.[0-9a-f]{32}$/
-/** sockaddr_un holds 108 bytes with the final zero on Linux, 104 elsewhere; a longer path would be cut silently. */
+/** sockaddr_un holds 108 bytes on Linux and 104 elsewhere, including the NUL. Longer paths are silently truncated. */
 const addressBytesMax = process.platform === 'linux' ? 107 : 103
-/** Starters that may wait for one of us at a time. */
+/** The most contenders that may wait on one flag. */
 const waitersMax = 256
 const heldReason = 'another process holds it'
 
 export type LockResult =
   | { readonly kind: 'locked'; release(): void }
-  /** `why` is for people, and speaks of the directory as "it". */
+  /** `why` is a message for the operator that refers to the directory as "it". */
   | { readonly kind: 'refused'; readonly why: string }
-  /** Nobody holds it, and there is no room on the disk for the lock. */
+  /** The lock is free, but the disk has no space for it. */
   | { readonly kind: 'no_space'; readonly why: string }
 
-/** Whether `name` belongs to a lock, held, wanted or left behind. */
+/** Whether `name` is a lock or a flag, live or stale. */
 export function isLockName(name: string): boolean {
   return name === lockName || flagPattern.test(name)
 }
 
 /**
- * Takes the lock of `directory`, which must exist, or says why not. The lock keeps no process alive. `waitMsMax` bounds
- * how long a starter waits for another one that neither gives up nor wins (a stopped process).
+ * Locks `directory`, which must exist, or returns the reason why it cannot. The lock does not keep the process alive.
+ * `waitMsMax` limits the wait for a contender that makes no progress, such as a stopped process.
  */
 export async function lockDirectory(
   directory: string,
@@ -71,7 +72,7 @@ export async function lockDirectory(
   }
 }
 
-/** Sockets are opened below `prefix`, which leads to `directory`. */
+/** Sockets are opened under `prefix`, which resolves to `directory`. */
 async function lockThrough(
   directory: string,
   prefix: string,
@@ -125,7 +126,7 @@ async function lockThrough(
     return {
       kind: 'locked',
       release() {
-        // The name goes before the socket: once that is closed, `LOCK` may be somebody else's.
+        // Unlink before closing: once the socket is closed, `LOCK` may belong to another process.
         if (isSameFile(own, statOf(join(directory, lockName)))) rmSync(join(directory, lockName))
         end()
       },
@@ -185,13 +186,13 @@ interface SocketPlace {
   remove(): void
 }
 
-/** The directory itself or, where its path is too long for the address of a socket, a link to it with a short one. */
+/** Returns the directory, or a short symlink to it if its path is too long for a socket address. */
 function socketPlace(directory: string, longestName: string): SocketPlace {
   const isFit = (prefix: string) => Buffer.byteLength(join(prefix, longestName)) <= addressBytesMax
   if (isFit(directory)) return { prefix: directory, remove() {} }
   const draft = (parent: string) => join(parent, 'lock-')
   const parent = [tmpdir(), '/tmp'].find(each => isFit(join(`${draft(each)}XXXXXX`, 'd'))) ?? '/tmp'
-  // In a directory of our own, so that nobody else can lead it elsewhere.
+  // Use a private directory, so that no other user can redirect the link.
   const home = mkdtempSync(draft(parent))
   const remove = () => rmSync(home, { recursive: true, force: true })
   try {
@@ -207,21 +208,21 @@ function socketPlace(directory: string, longestName: string): SocketPlace {
 async function listen(server: Server, path: string): Promise<void> {
   server.listen({ path, exclusive: true, backlog: waitersMax })
   await once(server, 'listening')
-  // A failed accept (no descriptors left) changes nothing: the socket listens on.
+  // A failed accept (out of descriptors) is harmless: the socket keeps listening.
   server.on('error', () => {})
   server.unref()
 }
 
 type Probe =
   | { readonly kind: 'alive'; readonly socket: Socket }
-  /** It has more callers than the kernel keeps for it: a stopped process. */
+  /** The listen backlog is full, which indicates a stopped process. */
   | { readonly kind: 'deaf' }
-  /** It closed while we called: look again. */
+  /** The socket closed during the connect. Check again. */
   | { readonly kind: 'leaving' }
   | { readonly kind: 'dead' }
   | { readonly kind: 'unknown'; readonly why: string }
 
-/** The kernel answers for the process that listens: a stopped or busy one is alive. */
+/** The kernel completes the connect for the listener, so a stopped or busy process counts as alive. */
 function connect(path: string): Promise<Probe> {
   return new Promise(settle => {
     const socket = createConnection({ path })

@@ -4,26 +4,27 @@ import type { Logger } from '../lib/logger.ts'
 import type { Disk, File } from '../log/ports.ts'
 
 /**
- * How much room a node's disk has, and a reserve of it: a file that is filled ahead and given up when the disk is full,
- * so that votes, elections and checkpoints find room after users' writes no longer do.
+ * Tracks free disk space and manages the reserve: a preallocated file that is deleted when the disk is full, so that
+ * votes, elections and checkpoints still have space when user writes do not.
  *
- *     headroom = what is free + the reserve, while it is held
+ *     headroom = free space + the reserve, while it is held
  *
- *     ok ──below 2 reserves──▶ nearly full ──below 1¼──▶ full: the reserve is given up
- *     ok ◀──2¼, remade──────── nearly full ◀──from 1½── full
+ *     ok ──below 2 reserves──▶ nearly full ──below 1¼──▶ full: the reserve is released
+ *     ok ◀──2¼, refilled────── nearly full ◀──from 1½── full
  *
- * The steps down and up differ, so that nothing flutters. A nearly full disk is reported to the other nodes, whose leaders
- * refuse writes of users while a quorum is nearly full; what they accepted before they knew fits between "nearly full" and
- * "full", by the size of the reserve. A node that is full takes nothing in: that alone protects it, whatever the other nodes
- * have heard. A write that found no room says "full" by itself, whatever the file system counts (a quota, a limit on files).
+ * The thresholds differ by direction to prevent flapping. A nearly full disk is reported to the other nodes, and
+ * leaders reject user writes while no quorum has space. The reserve is sized so that writes accepted before the report
+ * fit between "nearly full" and "full". A full node accepts no new data, which protects it regardless of what the other
+ * nodes know. A write that fails for lack of space also sets "full", since a quota or file size limit does not show in
+ * the free space.
  */
 export interface DiskSpaceOptions {
   readonly disk: Disk
   readonly clock: Clock
   readonly log: Logger
-  /** 0: none is kept, and only a failed write shows that there is no space. */
+  /** 0 disables the reserve. A full disk is then detected only by a failed write. */
   readonly reserveBytes: number
-  /** What the node holds; the reserve is no larger, but for its least size. Absent: it is always whole. */
+  /** The node's data size, which caps the reserve down to a minimum. If absent, the reserve has its full size. */
   readonly dataBytes?: () => number
 }
 
@@ -31,14 +32,14 @@ export type SpaceState = 'ok' | 'nearly_full' | 'full'
 
 export const reserveName = 'reserve'
 const lookIntervalMs = 250
-/** After a write that found no room the disk counts as full for so long. */
+/** How long the disk counts as full after a write fails for lack of space. */
 const refusedMs = 2_000
-/** The reserve is filled in steps, so that nobody's sync waits behind all of it, and not while a node starts. */
+/** The reserve is filled in steps and only after startup, so that no sync waits behind all of it. */
 const fillBytes = 1024 * 1024
 const fillPauseMs = 50
 const fillFirstMs = 3_000
 const fillAgainMs = 60_000
-/** Of a node that holds little: room for its votes and checkpoints. */
+/** Enough for the votes and checkpoints of a node with little data. */
 const reserveBytesMin = 8 * 1024 * 1024
 
 export class DiskSpace {
@@ -54,7 +55,7 @@ export class DiskSpace {
   private free = 0
   private fillAfterMs: number
 
-  /** Looks at once; a node that starts on a full disk has its reserve back before it needs it. */
+  /** Checks immediately, so that a node that starts on a full disk releases its reserve before it writes. */
   constructor(options: DiskSpaceOptions) {
     this.options = options
     const { disk, clock } = options
@@ -71,7 +72,7 @@ export class DiskSpace {
     return this.current
   }
 
-  /** As of the last look. */
+  /** As of the last check. */
   get freeBytes(): number {
     return this.free
   }
@@ -81,13 +82,13 @@ export class DiskSpace {
     return this.heldBytes
   }
 
-  /** A write found no room. */
+  /** Reports that a write failed for lack of space. */
   refused(): void {
     this.fullUntilMs = this.options.clock.now() + refusedMs
     this.judge()
   }
 
-  /** The reserve stays where it is. */
+  /** Stops checking. The reserve file remains. */
   close(): void {
     this.isClosed = true
     this.cancelLook()
@@ -145,7 +146,7 @@ export class DiskSpace {
       this.options.disk.unlink(reserveName)
       this.options.log.warn('the reserve is given up', { bytes: this.heldBytes })
     } catch (error) {
-      // Looked at again soon.
+      // The next check retries.
       this.options.log.warn('the reserve could not be given up', { error: (error as Error).message })
       return
     }
@@ -153,7 +154,7 @@ export class DiskSpace {
     this.heldBytes = 0
   }
 
-  /** Writes and syncs the rest of the reserve, a step at a time. A sync that fails here loses nothing that anybody reads. */
+  /** Writes and syncs the rest of the reserve in steps. A failed sync is harmless, since the file is never read. */
   private fill(): void {
     const { disk, clock } = this.options
     const wantedBytes = this.wantedBytes
@@ -172,7 +173,7 @@ export class DiskSpace {
       }
       const bytes = Math.min(fillBytes, wantedBytes - this.heldBytes)
       this.isFileBusy = true
-      // A file system that compresses, or keeps equal blocks once, would give zeroes no room.
+      // Use random data: a compressing or deduplicating file system would allocate no space for zeroes.
       this.file.commit(this.heldBytes, [randomFillSync(new Uint8Array(bytes))], error => {
         this.isFileBusy = false
         if (error !== null) {

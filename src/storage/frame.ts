@@ -1,23 +1,25 @@
 /**
- * The bytes of a journal frame: one batch, one write, one fdatasync. Little-endian; whole numbers over 32 bits are
- * float64. A frame begins on a 512-byte boundary and is padded with zeroes to the next.
+ * The format of a journal frame, which holds one batch and takes one write and one fdatasync. Numbers are
+ * little-endian, and integers over 32 bits are float64. A frame starts on a 512-byte boundary and is zero-padded to the
+ * next.
  *
  *     header    0 magic u32 | 4 version u16 | 6 flags u16 | 8 journalId f64 | 16 incarnation f64 | 24 segment f64
  *     72 bytes  32 sequence f64 | 40 oldestSegment f64 | 48 position u32 | 52 length u32 | 56 rows u32
  *               60 previousCrc u32 | 64 directoryCrc u32 | 68 crc of 0..68 u32
  *     directory 0 replica f64 | 8 first f64 | 16 count u32 | 20 headPosition u32 | 24 headLength u32 | 28 headCrc u32
- *     40 a row  32 dataPosition u32 | 36 kind u8 | 37 flags u8 | 38 zero u16
+ *     40 B/row  32 dataPosition u32 | 36 kind u8 | 37 flags u8 | 38 zero u16
  *     heads     append: term vote commit previousTerm resetIndex resetTerm f64 | configurationSequence length u32
- *                       | configuration | a table row an entry
+ *                       | configuration | one table row per entry
  *               full:   term vote commit snapshotIndex snapshotTerm lastIndex lastTerm f64
  *                       | configurationSequence length u32 | configuration
- *               copy:   a table row an entry      bounds: term f64 (the index is the directory's `first`)
- *     table     0 term f64 | 8 length u32 | 12 crc u32 | 16 kind u32      20 bytes an entry
+ *               copy:   one table row per entry      bounds: term f64 (the index is the directory's `first`)
+ *     table     0 term f64 | 8 length u32 | 12 crc u32 | 16 kind u32      20 bytes per entry
  *     data      the entries' bytes, record after record
  *
- * The checksums are a tree: the header's covers the directory's, which covers the heads', which cover the entries'. So
- * the header's alone is the frame's, and it is what the next frame carries as `previousCrc`. Every byte is summed once.
- * Sums are seeded with the segment's incarnation, so bytes of an earlier life of a recycled file can't pass.
+ * The checksums form a tree: the header covers the directory's checksum, the directory covers those of the heads, and
+ * the heads cover those of the entries. The header's checksum thus represents the whole frame, and the next frame
+ * stores it as `previousCrc`. Each byte is checksummed once. Checksums are seeded with the segment's incarnation, so
+ * stale bytes in a recycled file fail the check.
  */
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -32,18 +34,18 @@ const appendHeadBytes = 56
 const fullHeadBytes = 64
 const magic = 0x464a4852 // "RHJF"
 const version = 1
-/** A frame and its place in a file are 32-bit numbers on disk. */
+/** Frame lengths and positions are stored as 32-bit numbers. */
 export const frameBytesMax = 2 ** 31
-/** Entry data up to this size is copied next to its neighbours: many tiny pieces make a slow writev. */
+/** Entries up to this size are copied into one buffer, because writev is slow with many small buffers. */
 const copiedBytesMax = 4096
 
 export const sealFlag = 1
-/** The first frame of a segment: it begins with a full record of every replica. */
+/** Marks the first frame of a segment, which starts with a full record of every replica. */
 export const openingFlag = 2
 
 const recordKinds = ['append', 'copy', 'full', 'bounds', 'tombstone'] as const
 export type RecordKind = (typeof recordKinds)[number]
-/** Entry kinds by their byte on disk: never reorder, only add. */
+/** Entry kinds by their on-disk number. Append only; never reorder. */
 const entryKinds: readonly Entry['kind'][] = ['normal', 'confChange']
 const hasReset = 1
 const hasConfiguration = 2
@@ -58,7 +60,7 @@ export interface FramePlace {
 
 export interface FrameHeader extends FramePlace {
   readonly flags: number
-  /** Segments before this one are not needed by anything as of this frame. */
+  /** As of this frame, segments before this one are no longer needed. */
   readonly oldestSegment: number
   /** Without the padding. */
   readonly length: number
@@ -72,14 +74,14 @@ interface AppendRecord<E> {
   readonly kind: 'append'
   readonly replica: number
   readonly hardState: HardState
-  /** Index of the first entry; of the next one to come when there are none. */
+  /** The index of the first entry or, if there are no entries, of the next one. */
   readonly first: number
-  /** Of the entry before `first`: with it a reader sees that nothing between two frames is missing. */
+  /** The term of the entry before `first`, which lets recovery check continuity between frames. */
   readonly previousTerm: number
   readonly entries: readonly E[]
-  /** How many configurations this replica has had, this one included. */
+  /** The number of configurations that this replica has had, including this one. */
   readonly configurationSequence: number
-  /** null = as before. */
+  /** Null if unchanged. */
   readonly configuration: Bytes | null
   readonly reset: { readonly index: number; readonly term: number } | null
 }
@@ -96,7 +98,7 @@ export interface FullRecord {
   readonly replica: number
   readonly hardState: HardState
   readonly configurationSequence: number
-  /** null = none so far. */
+  /** Null if the replica has none yet. */
   readonly configuration: Bytes | null
   readonly snapshotPoint: { readonly index: number; readonly term: number }
   readonly lastIndex: number
@@ -117,7 +119,7 @@ interface TombstoneRecord {
 
 export type FrameRecord<E> = AppendRecord<E> | CopyRecord<E> | FullRecord | BoundsRecord | TombstoneRecord
 
-/** An entry as it lies in a segment. */
+/** The location and metadata of an entry in a segment. */
 export interface StoredEntry {
   readonly term: number
   readonly kind: Entry['kind']
@@ -127,7 +129,7 @@ export interface StoredEntry {
   readonly isIntact: boolean
 }
 
-/** What the directory says of a record, even where the record itself is damaged. */
+/** A record's directory row, which is available even if the record is damaged. */
 export interface DirectoryRow {
   readonly kind: RecordKind
   readonly replica: number
@@ -136,7 +138,7 @@ export interface DirectoryRow {
   readonly position: number
   readonly hasReset: boolean
   readonly hasConfiguration: boolean
-  /** null when its checksum is wrong. */
+  /** Null if the record's checksum is wrong. */
   readonly record: FrameRecord<StoredEntry> | null
 }
 
@@ -145,7 +147,7 @@ export interface EncodedFrame {
   /** With the padding. */
   readonly bytes: number
   readonly crc: number
-  /** Of the entries of all records, in order: position in the segment and checksum. */
+  /** The segment position and the checksum of each entry, across all records in order. */
   readonly positions: readonly number[]
   readonly crcs: readonly number[]
 }
@@ -154,7 +156,7 @@ export function align(bytes: number): number {
   return Math.ceil(bytes / frameAlignment) * frameAlignment
 }
 
-/** Numbers an entry kind as on disk. */
+/** Returns the on-disk number of an entry kind. */
 export function kindNumber(kind: Entry['kind']): number {
   const number = entryKinds.indexOf(kind)
   assert(number >= 0, () => `journal: entry kind ${kind}`)
@@ -194,7 +196,7 @@ export function frameBytes(records: readonly FrameRecord<Entry>[]): number {
   return align(bytes)
 }
 
-/** Of the data of an entry. zlib forgets the seed when an empty array has no memory behind it. */
+/** Checksums an entry's data. Empty data is a special case, since zlib drops the seed for an unallocated buffer. */
 export function entryChecksum(data: Bytes, incarnation: number, replica: number, index: number): number {
   const seed = entrySeed(incarnation, replica, index)
   return data.length === 0 ? seed : crc32(data, seed)
@@ -289,7 +291,7 @@ function flagsOf(record: FrameRecord<Entry>): number {
   return record.kind === 'full' && record.configuration !== null ? hasConfiguration : 0
 }
 
-/** Writes all of a head but the entry table; returns where that goes. */
+/** Writes a head except for its entry table, and returns the table's position. */
 function writeHead(view: DataView, meta: Buffer, at: number, record: FrameRecord<Entry>): number {
   switch (record.kind) {
     case 'append':
@@ -323,7 +325,7 @@ function writeHead(view: DataView, meta: Buffer, at: number, record: FrameRecord
   }
 }
 
-/** Gathers a frame's pieces: small ones copied together, long ones by reference. */
+/** Collects a frame's buffers: small ones are concatenated, and large ones are kept by reference. */
 class ChunkList {
   length: number
   private readonly chunks: Bytes[]
@@ -370,7 +372,7 @@ function viewOf(bytes: Bytes): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-/** The header at `position` of a segment's `bytes`, or null where none stands: a header knows its own position. */
+/** Decodes the header at `position` of a segment. Returns null unless it is valid and records that position. */
 export function decodeHeader(bytes: Bytes, position: number): FrameHeader | null {
   if (position + frameHeaderBytes > bytes.length) return null
   const view = viewOf(bytes)
@@ -395,8 +397,8 @@ export function decodeHeader(bytes: Bytes, position: number): FrameHeader | null
 }
 
 /**
- * Whether a header of this life of the file was begun at `position`, though its checksum may be wrong. As one write is
- * under way at a time, all that lies before was synced.
+ * Whether a header of this incarnation was at least partially written at `position`. Only one write is in flight at a
+ * time, so this proves that all earlier frames were synced.
  */
 export function isTrace(bytes: Bytes, position: number, journalId: number, incarnation: number): boolean {
   if (position + frameHeaderBytes > bytes.length) return false
@@ -409,7 +411,7 @@ export function isTrace(bytes: Bytes, position: number, journalId: number, incar
   )
 }
 
-/** The records of a frame, or null when its directory is damaged. `bytes` are the whole segment's. */
+/** Decodes a frame's records, or returns null if its directory is damaged. `bytes` is the whole segment. */
 export function decodeRecords(bytes: Bytes, header: FrameHeader): DirectoryRow[] | null {
   const start = header.position + frameHeaderBytes
   const end = start + header.rows * directoryRowBytes
@@ -466,7 +468,7 @@ function decodeRecord(
     }
     return entries
   }
-  // A copy: the buffer it lies in is a whole segment.
+  // Copy it, because the underlying buffer is a whole segment.
   const configurationAt = (at: number) => head.slice(at, at + view.getUint32(at - 4, true))
   const hardState = () => ({ term: number(0), vote: number(1), commit: number(2) })
   switch (about.kind) {

@@ -1,16 +1,16 @@
 /**
- * The entries that were written last, in memory, so that applying them and sending them to followers touches no disk.
- * A block (one replica's part of one batch) leaves when its replica releases it, or as the oldest when all together pass the
- * limit; those of a batch that is not on disk yet stay, because nowhere else could they be read from.
+ * Caches recently written entries, so that applying and replicating them needs no disk read. A block is one replica's
+ * part of one batch. It is evicted when its replica releases it, or oldest first when the cache is over its limit.
+ * Blocks that are not yet on disk are never evicted for space, because the cache has the only readable copy.
  */
 import type { Entry } from '../raft/types.ts'
 
-/** What an entry costs beside its data: the object and its slot. */
+/** The memory overhead per entry: the object and its array slot. */
 const entryOverheadBytes = 96
 const blockOverheadBytes = 160
 /**
- * Several times what is under way at a busy node. With more, small entries would outlive the heap's young generation, and be
- * copied twice by its collector for the sake of a follower that lags: that one is served from the page cache.
+ * Several times the entries in flight on a busy node. With a higher limit, small entries would outlive the young
+ * generation and be copied twice by the garbage collector. A lagging follower is served from the page cache instead.
  */
 const entriesMax = 8_192
 
@@ -46,7 +46,7 @@ export class CachedEntries {
 
   get(index: number): Entry | undefined {
     let high = this.blocks.length
-    // What is asked for is nearly always among the newest: the search begins there, in steps that double.
+    // Lookups nearly always hit recent entries, so gallop backward from the end.
     let low = high
     for (let step = 1; low > 0 && this.blocks[low - 1]!.first > index; step *= 2) {
       high = low - 1
@@ -78,7 +78,7 @@ export class CachedEntries {
       this.cache.shrink(blocks.shift()!, noEntries)
   }
 
-  /** The cache needs room: `block` is the oldest one here. */
+  /** Removes `block`, the oldest one, when the cache needs space. */
   evict(block: Block): void {
     if (this.blocks[0] === block) this.blocks.shift()
   }
@@ -88,7 +88,7 @@ export class JournalCache {
   bytes = 0
   private count = 0
   private readonly bytesMax: number
-  /** Oldest first from `head` on; emptied blocks are skipped when they get there. */
+  /** A FIFO that starts at `head`. Emptied blocks are skipped when they reach the front. */
   private queue: Block[] = []
   private head = 0
 
@@ -110,7 +110,7 @@ export class JournalCache {
     this.bytes += block.bytes
   }
 
-  /** Frames up to `sequence` are on disk: their blocks may leave. */
+  /** Evicts blocks while over the limit. Only frames up to `sequence` are on disk and eligible. */
   trim(sequence: number): void {
     while (this.head < this.queue.length) {
       const block = this.queue[this.head]!

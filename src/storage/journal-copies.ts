@@ -1,7 +1,7 @@
 /**
- * Carries forward what pins the oldest segment: when the budget is spent and its owners can't be checkpointed in time,
- * the few entries that are left in it are written again, as `copy` records, and the segment goes. Copies say what is,
- * so on replay they never truncate.
+ * Relocates the entries that pin the oldest segment. If the journal is at its budget and their replicas cannot be
+ * checkpointed in time, the few remaining entries are rewritten as `copy` records and the segment is freed. Copies only
+ * restate existing entries, so they never truncate the log on replay.
  */
 import type { Entry } from '../raft/types.ts'
 import type { FrameRecord } from './frame.ts'
@@ -10,12 +10,12 @@ import { segmentKey } from './journal-index.ts'
 import type { ReplicaLog } from './journal-log.ts'
 import type { Segment } from './journal-segments.ts'
 
-/** How much a batch may carry beside its own: what it costs the latency of the clients behind it. */
+/** The most copied bytes per batch, which bounds the added client latency. */
 export const copyBytesMax = 512 * 1024
 
 type CopyRecord = Extract<FrameRecord<Entry>, { kind: 'copy' }>
 
-/** Where a copied entry was: when it has not moved by the time the copy is durable, it lies in the copy's place. */
+/** The old location of a copied entry. If the entry is still there when the copy is durable, it moves to the copy. */
 export interface Relocation {
   readonly log: ReplicaLog
   readonly index: number
@@ -26,7 +26,7 @@ export interface Relocation {
 
 export class Copier {
   private readonly pins: SegmentReferences
-  /** The segment that was found too full to be worth it, and how many entries pinned it then. */
+  /** The last segment that was too full to be worth copying, and its number of live entries then. */
   private refused = { segment: 0, count: 0 }
 
   constructor(pins: SegmentReferences) {
@@ -34,8 +34,8 @@ export class Copier {
   }
 
   /**
-   * The next copies of what pins `segment`; none when it still holds so much that copying would win nothing. `read`
-   * throws CORRUPT for an entry that has rotted: its replica's entries stay where they are.
+   * Returns the next copies of the entries that pin `segment`, or none if it is too full for copying to pay off. If
+   * `read` throws CORRUPT, that replica's entries stay in place.
    */
   next(
     { number: segment, bytes: segmentBytes }: Segment,
@@ -84,7 +84,7 @@ function bytesIn(log: ReplicaLog, key: number): number {
   return bytes
 }
 
-/** Stretches [from, to) of `log` that lie in the segment of `key`. */
+/** Yields the index ranges [from, to) of `log` that are stored in the segment with this `key`. */
 function* runsIn(log: ReplicaLog, key: number): Generator<{ from: number; to: number }> {
   let left = log.index.pins.count(key)
   for (let index = log.index.first; left > 0; index++) {

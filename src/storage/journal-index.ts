@@ -1,24 +1,24 @@
 /**
- * Where the entries of one replica's log lie in the journal's segments: 24 bytes an entry, side by side in one array.
+ * Maps one replica's log indexes to their locations in the journal, with 24 bytes per entry in a single array.
  *
- * An entry that is known to exist but can't be read (its frame is rotten, or a copy of it is still to come in a replay)
- * is a *hole*. What is dropped or overwritten is released from its segment: a segment that nothing pins may go.
+ * A *hole* is an entry that is known to exist but is unreadable: its frame is corrupt, or replay has not reached its
+ * copy yet. A dropped or overwritten entry releases its segment, and a segment without pins can be freed.
  */
 import { BrokenInvariant } from '../lib/assert.ts'
 
 const holeKey = 0
 const keyLimit = 2 ** 24
 
-/** An entry's words of 32 bits. The first two are its term; `place` is its segment's key × 256 + its kind. */
+/** An entry's 32-bit words. The first two hold its term, and `place` is its segment key × 256 + its kind. */
 const word = { position: 2, length: 3, crc: 4, place: 5 } as const
 const entryWords = 6
 
-/** A segment's number in 24 bits, never that of a hole. Far fewer segments live at a time. */
+/** Reduces a segment number to 24 bits, avoiding the hole key. Far fewer segments exist at any time. */
 export function segmentKey(segment: number): number {
   return 1 + (segment % (keyLimit - 1))
 }
 
-/** How many entries of all replicas lie in each segment. */
+/** Counts the live entries in each segment. */
 export class SegmentReferences {
   private readonly counts = new Map<number, number>()
 
@@ -35,12 +35,12 @@ export class SegmentReferences {
 }
 
 export class JournalIndex {
-  /** Of the first entry; `first + length` is the next to come. */
+  /** The index of the first entry. The next entry gets `first + length`. */
   first: number
   length = 0
   readonly pins = new SegmentReferences()
   private readonly allPins: SegmentReferences
-  /** The slot of the first entry: what is compacted leaves room at the front until it is half of it all. */
+  /** The slot of the first entry. Compaction leaves unused slots in front, up to half of the capacity. */
   private head = 0
   private capacity = 0
   private words = new Uint32Array(0)
@@ -70,10 +70,10 @@ export class JournalIndex {
     return this.words[this.at(index) + word.place]! & 0xff
   }
 
-  /** 0 where a hole hides it. */
+  /** Returns 0 for a hole whose term is unknown. */
   termAt(index: number): number {
     const at = this.at(index)
-    // As a small integer. V8 may compute a boxed number here, and would box the term of every message and entry from then on.
+    // Math.trunc yields a small integer. A heap number here would make V8 box the term of every message and entry.
     return Math.trunc(this.words[at]! + this.words[at + 1]! * 2 ** 32)
   }
 
@@ -95,14 +95,14 @@ export class JournalIndex {
     this.put(this.last, segmentKey(segment), kind, term, position, length, crc)
   }
 
-  /** An entry of which at most the term is known. */
+  /** Appends a hole, with its term if known. */
   pushHole(term = 0): void {
     this.grow()
     this.length++
     this.put(this.last, holeKey, 0, term, 0, 0, 0)
   }
 
-  /** Tells that `index` lies elsewhere now: a copy. */
+  /** Points `index` at its copy. */
   replace(
     index: number,
     segment: number,
@@ -121,7 +121,7 @@ export class JournalIndex {
     this.put(index, holeKey, 0, this.termAt(index), 0, 0, 0)
   }
 
-  /** Drops `index` and all after it. */
+  /** Drops the entries from `index` on. */
   truncate(index: number): void {
     const from = Math.max(index, this.first)
     if (from > this.last) return
@@ -129,7 +129,7 @@ export class JournalIndex {
     this.length = from - this.first
   }
 
-  /** Drops all up to `index`; the log goes on, or begins, after it. */
+  /** Drops the entries up to `index`. The log then starts after it. */
   compact(index: number): void {
     if (index >= this.last) {
       this.release(this.first, this.last + 1)
@@ -146,7 +146,7 @@ export class JournalIndex {
     if (this.head > this.capacity / 2) this.moveToFront()
   }
 
-  /** Where the entry's words begin. */
+  /** The position of the entry's first word. */
   private at(index: number): number {
     if (!this.has(index))
       throw new BrokenInvariant(`journal: index ${index} outside [${this.first}, ${this.last}]`)

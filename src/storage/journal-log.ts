@@ -1,11 +1,13 @@
 /**
- * One replica's log as the journal knows it, and how a replay rebuilds it from frames of which some may be rotten.
+ * One replica's log in the journal, and its replay from frames that may be corrupt.
  *
- * Damage is kept as narrow as the later records allow. An entry that must exist but can't be read is a *hole*; a later
- * append over it, or bounds behind it, heal it. After a frame that can't be read at all everything about the replica is
- * in *doubt*: a later append clears it, when its `previousTerm` fits (Raft §5.3, Log Matching: the same term at the same
- * index means the same log up to there), its hard state replaces the lost one, and its configuration's number shows
- * that none is missing.
+ * Replay limits the damage as far as later records allow. An entry that must exist but is unreadable is a *hole*. A
+ * later append over it, or a compaction past it, removes the hole. After a completely unreadable frame, the replica's
+ * whole state is in *doubt*. A later append clears the doubt about each part:
+ * - the log, if its `previousTerm` matches (Log Matching, Raft §5.3: the same term at the same index implies the same
+ *   log up to there);
+ * - the hard state, which it replaces;
+ * - the configuration, if its sequence number shows that none is missing.
  */
 import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -20,13 +22,13 @@ import {
 import { CachedEntries, type JournalCache } from './journal-cache.ts'
 import { JournalIndex, type SegmentReferences, segmentKey } from './journal-index.ts'
 
-/** A gap longer than this is not kept entry by entry: the log starts anew behind it, in doubt. */
+/** A longer gap is not tracked as holes. The log restarts after it, in doubt. */
 const holesMax = 1_000_000
 
 type Append<E> = Extract<FrameRecord<E>, { kind: 'append' }>
 type Copy<E> = Extract<FrameRecord<E>, { kind: 'copy' }>
 
-/** By replica. */
+/** Logs by replica id. */
 export class ReplicaLogs extends Map<number, ReplicaLog> {
   readonly pins: SegmentReferences
   readonly cache: JournalCache
@@ -37,7 +39,7 @@ export class ReplicaLogs extends Map<number, ReplicaLog> {
     this.cache = cache
   }
 
-  /** Made where there is none yet. */
+  /** Returns the replica's log, creating it if needed. */
   of(replica: number): ReplicaLog {
     let log = this.get(replica)
     if (log === undefined) {
@@ -54,11 +56,11 @@ export class ReplicaLog {
   hardState: HardState = { term: 0, vote: 0, commit: 0 }
   configuration: Bytes | null = null
   configurationSequence = 0
-  /** The log begins after this. */
+  /** The log starts after this position. */
   snapshotPoint: { readonly index: number; readonly term: number } = { index: 0, term: 0 }
   readonly index: JournalIndex
   readonly cached: CachedEntries
-  /** What a frame that could not be read may have changed; set by a replay, and kept until the next append. */
+  /** The parts that an unreadable frame may have changed. Set by replay and kept until the next append. */
   private doubt = { log: false, hardState: false, configuration: false }
 
   constructor(replica: number, pins: SegmentReferences, cache: JournalCache) {
@@ -75,7 +77,7 @@ export class ReplicaLog {
     return this.term(this.lastIndex) ?? 0
   }
 
-  /** undefined outside [snapshot point, last index] and where damage hides it. */
+  /** Returns undefined outside [snapshot point, last index], or if the term was lost to damage. */
   term(index: number): number | undefined {
     if (index === this.snapshotPoint.index) return this.snapshotPoint.term
     return this.index.has(index) ? this.index.termAt(index) || undefined : undefined
@@ -86,8 +88,9 @@ export class ReplicaLog {
   }
 
   /**
-   * What the first frame of a segment says of it. A full record would end a doubt: after a crash before its quarantine is written,
-   * the replica would come back without the vote that it lost, and without a trace of that. Bounds only keep its name.
+   * The replica's record for the first frame of a segment. A replica in doubt gets only a bounds record, which
+   * preserves its id. A full record would clear the doubt: after a crash before the quarantine is written, the replica
+   * would return without its lost vote and with no sign of the loss.
    */
   opening(): FrameRecord<Entry> {
     return this.isInDoubt ? { kind: 'bounds', replica: this.replica, ...this.snapshotPoint } : this.full()
@@ -108,7 +111,7 @@ export class ReplicaLog {
     }
   }
 
-  /** The log goes on, or begins anew, after `index`: of another term there, it is not the log that was checkpointed. */
+  /** Starts the log after `index`. If its term there differs, the log is not the checkpointed one and is dropped. */
   compact(index: number, term: number): void {
     const known = this.term(index)
     if (known !== undefined && known !== term) {
@@ -120,7 +123,7 @@ export class ReplicaLog {
     this.cached.compact(index)
   }
 
-  /** All of `record` but its entries, whose place is not known yet: what they replace goes. */
+  /** Applies `record` except for its entries, whose location is not yet known. Drops the entries that they replace. */
   beginAppend(record: Append<Entry>): void {
     if (this.isInDoubt) this.doubt = { log: false, hardState: false, configuration: false }
     this.hardState = record.hardState
@@ -130,7 +133,7 @@ export class ReplicaLog {
     if (record.entries.length > 0) this.index.truncate(record.first)
   }
 
-  /** The entries of `record`, written into `segment` by the frame `sequence` at `positions[from]` and so on. */
+  /** Indexes the entries of `record`. Frame `sequence` stores them in `segment`, starting at `positions[from]`. */
   endAppend(
     record: Append<Entry>,
     at: {
@@ -151,7 +154,7 @@ export class ReplicaLog {
     this.cached.append(record.entries, at.sequence)
   }
 
-  /** Everything of it leaves memory. */
+  /** Drops all entries from memory. */
   clear(): void {
     this.index.truncate(0)
     this.cached.truncate(0)
@@ -165,7 +168,7 @@ export class ReplicaLog {
 
   // --- Replay ---
 
-  /** A frame was lost, and it is unknown which replicas it concerned. */
+  /** Marks everything as in doubt, after the loss of a frame whose contents are unknown. */
   doubtAll(): void {
     this.doubt = { log: true, hardState: true, configuration: true }
   }
@@ -186,11 +189,11 @@ export class ReplicaLog {
     if (record.configuration !== null) this.configuration = record.configuration
     this.doubt.configuration =
       record.configuration === null && record.configurationSequence !== this.configurationSequence
-    // The number stays behind where one is missing, so that the doubt outlives this record.
+    // If a configuration is missing, keep the old sequence number, so that later records keep the doubt too.
     if (!this.doubt.configuration) this.configurationSequence = record.configurationSequence
   }
 
-  /** Of an append whose head is rotten the directory still tells the range. */
+  /** Replays an append whose head is corrupt. The directory still gives its index range. */
   replayLostAppend(row: DirectoryRow): void {
     this.doubt.hardState = true
     if (row.hasConfiguration) this.doubt.configuration = true
@@ -224,7 +227,7 @@ export class ReplicaLog {
     const known = this.term(lastIndex)
     const mayDiffer = this.lastIndex < lastIndex ? this.doubt.log : known !== undefined && known !== lastTerm
     if (mayDiffer) this.loseEntries()
-    // However many: what is missing so far lies in segments that are gone, behind bounds or copies still to come.
+    // No limit applies: the missing entries were in freed segments, and later bounds or copies account for them.
     this.pushHoles(lastIndex, lastTerm)
     this.doubt = { log: false, hardState: false, configuration: false }
   }
@@ -234,8 +237,8 @@ export class ReplicaLog {
   }
 
   /**
-   * Indexes [from, to) that are lost, null when none. `to` is the largest safe integer when it is not known how far the
-   * damage goes, or when a vote may be lost: that matters whatever has been applied.
+   * The lost indexes [from, to), or null. `to` is the largest safe integer if the extent is unknown or a vote may be
+   * lost, since that matters regardless of the applied index.
    */
   damaged(): { from: number; to: number } | null {
     let from = 0
@@ -257,7 +260,7 @@ export class ReplicaLog {
     else this.index.pushHole(term)
   }
 
-  /** Makes the log reach to `first` - 1, whose term is `previousTerm` (0: nobody knew), and judges by it what stands before. */
+  /** Extends the log to `first` - 1, and checks the earlier entries against its term `previousTerm` (0 if unknown). */
   private closeGap(first: number, previousTerm: number): void {
     if (first > this.lastIndex + 1) {
       if (this.doubt.log) this.loseEntries()
@@ -274,7 +277,7 @@ export class ReplicaLog {
     for (let index = this.index.first; index < to; index++) this.index.makeHole(index)
   }
 
-  /** Holes up to `last`; false when they are too many and the log starts anew there. */
+  /** Adds holes up to `last`. If there are too many, restarts the log there and returns false. */
   private extendTo(last: number, lastTerm: number): boolean {
     if (last - this.lastIndex > holesMax) {
       this.compact(last, lastTerm)
@@ -290,7 +293,7 @@ export class ReplicaLog {
   }
 }
 
-/** Whether `index` of `log` still lies at `position` of `segment`. */
+/** Whether entry `index` of `log` is still stored at `position` of `segment`. */
 export function isStoredAt(log: ReplicaLog, index: number, segment: number, position: number): boolean {
   return (
     log.index.has(index) &&

@@ -1,9 +1,10 @@
 /**
- * Reads the journal's files after a start: which segments there are, where the last frame ends, what is rotten.
+ * Reads the journal at startup to find its segments, the end of the last frame, and any corruption.
  *
- * One write is under way at a time, so every frame before the last one that was *begun* had been synced. Hence the rule:
- * the last one begun, if invalid, is torn and cut; any other that is invalid is rot and is reported, never cut. An empty
- * seal frame after a pause is what makes the frame before it "not the last".
+ * Only one write is in flight at a time, so every frame before the last one *started* was synced. If the last frame is
+ * invalid, it is a torn write and is discarded. Any other invalid frame is corruption, which is reported and never
+ * discarded. An empty seal frame is written when the journal is idle, so that the last data frame is no longer the
+ * last.
  */
 import type { File } from '../log/ports.ts'
 import {
@@ -19,19 +20,19 @@ import {
 } from './frame.ts'
 import type { ReplicaLog, ReplicaLogs } from './journal-log.ts'
 
-/** A place in the journal that was synced once and can't be read. */
+/** A part of the journal that was synced but is now unreadable. */
 export interface Damage {
   readonly path: string
   readonly segment: number
   readonly position: number
-  /** null when no directory says whose it was: it may have been anybody's. */
+  /** Null if no directory identifies the owner, in which case any replica may be affected. */
   readonly replica: number | null
-  /** Indexes [from, to) that were there; null when the record had none, or nobody knows. */
+  /** The lost indexes [from, to). Null if the record had no entries or they are unknown. */
   readonly range: { readonly from: number; readonly to: number } | null
   readonly what: 'segment' | 'frame' | 'directory' | 'record' | 'entry'
 }
 
-/** A file and the segment that it holds now: files are reused. */
+/** A file and the segment that it currently holds. Files are reused. */
 interface SegmentFile {
   readonly file: File
   readonly journalId: number
@@ -44,7 +45,7 @@ interface ScannedFrame {
   /** null when the directory is damaged or the frame reaches past the end of the file. */
   readonly rows: readonly DirectoryRow[] | null
   readonly isValid: boolean
-  /** Where an unreadable stretch before this frame begins; null when it follows the one before at once. */
+  /** The start of an unreadable region before this frame, or null if there is none. */
   readonly gapFrom: number | null
 }
 
@@ -52,9 +53,9 @@ interface Scan {
   readonly frames: ScannedFrame[]
   /** Where the next frame goes. */
   readonly end: number
-  /** Where an unreadable stretch at the end begins, behind which a header was begun; else null. */
+  /** The start of a final unreadable region that is followed by a partial header, or null. */
   readonly gapFrom: number | null
-  /** Whether a header with a wrong checksum stands at `end`: a write was begun there. */
+  /** Whether there is a header with a bad checksum at `end`, which shows that a write started there. */
   readonly isTorn: boolean
 }
 
@@ -64,18 +65,18 @@ export interface Recovered {
   /** Oldest first. */
   readonly segments: { number: number; incarnation: number; file: File; end: number }[]
   readonly freeFiles: File[]
-  /** A torn frame that was cut: its file and position. */
+  /** The location of a discarded torn frame. */
   readonly torn: { file: File; position: number } | null
-  /** The last frame that counts: the only one that may never have been synced. */
+  /** The last accepted frame, which is the only one that may not have been synced. */
   readonly last: { file: File; position: number; length: number } | null
   readonly nextSequence: number
   readonly previousCrc: number
   readonly frames: number
-  /** The last frame is a seal and nothing was begun after it. */
+  /** True if the last frame is a seal and no write started after it. */
   readonly isSealed: boolean
 }
 
-/** Fills `logs`. null when there is no journal in `files`. It yields between segments: all of them may take many seconds. */
+/** Fills `logs`, or returns null if `files` hold no journal. Yields between segments, as replay can take seconds. */
 export function* recoverJournal(
   files: readonly File[],
   logs: ReplicaLogs,
@@ -88,7 +89,7 @@ export function* recoverJournal(
   let last = ours.pop()
   if (last === undefined || journalId === undefined) return null
   let lastScan = scan(last)
-  // The last frame that was begun: only it may be torn.
+  // Only the last frame started can be torn.
   const begun = lastScan.frames.at(-1)!
   if (!begun.isValid && lastScan.gapFrom === null && !lastScan.isTorn) {
     torn = { file: last.file, position: begun.header.position }
@@ -97,12 +98,12 @@ export function* recoverJournal(
       const gapFrom = begun.gapFrom
       lastScan = { frames: lastScan.frames, end: begun.header.position, gapFrom, isTorn: true }
     } else if (begun.gapFrom === null) {
-      // The first frame of a new segment: the segment before it is the last one again.
+      // The torn frame opened a new segment, so the previous segment is the last one again.
       last = ours.pop()
       if (last === undefined) return null
       lastScan = scan(last)
     } else {
-      // The opening frame is rotten and a torn one follows it. Nothing to replay, but a place to go on from.
+      // The opening frame is corrupt and a torn one follows. There is nothing to replay, but writing can resume here.
       lastScan = { frames: [], end: begun.header.position, gapFrom: 0, isTorn: true }
     }
   }
@@ -123,7 +124,7 @@ export function* recoverJournal(
   const { number, incarnation, file } = last
   segments.push({ number, incarnation, file, end: lastScan.end })
   const used = new Set(segments.map(segment => segment.file))
-  // After an unreadable stretch a number is left out, so that the next start sees that something was there.
+  // Skip a sequence number after an unreadable region, so that the next start also detects the loss.
   const skipped = lastScan.gapFrom === null ? 0 : 1
   const previous = lastScan.frames.at(-1)
   return {
@@ -147,8 +148,8 @@ export function* recoverJournal(
 }
 
 /**
- * The newest segment in `file`. A valid header at its start always belongs to it: a file is reused from its start.
- * Otherwise (the start is torn or rotten) the highest segment number anywhere in it decides.
+ * Identifies the newest segment in `file`. Files are reused from the start, so a valid first header decides. If the
+ * start is torn or corrupt, the highest segment number anywhere in the file decides.
  */
 function identifySegment(file: File): SegmentFile | null {
   const first = decodeHeader(file.read(0, frameAlignment), 0)
@@ -168,7 +169,7 @@ function identifySegment(file: File): SegmentFile | null {
   return newest === null ? null : source(newest)
 }
 
-/** Walks the frames of `source` from one to the next, and from sector to sector where that leads nowhere. */
+/** Follows the chain of frames in `source`. Where the chain breaks, searches sector by sector. */
 function scan(source: SegmentFile): Scan {
   const bytes = source.file.read(0, source.file.size())
   const frames: ScannedFrame[] = []
@@ -215,7 +216,7 @@ function isIntact(row: DirectoryRow): boolean {
 class Replay {
   readonly logs: ReplicaLogs
   readonly damage: Damage[] = []
-  /** Of the last frame; 0 before the first. */
+  /** The sequence number of the last frame, or 0 before the first. */
   sequence = 0
   previousCrc = 0
   frames = 0
@@ -225,7 +226,7 @@ class Replay {
     this.logs = logs
   }
 
-  /** The number of the first segment that must be there. */
+  /** Sets the number of the first segment that must exist. */
   expect(number: number): void {
     this.lastNumber = number - 1
   }
@@ -240,7 +241,7 @@ class Replay {
       if (frame.gapFrom !== null) {
         this.unreadable(source, frame.gapFrom, 'frame')
       } else if (isKnown) {
-        // The frames that are missing before this one went with their segment.
+        // The missing frames were in the missing segment, which is already reported.
       } else if (this.sequence > 0 && (!isNext || header.previousCrc !== this.previousCrc)) {
         this.unreadable(source, header.position, 'frame')
       } else if (this.frames === 0 && (header.flags & openingFlag) === 0) {
@@ -255,7 +256,7 @@ class Replay {
     }
   }
 
-  /** Something was synced at `position`, and nobody knows whose it was. */
+  /** Reports synced data at `position` that is lost and may have belonged to any replica. */
   unreadable({ file, number }: SegmentFile, position: number, what: Damage['what']): void {
     this.damage.push({ path: file.path, segment: number, position, replica: null, range: null, what })
     for (const log of this.logs.values()) log.doubtAll()
@@ -263,7 +264,7 @@ class Replay {
 
   private frame(source: SegmentFile, header: FrameHeader, rows: readonly DirectoryRow[]): void {
     if ((header.flags & openingFlag) !== 0) {
-      // An opening frame names every replica: one that is missing has been removed.
+      // An opening frame lists every replica, so an unlisted one was removed.
       const named = new Set(rows.map(row => row.replica))
       for (const replica of [...this.logs.keys()]) if (!named.has(replica)) this.drop(replica)
     }
@@ -275,7 +276,7 @@ class Replay {
       this.note(source, row)
       const isNew = !this.logs.has(row.replica)
       const log = this.logs.of(row.replica)
-      // A replica begins with an append or a full record. This one's was in a frame that is lost, and its vote with it.
+      // A replica starts with an append or a full record. This one's was lost, and its vote with it.
       if (isNew && (row.kind === 'bounds' || row.kind === 'copy')) log.doubtAll()
       this.apply(log, row, header.segment, isNew)
     }
@@ -285,7 +286,7 @@ class Replay {
     const { record } = row
     if (record === null) {
       if (row.kind === 'append') log.replayLostAppend(row)
-      // Only who was not known before needs the full record; a lost copy or lost bounds leave holes, if it matters.
+      // Only a new replica needs its full record. A lost copy or bounds record leaves holes if it matters.
       if (row.kind === 'full' && isNew) log.doubtAll()
       return
     }
@@ -307,7 +308,7 @@ class Replay {
     }
   }
 
-  /** Reports what of `row` is damaged. */
+  /** Reports the damaged parts of `row`. */
   private note({ file, number }: SegmentFile, row: DirectoryRow): void {
     const about = { path: file.path, segment: number, replica: row.replica }
     if (row.record === null) {

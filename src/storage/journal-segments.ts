@@ -1,11 +1,11 @@
 /**
- * The files of the journal: those in use, those waiting to be used again, and the next one being filled with zeroes.
+ * Manages the journal's files: those in use, those free for reuse, and a spare that is being zero-filled.
  *
- * A file keeps its name for life; which segment lies in it is said by the frame at its start. A sync of a file that
- * need not grow is twice as fast, so a spare is zero-filled ahead, off the main thread, and used files are kept. When
- * no spare is ready in time the segment grows in a new file: slower, never wrong.
+ * A file never changes its name; its first frame identifies the segment in it. A sync that does not extend the file is
+ * twice as fast, so a spare is zero-filled in advance, off the main thread, and used files are recycled. If no spare is
+ * ready, the segment grows in a new file, which is slower but safe.
  *
- * Each file is twice as large as the one before it, up to the most: a node that holds little takes little.
+ * File sizes double up to a maximum, so that a node with little data uses little space.
  */
 import { emptyBytes } from '../lib/bytes.ts'
 import type { Disk, File } from '../log/ports.ts'
@@ -14,14 +14,14 @@ import { align, frameAlignment } from './frame.ts'
 import { isNoSpace } from './no-space.ts'
 
 const prefix = 'segment-'
-/** Zeroes go out in commits of this size, so that a batch's sync never waits behind a whole file. */
+/** Zeroes are committed in steps of this size, so that a batch's sync never waits behind a whole file. */
 const prepareBytes = 2 * 1024 * 1024
 
 export interface Segment {
   readonly number: number
   readonly incarnation: number
   readonly file: File
-  /** What it is to hold; a frame that is larger makes the file grow. */
+  /** The nominal size. A larger frame extends the file. */
   readonly bytes: number
   /** Where the next frame goes. */
   end: number
@@ -34,7 +34,7 @@ export interface SegmentSizes {
 
 export class SegmentFiles {
   private readonly sizes: SegmentSizes
-  /** Oldest first; the last one takes the frames. */
+  /** Oldest first. New frames go to the last one. */
   readonly inUse: Segment[] = []
   private readonly disk: Disk
   private readonly directory: string
@@ -51,7 +51,7 @@ export class SegmentFiles {
     this.budgetBytes = budgetBytes
   }
 
-  /** Opens all files there are, in order of their names. */
+  /** Opens all segment files in name order. */
   openAll(): File[] {
     const names = this.disk.list(this.directory).filter(name => /^segment-\d+$/.test(name))
     return names.map(name => {
@@ -72,13 +72,13 @@ export class SegmentFiles {
     return this.inUse.reduce((sum, { bytes }) => sum + bytes, 0)
   }
 
-  /** Of the next file. */
+  /** The size of the next file. */
   get segmentBytes(): number {
     const { firstBytes, bytesMax } = this.sizes
     return Math.min(bytesMax, Math.max(firstBytes, 2 * (this.inUse.at(-1)?.bytes ?? 0)))
   }
 
-  /** A segment that was found in `file`, which may have grown so far only as it was written. */
+  /** The nominal size of a recovered segment, whose file may not have been preallocated. */
   bytesOf(file: File): number {
     return Math.max(file.size(), this.sizes.firstBytes)
   }
@@ -87,7 +87,7 @@ export class SegmentFiles {
     return this.inUse.find(segment => keyOf(segment.number) === key)
   }
 
-  /** Makes a file, durable by name, of `segmentBytes` zeroes if `isFilled`, else empty. */
+  /** Creates a file with a durable name. It holds `segmentBytes` zeroes if `isFilled`, and is empty otherwise. */
   create(isFilled: boolean): File {
     const name = prefix + String(this.nextFileNumber++).padStart(6, '0')
     const file = this.disk.open(`${this.directory}/${name}`, { create: true })
@@ -99,14 +99,14 @@ export class SegmentFiles {
     return file
   }
 
-  /** A file for the next segment: a used one, else the spare, else one that grows. */
+  /** Returns a file for the next segment: a recycled or spare one if available, or else a new empty one. */
   take(): { readonly file: File; readonly bytes: number } {
     const file = this.free.shift()
     if (file !== undefined) return { file, bytes: file.size() }
     return { file: this.create(false), bytes: this.segmentBytes }
   }
 
-  /** Nothing needs what is in `file` any more. */
+  /** Recycles or deletes a file whose contents are no longer needed. */
   release(file: File): void {
     const { bytesMax } = this.sizes
     const size = file.size()
@@ -121,8 +121,8 @@ export class SegmentFiles {
   }
 
   /**
-   * Fills a spare in the background unless there is one. A disk without room is not an error: the spare is tried again
-   * when the next segment begins. `failed` gets a failed sync: the device can't be trusted.
+   * Prepares a spare in the background if there is none. A full disk is not an error: the next segment retries.
+   * `failed` receives any other failure, such as a failed sync, after which the device cannot be trusted.
    */
   prepare(failed: (error: Error) => void): void {
     if (this.free.length > 0 || this.preparing !== null) return
@@ -135,7 +135,7 @@ export class SegmentFiles {
       return
     }
     this.preparing = file
-    // The next segment may begin meanwhile.
+    // Capture the size, since a new segment may change it meanwhile.
     const { segmentBytes } = this
     const step = (position: number) => {
       if (position >= segmentBytes || this.whenPrepared !== null) {
@@ -155,7 +155,7 @@ export class SegmentFiles {
     step(0)
   }
 
-  /** Closes all files; a spare in the making is given up. */
+  /** Closes all files and stops preparing the spare. */
   close(done: () => void): void {
     const closeAll = () => {
       for (const segment of this.inUse) segment.file.close()
@@ -175,20 +175,20 @@ export class SegmentFiles {
 }
 
 /**
- * Makes a frame durable that an earlier process wrote. If its sync failed, the kernel shows it from the cache and takes its
- * pages for clean: another sync would skip them, and the next power cut would tear a hole into what was built on it.
+ * Rewrites and syncs a frame from an earlier process. If its sync failed, the kernel still serves it from the cache but
+ * considers its pages clean. Another sync would skip them, and a power loss would leave a hole before later frames.
  */
 export function rewriteFrame(file: File, position: number, length: number): void {
   try {
     file.write(position, file.read(position, align(length)))
   } catch (error) {
-    // A full copy-on-write file system must not keep the node from starting. Such a hole is found as rot, never served.
+    // A full copy-on-write file system must not prevent startup. Such a hole is detected as corruption, never served.
     if (!isNoSpace(error as Error)) throw error
   }
   file.sync()
 }
 
-/** Makes sure that a frame which was begun at `position`, torn, is never taken for one again. */
+/** Erases the header of a torn frame, so that it is never mistaken for a frame again. */
 export function eraseFrame(file: File, position: number): void {
   const size = Math.min(frameAlignment, file.size() - position)
   file.write(position, size > 0 ? new Uint8Array(size) : emptyBytes)

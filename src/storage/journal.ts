@@ -1,12 +1,14 @@
 /**
- * The journal: one log on disk under the Raft logs of all replicas of a node. A batch, whatever replicas it is of, is
- * one frame, one write, one fdatasync; a replica's log is a view of the frames through an index in memory.
+ * The journal is a single on-disk log that stores the Raft logs of all replicas on a node. A batch from any number of
+ * replicas is one frame, one write and one fdatasync. An in-memory index maps each replica's log onto the frames.
  *
- * - `frame.ts` draws the bytes, `journal-recovery.ts` tells torn from rotten, `journal-log.ts` replays.
- * - Every segment opens with a full record of every replica, so an older segment is needed only for its entries. It goes
- *   when none of them is wanted any more *and* a durable frame says so: a crash can't bring back the need.
- * - A failed sync is final, and so is a failed write but one: for want of room nothing was promised and nothing lost.
- *   The same bytes are written to the same place again until there is room; until then their callers wait.
+ * - `frame.ts` defines the format, `journal-recovery.ts` distinguishes torn writes from corruption, and
+ *   `journal-log.ts` replays records.
+ * - Every segment opens with a full record of every replica, so older segments are needed only for their entries. A
+ *   segment is freed once none of its entries is needed *and* a durable frame records that, so a crash cannot make it
+ *   needed again.
+ * - A failed sync is fatal. So is a failed write, unless the disk was full: nothing was acknowledged or lost then, so
+ *   the same write is retried at the same position while its callers wait.
  */
 import { setImmediate } from 'node:timers/promises'
 import { isError, RoundhouseError } from '../errors.ts'
@@ -36,16 +38,16 @@ import { type Damage, type Recovered, recoverJournal } from './journal-recovery.
 import { eraseFrame, rewriteFrame, type Segment, SegmentFiles } from './journal-segments.ts'
 import { isNoSpace } from './no-space.ts'
 
-/** How long the last frame may be mistaken for a torn one, if it rots and the node crashes. */
+/** The idle time before a seal is written. Until then, corruption of the last frame looks like a torn write. */
 export const sealAfterMs = 50
-/** Between two tries of a write that found no room. */
+/** The delay before retrying a write on a full disk. */
 export const noSpaceRetryMs = 200
 /** A cold read fetches at most this much at a time. */
 const coldReadBytesMax = 1024 * 1024
-/** The largest file is a sixteenth of the budget within these: what is no longer needed is freed file by file. */
+/** The maximum file size is a sixteenth of the budget, clamped to this range. Space is freed one file at a time. */
 const segmentBytesRange = { min: 4 * 1024 * 1024, max: 32 * 1024 * 1024 }
 const pageBytes = 4096
-/** Of the event loop: a request is accepted in one, read in the next and answered in another. */
+/** Event loop turns between recovery steps. Accepting, reading and responding to a request each take one. */
 const turnsBetweenSteps = 8
 
 export interface JournalOptions {
@@ -53,25 +55,28 @@ export interface JournalOptions {
   readonly directory: string
   readonly clock: Clock
   readonly random: Random
-  /** If not given, files grow from 4 MiB to a sixteenth of the budget, 32 MiB at most. Files of another size, of another setting, are read as well. */
+  /**
+   * A fixed file size. By default, files grow from 4 MiB to a sixteenth of the budget, at most 32 MiB. Existing files
+   * of any size can be read.
+   */
   readonly segmentBytes?: number
-  /** What the files may take together; unapplied entries may make it more. */
+  /** The target size of all files together. Unapplied entries may exceed it. */
   readonly budgetBytes?: number
-  /** Recent entries kept in memory. */
+  /** The size limit of the cache of recent entries. */
   readonly cacheBytes?: number
-  /** A write found no room; it is tried again. Told each time. */
+  /** Called each time a write fails on a full disk and will be retried. */
   readonly onNoSpace?: (error: Error) => void
 }
 
 export interface JournalStats {
-  /** Since the start: frames written and synced, and how many of them were empty seals. */
+  /** Frames written and synced since startup. `seals` counts the empty seal frames among them. */
   readonly frames: number
   readonly seals: number
   readonly bytesWritten: number
   readonly bytesCopied: number
   readonly lastSyncMs: number
   readonly slowestSyncMs: number
-  /** Now. */
+  /** The remaining fields are current values. */
   readonly segments: number
   readonly freeSegments: number
   readonly usedBytes: number
@@ -83,9 +88,9 @@ export interface JournalStats {
 export interface OpenedJournal {
   readonly journal: Journal
   readonly recovered: readonly ReplicaRecovery[]
-  /** All rot that was found, also where later records make it harmless. */
+  /** All corruption found, even if later records make it harmless. */
   readonly damage: readonly Damage[]
-  /** Where a torn last frame was cut: it had never been acknowledged. */
+  /** The location of a discarded torn frame, which was never acknowledged. */
   readonly torn: { readonly path: string; readonly position: number } | null
 }
 
@@ -117,16 +122,16 @@ export class Journal {
   private readonly copier: Copier
   private nextSequence: number
   private previousCrc: number
-  /** The last frame that was issued is an empty seal: everything before it is known to have been synced. */
+  /** True if the last frame issued is an empty seal, which proves that all earlier frames were synced. */
   private isSealed: boolean
   private inFlight: Frame | null = null
-  /** Frames to come: at most a seal or a removal of our own, and the host's batch. */
+  /** Frames waiting to be written: at most one seal or removal, and the host's batch. */
   private readonly queue: Frame[] = []
   private isWriting = false
   private isCopying = false
   private isClosing = false
   private cancelSeal: (() => void) | null = null
-  /** Compacted since the last frame: the next one says so. */
+  /** Logs compacted since the last frame. The next frame records their new bounds. */
   private readonly pendingBounds = new Set<ReplicaLog>()
   private pendingTombstones: { replica: number; done: Done }[] = []
   private whenIdle: (() => void) | null = null
@@ -156,7 +161,7 @@ export class Journal {
     this.isSealed = recovered?.isSealed ?? false
   }
 
-  /** Opens the journal in `directory`, or makes one. Reads all of it before it returns. */
+  /** Opens or creates the journal in `directory`. Reads the whole journal synchronously. */
   static open(options: JournalOptions): OpenedJournal {
     const steps = Journal.opening(options)
     for (;;) {
@@ -165,7 +170,7 @@ export class Journal {
     }
   }
 
-  /** The same, and the process does other things between segments. */
+  /** Like `open`, but yields to the event loop between segments. */
   static async openInSteps(options: JournalOptions): Promise<OpenedJournal> {
     const steps = Journal.opening(options)
     for (;;) {
@@ -206,8 +211,8 @@ export class Journal {
   }
 
   /**
-   * Makes `batch` durable: one frame, one fdatasync; at most one batch in flight. Its entries are readable when this
-   * returns and durable at `done(null)`. `done` is never called inside this call. The entries' data must not change.
+   * Writes `batch` as one frame with one fdatasync. Only one batch may be in flight. Its entries are readable on return
+   * and durable at `done(null)`. `done` is never called synchronously. The entries' data must not be modified.
    */
   write(batch: readonly JournalRecord[], done: Done): void {
     assert(!this.isWriting, 'journal: a batch is in flight')
@@ -221,7 +226,7 @@ export class Journal {
     this.issue(records, false, [done], true)
   }
 
-  /** The replica leaves memory at once; nothing of it is recovered any more after `done(null)`. */
+  /** Removes the replica from memory immediately. After `done(null)`, recovery no longer returns it. */
   remove(replica: number, done: Done): void {
     assert(!this.isClosing, 'journal: closed')
     if (this.failure !== null) {
@@ -235,7 +240,7 @@ export class Journal {
       this.pendingBounds.delete(log)
     }
     this.pendingTombstones.push({ replica, done })
-    // In flight or queued frames may still be of it: the tombstone comes in a frame after them.
+    // Queued or in-flight frames may still refer to the replica, so the tombstone goes in a later frame.
     this.afterFrame()
   }
 
@@ -247,7 +252,7 @@ export class Journal {
     return this.logs.get(replica)?.lastIndex ?? 0
   }
 
-  /** undefined outside [firstIndex - 1, lastIndex], and where damage hides it. */
+  /** Returns undefined outside [firstIndex - 1, lastIndex], or if the term was lost to damage. */
   term(replica: number, index: number): number | undefined {
     const log = this.logs.get(replica)
     if (log === undefined) return index === 0 ? 0 : undefined
@@ -255,8 +260,8 @@ export class Journal {
   }
 
   /**
-   * Entries from ≤ index < to of a replica: at least one, then up to `bytesMax` of data. From memory where they are
-   * recent, else by a synchronous read. Throws CORRUPT where an entry is damaged: it is never served.
+   * Returns a replica's entries [from, to), up to `bytesMax` of data but at least one. Entries that are not cached are
+   * read synchronously. Throws CORRUPT instead of returning a damaged entry.
    */
   entries(replica: number, from: number, to: number, bytesMax: number): Entry[] {
     const log = this.logs.get(replica)
@@ -270,12 +275,12 @@ export class Journal {
     return this.read(log, from, end)
   }
 
-  /** Entries up to `index` are durable, and nobody is about to read them: they need not stay in memory. */
+  /** Evicts entries up to `index` from the cache. They must be durable, and are unlikely to be read again. */
   release(replica: number, index: number): void {
     this.logs.get(replica)?.cached.compact(index)
   }
 
-  /** What the entries after `index` take. */
+  /** The total size of the entries after `index`. */
   bytesAfter(replica: number, index: number): number {
     const log = this.logs.get(replica)
     if (log === undefined) return 0
@@ -285,7 +290,7 @@ export class Journal {
     return bytes
   }
 
-  /** Entries up to `index`, of `term`, are checkpointed and wanted by no follower: they may go. */
+  /** Allows entries up to (`index`, `term`) to be deleted. A checkpoint covers them, and no follower needs them. */
   compact(replica: number, index: number, term: number): void {
     const log = this.logs.of(replica)
     if (index <= log.snapshotPoint.index) return
@@ -293,7 +298,7 @@ export class Journal {
     this.pendingBounds.add(log)
   }
 
-  /** Who keeps the oldest segment: to be checkpointed first. Empty while less than half of the budget is in use. */
+  /** The replicas that pin the oldest segment and should be checkpointed first. Empty below half of the budget. */
   pinnedBy(): readonly number[] {
     const oldest = this.files.inUse[0]!
     if (this.files.usedBytes * 2 < this.budgetBytes || oldest === this.files.current) return []
@@ -301,14 +306,14 @@ export class Journal {
     return [...this.logs.values()].filter(log => log.index.pins.count(key) > 0).map(log => log.replica)
   }
 
-  /** Those that it has something of. */
+  /** The ids of all replicas in the journal. */
   replicas(): readonly number[] {
     return [...this.logs.keys()]
   }
 
   /**
-   * Reads a replica's entries in closed segments from the disk, whatever the cache has: from index `from` on, about
-   * `bytesMax` of them. Answers where to go on, null when there is no more, and the first that is not what was written.
+   * Verifies about `bytesMax` of a replica's entries in closed segments, starting at `from` and bypassing the cache.
+   * Returns the index to resume at (null at the end) and the first corrupt entry, if any.
    */
   check(
     replica: number,
@@ -323,7 +328,7 @@ export class Journal {
       const segment = log.index.isHole(index)
         ? undefined
         : this.files.find(log.index.keyAt(index), segmentKey)
-      // What is known to be lost, or lies where frames are still being written, is not asked for.
+      // Skip known holes and the segments that are still being written.
       if (segment === undefined || segment.number >= open) {
         index++
         continue
@@ -337,7 +342,7 @@ export class Journal {
         const broken = index + entries.length
         return { next: broken + 1, bytes, broken: { index: broken, why: error.message } }
       }
-      // A small entry costs a read as well.
+      // Charge a minimum per entry, since even a small one costs a read.
       for (const { data } of entries) bytes += Math.max(data.length, 512)
     }
     return { next: null, bytes, broken: null }
@@ -355,7 +360,7 @@ export class Journal {
     }
   }
 
-  /** Waits for what is in flight, seals, closes the files. */
+  /** Waits for writes in flight, seals the journal and closes its files. */
   close(done: Done): void {
     assert(!this.isClosing && !this.isWriting, 'journal: closed while a batch is in flight')
     this.isClosing = true
@@ -374,7 +379,7 @@ export class Journal {
 
   // --- Writing ---
 
-  /** What `record` becomes on disk. It carries the whole hard state: a frame with entries holds their commit index. */
+  /** Builds the on-disk record. It has the whole hard state, so entries are always stored with their commit index. */
   private appendRecord(record: JournalRecord): AppendRecord {
     const { replica, entries, configuration = null, reset = null } = record
     const log = this.logs.get(replica)
@@ -389,7 +394,7 @@ export class Journal {
       assert(entries[i]!.index === first + i, () => `journal: replica ${replica} leaves out ${first + i}`)
     }
     const previousTerm = first - 1 === begins.index ? begins.term : log!.term(first - 1)
-    // A record without entries (a quarantine is noted) says nothing of those before it: their damage must not hinder it.
+    // A record without entries, such as a quarantine, does not depend on earlier entries and may follow damage.
     assert(
       previousTerm !== undefined || entries.length === 0,
       () => `journal: replica ${replica} appends behind damage at ${first - 1}`,
@@ -407,7 +412,7 @@ export class Journal {
     }
   }
 
-  /** Encodes a frame and sends it on its way. All that memory knows afterwards is true once the frame is durable. */
+  /** Encodes and queues a frame. The in-memory state reflects it immediately, before it is durable. */
   private issue(
     appends: readonly AppendRecord[],
     wantsSeal: boolean,
@@ -423,7 +428,7 @@ export class Journal {
       const frame = this.encode(appends, wantsSeal, done, isBatch)
       this.queue.push(frame)
     } catch (error) {
-      // No file for the next segment: nothing has changed yet, so all of it can be done again.
+      // The file for the next segment could not be created. Nothing has changed yet, so a retry is safe.
       const again = () => {
         if (this.isClosing) this.giveUp(error as Error, done)
         else this.issue(appends, wantsSeal, done, isBatch)
@@ -442,7 +447,7 @@ export class Journal {
     this.failQueue()
   }
 
-  /** Whether `error` is for want of room, and `again` will run. Closing does not wait for room. */
+  /** Schedules `again` and returns true if the disk is full. A closing journal does not retry. */
   private isToBeTriedAgain(error: unknown, again: () => void): boolean {
     if (!isNoSpace(error) || this.isClosing) return false
     this.onNoSpace(error as Error)
@@ -593,7 +598,7 @@ export class Journal {
     this.afterFrame()
   }
 
-  /** The device may be idle: removals that wait go out; else the last frame is sealed when nothing follows it. */
+  /** Runs when the device may be idle. Writes pending removals, or else starts the seal timer. */
   private afterFrame(): void {
     if (this.failure !== null) {
       this.failQueue()
@@ -617,7 +622,7 @@ export class Journal {
     })
   }
 
-  /** A seal; or what waits to be told, which must be sealed in its turn. */
+  /** Writes a seal. If records are pending, writes those instead, and they need their own seal later. */
   private issueOwn(): void {
     this.issue([], true, [], false)
   }
@@ -634,7 +639,7 @@ export class Journal {
     })
   }
 
-  /** After recovery: cuts what is torn for good, seals what is not sealed, or begins anew. */
+  /** Finishes recovery: erases a torn frame and seals the journal, or initializes a new one. */
   private begin(recovered: Recovered | null, all: readonly Segment['file'][]): void {
     for (const segment of recovered?.segments ?? [])
       this.files.inUse.push({ ...segment, bytes: this.files.bytesOf(segment.file) })
@@ -663,7 +668,7 @@ export class Journal {
     this.failure = new RoundhouseError('STORAGE_FAILED', { what: 'the journal', why: error.message })
   }
 
-  /** All waiting callers get the error. */
+  /** Fails all waiting callers. */
   private failQueue(): void {
     const waiting = [
       ...this.queue.splice(0).flatMap(frame => frame.done),
@@ -676,7 +681,7 @@ export class Journal {
     idle?.()
   }
 
-  /** Later, as every other answer. */
+  /** Reports the failure asynchronously, like every other result. */
   private fail(done: Done): void {
     this.clock.after(0, () => done(this.failure))
   }
@@ -697,7 +702,7 @@ export class Journal {
     return entries
   }
 
-  /** Reads the entries from `from` on that lie side by side, at most up to `to`; returns the next index. */
+  /** Reads entries from `from` up to `to` as long as they are contiguous on disk. Returns the next index. */
   private readCold(log: ReplicaLog, from: number, to: number, entries: Entry[]): number {
     const { index } = log
     const key = index.keyAt(from)

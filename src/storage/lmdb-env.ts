@@ -6,36 +6,36 @@ import { crc32 } from '../lib/crc.ts'
 import { keyBytesMax, rowChecksum } from './row-codec.ts'
 
 /**
- * How the state's LMDB environment is opened and what lies in it; shared by the main thread (which only reads) and the
- * workers (which write). Within a process lmdb-js opens a path once: all threads share one environment.
+ * The options and layout of the state's LMDB environment. The main thread only reads it, and the workers write. lmdb-js
+ * opens a path once per process, so all threads share one environment.
  *
  *     directory          replica (8 bytes, big-endian) → checkpoint record (checkpoint-record.ts)
- *                        or one zero byte: the replica is gone, its broken database is left alone
+ *                        or one zero byte if the replica was destroyed and its corrupt database abandoned
  *     r<replica>.<generation>   row key → stored checksum u32 LE | value
  *
- * stored checksum = rowChecksum(key, value) XOR salt(replica, generation): rows of another database, reached through a
- * broken page or a handle that went stale, don't pass.
+ * The stored checksum is rowChecksum(key, value) XOR salt(replica, generation). A row from another database, reached
+ * through a corrupt page or a stale handle, therefore fails the check.
  */
 export type Rows = Database<Bytes, string>
 export type Root = RootDatabase<Bytes, string>
 
-/** Latin1 strings straight into LMDB's key buffer: no Buffer a key, and byte order is string order. */
+/** Writes Latin-1 keys directly into LMDB's key buffer. This avoids a Buffer per key and preserves their order. */
 const latin1Keys = { writeKey: writeLatin1, readKey: latin1Of }
 
 const databaseOptions = { encoding: 'binary', keyEncoder: latin1Keys, cache: false } as const
 
-/** Databases beside the replicas': the directory, and both generations of a replica while a snapshot is installed. */
+/** Extra database slots for the directory and for second generations during snapshot installs. */
 const spareDatabases = 72
 
 /**
- * Address space, not disk: LMDB maps the file once and can't be asked to grow it while other threads read. It is also the
- * most that the state can hold.
+ * The map reserves address space, not disk. LMDB cannot grow it while other threads read, so this is also the maximum
+ * size of the state.
  */
 const mapBytes = 2 ** 40
 
 export const directoryName = 'directory'
 
-/** `isTemporary`: nobody reads it after its process has ended, and nothing is synced. */
+/** `isTemporary` disables syncing, for state that is never read after its process exits. */
 export function openEnvironment(
   path: string,
   replicasMax: number,
@@ -47,7 +47,7 @@ export function openEnvironment(
     noSubdir: false,
     readOnly,
     noSync: isTemporary,
-    // The default acknowledges before the sync and forgives one that fails.
+    // With the default, lmdb-js acknowledges a commit before its sync and ignores a failed sync.
     overlappingSync: false,
     maxDbs: replicasMax + spareDatabases,
     mapSize: mapBytes,
@@ -55,12 +55,12 @@ export function openEnvironment(
   })
 }
 
-/** Makes the database when there is none: call it in a write transaction, or where a synchronous commit is fine. */
+/** Opens or creates a database. Creating one commits synchronously unless a write transaction is open. */
 export function openRows(root: Root, name: string): Rows {
   return root.openDB<Bytes, string>(name, databaseOptions)
 }
 
-/** Of all named databases, as a new read transaction shows them. LMDB stores a name with its final zero. */
+/** Lists the named databases in a new read transaction. LMDB stores each name with a trailing NUL. */
 export function databaseNames(root: Root): string[] {
   root.resetReadTxn()
   return [...root.getKeys({ start: '\x00' })].map(name => (name.endsWith('\x00') ? name.slice(0, -1) : name))
@@ -81,7 +81,7 @@ export function directoryKey(replica: number): string {
   return toLatin1(key)
 }
 
-/** Stands for a replica whose database can't be dropped because its pages are not to be trusted. */
+/** The directory value for a replica whose database is too corrupt to drop safely. */
 export const abandoned: Bytes = new Uint8Array(1)
 
 export function isAbandoned(record: Bytes): boolean {
@@ -102,7 +102,7 @@ export function storedChecksum(stored: Bytes): number {
   return (stored[0]! | (stored[1]! << 8) | (stored[2]! << 16) | (stored[3]! << 24)) >>> 0
 }
 
-/** The value of a stored row; CORRUPT when row, key, replica and generation don't belong together. */
+/** Returns a stored row's value. Throws CORRUPT unless the checksum matches its key, value, replica and generation. */
 export function checkedValue(stored: Bytes, key: string, replica: number, salt: number): Bytes {
   if (stored.length >= checksumBytes && key.length <= keyBytesMax) {
     const value = tailOf(stored, checksumBytes)

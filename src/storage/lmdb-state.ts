@@ -45,37 +45,40 @@ import { type BaseStaged, firstGeneration, LayeredStateStore, type StateBase } f
 import { StateWorker } from './state-worker-port.ts'
 
 /**
- * Checkpointed rows in LMDB: one environment a node, one named database a replica *generation* (lmdb-env.ts).
+ * Checkpointed rows in LMDB: one environment per node, and one named database per replica *generation* (lmdb-env.ts).
  *
- * This thread only reads; every transaction that writes runs in a worker (state-worker.ts), two of them so that a
- * snapshot of a gigabyte doesn't hold up a checkpoint. A snapshot is installed by loading the next generation beside the
- * valid one and flipping the directory entry in one transaction: a crash leaves the old or the new, and what the
- * directory doesn't name is dropped at the next start. Opening reads the directory and scans no rows.
+ * The main thread only reads. Write transactions run in two workers (state-worker.ts), so that a large snapshot does
+ * not delay a checkpoint. An install loads the next generation beside the current one and then switches the directory
+ * entry in one transaction. A crash leaves either generation intact, and the next start drops the one that the
+ * directory does not reference. Opening reads the directory and scans no rows.
  *
- * Refused: lmdb-js's own asynchronous writes. They run on a thread too, but build every instruction on this one in a
- * single turn (40,000 rows: about 100 ms), and reading the old checksum for the digest would be a read more here.
+ * The asynchronous writes of lmdb-js are not used. They also run on a thread, but encode every instruction on the main
+ * thread in a single turn (about 100 ms for 40,000 rows), and the digest would need another read per row here.
  */
 export interface LmdbStateOptions {
-  /** The node's data directory: `state`, `snapshots` and `staging` are made in it. */
+  /** The node's data directory. `state`, `snapshots` and `staging` are created in it. */
   readonly directory: string
-  /** Most replicas of this node. Room costs nothing measurable (16,384: none); an opened database 48 B a transaction. */
+  /**
+   * The most replicas on this node. Unused slots cost nothing measurable, even 16,384 of them. Each open database costs
+   * 48 bytes per transaction.
+   */
   readonly replicasMax?: number
   readonly snapshotPartBytes?: number
   /** Replicas whose pages must not be read (crash-examination.ts). */
   readonly lost?: readonly number[]
-  /** Nobody reads it after this process has ended: nothing is synced. */
+  /** Disables syncing, for state that is never read after this process exits. */
   readonly isTemporary?: boolean
-  /** Of a stream's partition: a file of records is sealed when it would grow beyond. */
+  /** The size at which a stream partition's segment is sealed. */
   readonly streamSegmentBytes?: number
 }
 
-/** Rows are packed for the worker in slices of this size, one a turn of the event loop. */
+/** Rows are packed for the worker in slices of this size, one per turn of the event loop. */
 const sliceBytes = 1024 * 1024
 
-/** Between two tries of what found no room. */
+/** The delay before retrying on a full disk. */
 const noSpaceRetryMs = 500
 
-/** Rows fetched at once by a range: few first, since most ranges are short; then more. Bounded in bytes as well. */
+/** The size of a range's first chunk. Most ranges are short, so chunks start small and grow to the limits below. */
 const rangeRowsFirst = 16
 const rangeRowsMax = 512
 const rangeBytesMax = 256 * 1024
@@ -98,33 +101,33 @@ class LmdbBase implements StateBase {
   private readonly partBytes: number
   private readonly isTemporary: boolean
   private readonly handles = new Map<number, Handle>()
-  /** What an entry deletes or moves is read twice, the second time for watches. Forgotten whenever a checkpoint is shown. */
+  /** Caches the last read, since watches reread a row that an entry deletes or moves. Cleared after each checkpoint. */
   private lastRead: {
     readonly handle: Handle
     readonly key: string
     readonly value: Bytes | undefined
   } | null = null
-  /** The last generation that was used for a replica, be it in vain. */
+  /** The last generation number used for each replica, including failed installs. */
   private readonly generations = new Map<number, number>()
-  /** Named by the directory, and not there. */
+  /** Replicas that the directory lists but whose database is missing. */
   private readonly missing = new Set<number>()
-  /** Of these a page or row was found corrupt; their databases are never walked by a drop. */
+  /** Replicas with a corrupt page or row. Their databases are never dropped, since that would traverse the pages. */
   private readonly broken: Set<number>
-  /** A process died of their pages. */
+  /** Replicas whose pages have crashed a process. */
   private readonly lost: ReadonlySet<number>
   private readonly marks: ReadMarks
-  /** A process died of what is left over: it stays where it is. */
+  /** True if dropping leftover generations has crashed a process. They are then left in place. */
   private readonly hasSweepDied: boolean
-  /** What is read is dropped with its entry or its answer. */
+  /** Holds read values, which live only as long as the entry or response that needs them. */
   private readonly arena = new Arena()
   private readonly writer: StateWorker
   private readonly bulk: StateWorker
-  /** What runs in the background for a replica and must end before its databases may go. Never rejects. */
+  /** Background work that must finish before a replica's databases are dropped. The promises never reject. */
   private readonly busy = new Map<number, Set<Promise<unknown>>>()
-  /** Deletions of files, for `close`. */
+  /** File deletions that `close` waits for. */
   private readonly tasks = new Set<Promise<unknown>>()
   private readonly stages = new Set<StagedFiles>()
-  /** Leftover generations are gone: their names may be used again. */
+  /** Resolves when leftover generations are dropped and their names can be reused. */
   private readonly swept: Promise<unknown>
 
   constructor(options: LmdbStateOptions) {
@@ -153,7 +156,7 @@ class LmdbBase implements StateBase {
     this.isTemporary = isTemporary
     this.writer = new StateWorker(place, false, onFatal)
     this.bulk = new StateWorker(place, true, onFatal)
-    // Whoever fetches what comes into it keeps the pace.
+    // A temporary store needs no throttle, because its caller paces the downloads.
     if (isTemporary) this.bulk.hasten()
     this.root = openEnvironment(path, replicasMax, false, isTemporary)
     this.directory = openRows(this.root, directoryName)
@@ -163,7 +166,7 @@ class LmdbBase implements StateBase {
     for (const name of readdirSync(this.snapshots)) this.removeLater(join(this.snapshots, name))
   }
 
-  /** Opens what the directory names; true when there are databases that it doesn't name. */
+  /** Opens the databases that the directory references. Returns true if there are unreferenced ones. */
   private openAll(): boolean {
     const named = new Set<string>()
     for (const replica of this.replicas()) {
@@ -171,13 +174,13 @@ class LmdbBase implements StateBase {
         const record = this.record(replica)!
         named.add(rowsName(replica, record.generation))
       } catch (error) {
-        // It concerns one replica only: opening it fails. Its rows are kept, to be examined.
+        // Only this replica is affected: opening it will fail. Its rows are kept for inspection.
         if (!isError(error, 'CORRUPT')) throw error
       }
     }
     const present = databaseNames(this.root).filter(name => parseRowsName(name) !== null)
     this.root.resetReadTxn()
-    // One transaction for all; it changes nothing and costs no sync.
+    // Open all databases in one transaction, which changes nothing and needs no sync.
     this.root.transactionSync(() => {
       for (const name of present) {
         const { replica, generation } = parseRowsName(name)!
@@ -190,7 +193,7 @@ class LmdbBase implements StateBase {
     return present.some(name => !named.has(name))
   }
 
-  /** Drops generations that no replica has any more; null: of all. Never rejects. */
+  /** Drops the unreferenced generations of a replica, or of all replicas if null. Never rejects. */
   private async sweep(replica: number | null): Promise<void> {
     if (!this.hasSweepDied) await this.bulk.request({ kind: 'sweep', replica }).catch(() => undefined)
   }
@@ -215,7 +218,7 @@ class LmdbBase implements StateBase {
   }
 
   record(replica: number): CheckpointRecord | null {
-    // Reads share a transaction until it is reset: only a new one surely shows the last commit.
+    // Reads share a transaction until it is reset, and only a new one is sure to see the last commit.
     this.root.resetReadTxn()
     this.lastRead = null
     const bytes = this.directory.get(directoryKey(replica))
@@ -239,7 +242,7 @@ class LmdbBase implements StateBase {
     this.assertReadable(replica)
     if (this.lastRead?.handle === handle && this.lastRead.key === key) return this.lastRead.value
     const value = this.noticing(replica, () => {
-      // In a buffer that the next read overwrites, whose `length` is made to say how much it holds.
+      // Returns a shared buffer that the next read overwrites. Its `length` is set to the value's size.
       const lent = handle.rows.getBinaryFast(key)
       if (lent === undefined) return undefined
       return checkedValue(isGlance ? lent : this.arena.copy(lent, lent.length), key, replica, handle.salt)
@@ -249,9 +252,9 @@ class LmdbBase implements StateBase {
   }
 
   /**
-   * Rows are fetched in chunks, and each chunk's cursor is closed before its first row is given: an iteration that is
-   * left half-way holds nothing, and no read transaction outlives a turn (it would keep pages from being used again).
-   * Between chunks a checkpoint may commit: its rows are those of the frozen layer above, which hides them.
+   * Fetches rows in chunks and closes each cursor before yielding. An abandoned iteration thus holds nothing, and no
+   * read transaction outlives a turn, which would block page reuse. A checkpoint may commit between chunks. That is
+   * invisible, because the frozen layer above holds the same rows.
    */
   *range(replica: number, from: string, to: string): Generator<readonly [string, Bytes]> {
     const handle = this.handles.get(replica)
@@ -291,7 +294,7 @@ class LmdbBase implements StateBase {
     })
   }
 
-  /** What LMDB can't read is as corrupt as what doesn't fit its checksum. */
+  /** Marks the replica as being read, and reports any LMDB read error as corruption. */
   private noticing<T>(replica: number, read: () => T): T {
     const before = this.marks.set(replica)
     try {
@@ -306,7 +309,7 @@ class LmdbBase implements StateBase {
     }
   }
 
-  /** A page that once ended a process would end this one as well. */
+  /** A page that crashed an earlier process would crash this one too. */
   private assertReadable(replica: number): void {
     if (!this.lost.has(replica)) return
     const what = 'a page of it ended the process that read it'
@@ -336,7 +339,7 @@ class LmdbBase implements StateBase {
     if (!this.handles.has(replica)) await this.openLater(replica)
   }
 
-  /** Opens the generation that the directory names. lmdb-js waits for LMDB's write lock on its own thread. */
+  /** Opens the generation that the directory references. lmdb-js waits for the write lock on its own thread. */
   private async openLater(replica: number): Promise<void> {
     const { generation } = this.record(replica)!
     try {
@@ -348,7 +351,7 @@ class LmdbBase implements StateBase {
 
   async drop(replica: number): Promise<void> {
     await this.ready()
-    // First forget the handle: a database slot that is closed may be given to another database.
+    // Drop the handle first, because LMDB may reuse a closed slot for another database.
     this.handles.delete(replica)
     await this.quiet(replica)
     await this.whenThereIsRoom(() =>
@@ -382,7 +385,7 @@ class LmdbBase implements StateBase {
     return new FileSnapshot(manifest, directory, () => this.removeLater(directory))
   }
 
-  /** The files are named first, all of them: one that is unlinked from now on stays readable. Then each is summed up. */
+  /** Hard-links all files first, so that they stay readable if they are unlinked, and then checksums each. */
   private async linked(
     replica: number,
     directory: string,
@@ -394,7 +397,7 @@ class LmdbBase implements StateBase {
     if (named.length > 0)
       await this.during(replica, this.bulk.request({ kind: 'link', directory, files: named }))
     const parts: SnapshotPart[] = []
-    // A request a file, so that installs and copies of other replicas get between.
+    // One request per file lets other replicas' installs and copies run in between.
     for (const { name, bytes } of named) {
       const path = join(directory, name)
       const crc = await this.during(replica, this.bulk.request<number>({ kind: 'sum', path, bytes }))
@@ -435,7 +438,7 @@ class LmdbBase implements StateBase {
     }
   }
 
-  /** An earlier attempt of the same snapshot is continued, one of another is dropped. */
+  /** Resumes an earlier attempt at the same snapshot, and discards attempts at others. */
   private stagedFiles(replica: number, manifest: SnapshotManifest): StagedFiles {
     for (const earlier of this.stages) {
       if (earlier.replica !== replica) continue
@@ -470,13 +473,13 @@ class LmdbBase implements StateBase {
         }),
       )
     } catch (error) {
-      // What was loaded so far is of no use to a next try, which takes the next generation.
+      // Drop the partial load. A retry uses the next generation.
       if (isError(error, 'CORRUPT') || isError(error, 'NO_SPACE')) await sweep()
       throw error
     }
     await this.openLater(replica)
     flipped()
-    // The old generation goes in the background, after the snapshots that are still copied from it (same worker).
+    // Drop the old generation in the background. The same worker first finishes any snapshots of it.
     void sweep()
   }
 
@@ -485,7 +488,7 @@ class LmdbBase implements StateBase {
     await files.remove()
   }
 
-  /** Even to forget something takes a page. Nobody waits for it who could do it another way. */
+  /** Retries while the disk is full. Even a drop needs a free page, and its caller has no alternative. */
   private async whenThereIsRoom<T>(work: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
@@ -541,14 +544,14 @@ class LmdbBase implements StateBase {
     this.track(rm(path, { recursive: true, force: true }))
   }
 
-  /** What fails here is found and deleted at the next start. */
+  /** Tracks a deletion. If it fails, the next start deletes the leftovers. */
   private track(work: Promise<unknown>): void {
     const track: Promise<unknown> = work.catch(() => undefined).then(() => this.tasks.delete(track))
     this.tasks.add(track)
   }
 }
 
-/** The rows, cut into buffers that can be handed to another thread. */
+/** Packs the rows into buffers that can be transferred to another thread. */
 function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer>> {
   let slice = Buffer.allocUnsafeSlow(Math.min(sliceBytes, rows.bytes + 64))
   let length = 0
@@ -559,13 +562,13 @@ function* packSlices(rows: Memtable): Generator<Uint8Array<ArrayBuffer>> {
       slice = Buffer.allocUnsafeSlow(Math.max(sliceBytes, needed))
       length = 0
     }
-    // The checksum is the worker's work.
+    // The worker computes the checksum.
     length = packRow(slice, length, key, value, 0)
   }
   if (length > 0) yield new Uint8Array(slice.buffer as ArrayBuffer, 0, length)
 }
 
-/** A node's state in `options.directory`. Opens synchronously; reads the directory, no rows. */
+/** A node's state in `options.directory`. Opening is synchronous and reads only the directory database. */
 export class LmdbStateStore extends LayeredStateStore {
   private readonly lmdb: LmdbBase
 
@@ -576,14 +579,14 @@ export class LmdbStateStore extends LayeredStateStore {
   }
 
   /**
-   * Something else (a scrub, a snapshot that could not be copied) found the replica corrupt. `destroy` then leaves its
-   * database where it is: its pages are lost to the environment, and nobody else's are touched.
+   * Marks a replica as corrupt, for example after a scrub or a failed snapshot copy. `destroy` then abandons its
+   * database: the pages are leaked, but no other replica's pages are touched.
    */
   declareLost(replica: number): void {
     this.lmdb.declareLost(replica)
   }
 
-  /** A process that died while it read (a scrub's) would keep pages from being used again for ever. */
+  /** Clears the reader slots of dead processes, such as a scrub, which would otherwise block page reuse forever. */
   forgetDeadReaders(): void {
     this.lmdb.forgetDeadReaders()
   }

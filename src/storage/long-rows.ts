@@ -5,23 +5,24 @@ import type { Bytes } from '../lib/bytes.ts'
 export const longRowLimits = { bytesMin: 8 * 1024, rowsMax: 128 } as const
 
 /**
- * The beginnings of the long strings that a replica wrote last. Who overwrites a key needs its type and expiry; to take them
- * from the base, all of the old value would be read and checked. It is told of every write, so it has nothing that is old.
+ * Caches the first bytes of the long strings that a replica wrote most recently. Overwriting a key needs its type and
+ * expiry, and fetching those from the base would read and verify the whole old value. The cache sees every write, so it
+ * is never stale.
  */
 export class LongRows {
-  /** The oldest first. */
+  /** Oldest first. */
   private readonly heads = new Map<string, Bytes>()
 
   headOf(key: string): Bytes | undefined {
     return this.heads.get(key)
   }
 
-  /** null: the row is deleted. */
+  /** Records a write. A null value is a delete. */
   note(key: string, value: Bytes | null): void {
     const { heads } = this
     if (heads.size > 0) heads.delete(key)
     if (value === null || value.length < longRowLimits.bytesMin || !key.startsWith(prefixes.header)) return
-    // A copy: a view would keep all of the value.
+    // Copy the bytes, since a view would retain the whole value.
     heads.set(key, new Uint8Array(value.subarray(0, glanceBytes)))
     if (heads.size > longRowLimits.rowsMax) heads.delete(heads.keys().next().value!)
   }

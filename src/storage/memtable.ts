@@ -2,19 +2,20 @@ import sortedBtree from 'sorted-btree'
 import type { Bytes } from '../lib/bytes.ts'
 
 /**
- * Rows put since the last checkpoint, in memory: what a replica's apply writes. A delete leaves a tombstone (null), since
- * the row may stand in a layer below.
+ * The rows written since the last checkpoint, in memory. A delete leaves a tombstone (null), since a lower layer may
+ * have the row.
  *
- * A Map answers point reads (the hot path: 50 ns against 300 ns of a tree). Trees hold keys only for their order: one for each
- * namespace of rows (a key's first char), made when somebody asks for a range of it. So a sweep of the expiry index costs the
- * writes of keys nothing. Keys compare as UTF-16 units, which for latin1 strings is the order of their bytes and therefore LMDB's.
+ * A Map serves point reads, the hot path (50 ns, versus 300 ns for a tree). Trees hold only the key order. There is one
+ * per row namespace (the key's first character), built on the first range read, so sweeping the expiry index does not
+ * slow down writes to other namespaces. Keys compare as UTF-16 code units, which for Latin-1 strings is LMDB's byte
+ * order.
  */
 
-/** The package is CommonJS with an `exports.default`, which Node's ESM loader hands out as `.default`. */
+/** The package is CommonJS with an `exports.default`, which Node's ESM loader exposes as `.default`. */
 const BTree = sortedBtree.default
 type BTree<K, V> = InstanceType<typeof sortedBtree.default<K, V>>
 
-/** What the Map, the tree and the objects of a row cost beside its bytes; an estimate, so that many tiny rows count. */
+/** The estimated memory overhead per row, so that many tiny rows count toward the limit. */
 export const rowOverheadBytes = 96
 
 export function compareKeys(a: string, b: string): number {
@@ -23,11 +24,11 @@ export function compareKeys(a: string, b: string): number {
 
 export class Memtable {
   private readonly rows = new Map<string, Bytes | null>()
-  /** By namespace; null: nobody has asked for a range of it; absent: nothing was written there. */
+  /** Key order by namespace. Null until the first range read, and absent until the first write. */
   private readonly orders = new Map<number, BTree<string, undefined> | null>()
   private bytesHeld = 0
 
-  /** Keys and values with an overhead a row. */
+  /** The size of all keys and values, plus the overhead per row. */
   get bytes(): number {
     return this.bytesHeld
   }
@@ -36,7 +37,7 @@ export class Memtable {
     return this.rows.size
   }
 
-  /** null = deleted here; undefined = nothing is known here, ask the layer below. */
+  /** Returns null for a tombstone, and undefined if the layer below must be checked. */
   get(key: string): Bytes | null | undefined {
     return this.rows.get(key)
   }
@@ -55,7 +56,7 @@ export class Memtable {
     }
   }
 
-  /** Takes a row away and leaves no tombstone, for one that no layer below has. False: it was not put here. */
+  /** Removes a row that no lower layer has, without a tombstone. Returns false if this memtable has no such row. */
   retract(key: string): boolean {
     const old = this.rows.get(key)
     if (old == null) return false
@@ -65,7 +66,7 @@ export class Memtable {
     return true
   }
 
-  /** Rows and tombstones with from ≤ key < to (null = no end), in key order. */
+  /** Yields the rows and tombstones in [from, to) in key order. A null `to` means no upper bound. */
   *range(from: string, to: string | null): Generator<readonly [string, Bytes | null]> {
     for (const order of this.ordersOf(from, to))
       for (const key of order.keys(from)) {
@@ -74,14 +75,14 @@ export class Memtable {
       }
   }
 
-  /** Whether a row or tombstone stands in [from, to): saves the merge where there is nothing to merge. */
+  /** Whether [from, to) has a row or tombstone. If not, the caller can skip the merge. */
   touches(from: string, to: string): boolean {
     return this.ordersOf(from, to).some(order => (order.getPairOrNextHigher(from)?.[0] ?? to) < to)
   }
 
-  /** Of the namespaces that the range reaches into, in their order. */
+  /** The trees of the namespaces that the range overlaps, in order. */
   private ordersOf(from: string, to: string | null): BTree<string, undefined>[] {
-    // A range that ends where a namespace begins has nothing of it.
+    // A range that ends at the start of a namespace excludes it.
     const last = to === null ? 255 : Math.min(255, to.charCodeAt(0) - (to.length === 1 ? 1 : 0))
     const found: BTree<string, undefined>[] = []
     for (let namespace = from.charCodeAt(0) || 0; namespace <= last; namespace++) {
@@ -104,10 +105,7 @@ export class Memtable {
   }
 }
 
-/**
- * One ordered view of layers, the first winning. If several layers have the same key, the upper one counts, and a tombstone
- * hides what lies below.
- */
+/** Merges sorted layers into one sorted view. For equal keys the earlier layer wins, and a tombstone hides the row. */
 export function* mergeLayers(
   layers: readonly Iterable<readonly [string, Bytes | null]>[],
 ): Generator<readonly [string, Bytes]> {

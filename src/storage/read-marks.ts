@@ -1,11 +1,11 @@
 /**
- * Whose pages each thread reads, in a file that outlives the process. LMDB reads through a map of its file: a page that the disk
- * does not give back ends the process with SIGBUS, and no exception says whose it was. The next start finds it here, and
- * examines it (crash-examination.ts) before anybody reads there again.
+ * Records which replica's pages each thread is reading, in a file that outlives the process. LMDB reads through a
+ * memory map, so an unreadable page kills the process with SIGBUS and no indication of the replica. The next start
+ * reads these marks and checks the replica (crash-examination.ts) before using it.
  *
- *     state/reading   | main thread | writer | bulk worker | a sweep died |   float64 each, this machine's byte order
+ *     state/reading   | main thread | writer | bulk worker | a sweep died |   float64 each, in native byte order
  *
- * Not synced: it is of use while the machine runs on, and a power cut leaves at worst a replica to examine in vain.
+ * The file is not synced. It only needs to survive a process crash, and a power loss at worst causes a needless check.
  */
 import { closeSync, openSync, readFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -17,17 +17,17 @@ const slotBytes = 8
 const slots = { main: 0, writer: 1, bulk: 2, sweepDied: 3 } as const
 const fileBytes = 4 * slotBytes
 
-/** In the place of a replica's id: nobody's; pages that all replicas share; generations that no replica has any more. */
+/** Special marks used instead of a replica id: no read, pages shared by all replicas, and unreferenced generations. */
 export const reading = { nothing: 0, shared: -1, leftovers: -2 } as const
 
 const PROT_READ_WRITE = 3
 const MAP_SHARED = 1
 
-/** What the last process was reading when it ended. */
+/** What the previous process was reading when it exited. */
 export interface LeftMarks {
   readonly replicas: readonly number[]
   readonly isShared: boolean
-  /** In this life or an earlier one: what is left over stays where it is. */
+  /** True if any earlier process died while dropping unreferenced generations. They are then left in place. */
   readonly hasSweepDied: boolean
 }
 
@@ -37,7 +37,7 @@ export function readMarks(statePath: string): LeftMarks {
     const bytes = readFileSync(join(statePath, fileName))
     if (bytes.length === fileBytes) marks = new Float64Array(new Uint8Array(bytes).buffer)
   } catch {
-    // The first start of this release here.
+    // No file exists before the first start of a release that writes marks.
   }
   const threads = [...marks.subarray(slots.main, slots.sweepDied)]
   return {
@@ -47,19 +47,19 @@ export function readMarks(statePath: string): LeftMarks {
   }
 }
 
-/** The main thread's, through a map: a mark costs nanoseconds, and it sets two at each read. */
+/** The main thread's mark. It is set twice per read, so it is memory-mapped and costs nanoseconds. */
 export class ReadMarks {
   private marks: Float64Array
   private release: () => void = () => {}
 
-  /** Begins anew: what the last process left must have been read. */
+  /** Resets the file. The previous process's marks must be read first. */
   constructor(statePath: string, hasSweepDied: boolean) {
     const marks = new Float64Array(fileBytes / slotBytes)
     marks[slots.sweepDied] = hasSweepDied ? 1 : 0
     this.marks = marks
     const file = openSync(join(statePath, fileName), 'w+', 0o600)
     try {
-      // Written first, so that the page has its place on the disk: to write to it through the map takes no room.
+      // Write the page first to allocate it on disk, so that writes through the map need no space.
       writeSync(file, marks, 0, fileBytes, 0)
       const system = libc()
       const address = system?.mmap(null, fileBytes, PROT_READ_WRITE, MAP_SHARED, file, 0) ?? -1
@@ -71,7 +71,7 @@ export class ReadMarks {
     }
   }
 
-  /** Answers what was read before: to be set again afterwards. */
+  /** Returns the previous mark, which the caller must restore. */
   set(mark: number): number {
     const before = this.marks[slots.main]!
     this.marks[slots.main] = mark
@@ -85,7 +85,7 @@ export class ReadMarks {
   }
 }
 
-/** A worker's, by a write: its transactions take much longer. */
+/** Returns a worker's setter. It uses a plain write, which is cheap compared with a transaction. */
 export function workerMarks(statePath: string, isBulk: boolean): (mark: number) => void {
   const file = openSync(join(statePath, fileName), 'r+')
   const at = (isBulk ? slots.bulk : slots.writer) * slotBytes
@@ -93,7 +93,7 @@ export function workerMarks(statePath: string, isBulk: boolean): (mark: number) 
     try {
       writeSync(file, Float64Array.of(mark), 0, slotBytes, at)
     } catch (error) {
-      // A file system that copies on write needs room even for this. A mark is a hint, and a full disk must not end the node.
+      // A copy-on-write file system needs space even for this. A mark is only a hint, so ignore a full disk.
       if (!isNoSpace(error)) throw error
     }
   }

@@ -15,20 +15,20 @@ import type { WarmSegments } from '../log/warm-segments.ts'
 import { isNoSpace } from './no-space.ts'
 
 /**
- * The logs of records of one replica: a segmented log each, in
+ * The record logs of one replica. Each is a segmented log in
  *
  *     streams/<replica>/<generation>/<stream>/<partition>-<birth>/
  *
- * The generation is that of the replica's rows (checkpoint-record.ts): a snapshot is installed beside what is there, and
- * one flip of the checkpoint changes rows and records together.
+ * The generation is that of the replica's rows (checkpoint-record.ts). A snapshot is installed as a new generation, so
+ * switching the checkpoint replaces rows and records atomically.
  *
- * The rows are the truth of where a log starts and ends. What is appended waits in memory until there is enough for a
- * write, until it is to be checkpointed, or until there is room on the disk; it can be read all the while, and no sync is
- * made but for a checkpoint: the journal has the entries. At a start each log is cut to the end that the checkpoint's row
- * names, and the entries behind it come again. A log that ends sooner has lost records: CORRUPT.
+ * The rows are authoritative for each log's start and end. Appended records are buffered until there are enough for a
+ * write or a checkpoint needs them, and for as long as the disk is full. They are readable throughout. Only checkpoints
+ * sync, since the journal has the entries. At startup, each log is truncated to its checkpointed end, and later entries
+ * are replayed. A log that ends earlier has lost records and is reported as CORRUPT.
  *
- * No file is unlinked before a checkpoint that does not need it is durable, nor while a snapshot is being taken; then off
- * the main thread, one after another.
+ * A file is unlinked only after a checkpoint that does not need it is durable, and never while a snapshot is being
+ * taken. Unlinks run one at a time, off the main thread.
  */
 export interface RecordHome {
   readonly disk: Disk
@@ -39,15 +39,15 @@ export interface RecordHome {
   readonly segmentBytesMax?: number
 }
 
-/** Of a log: as many bytes wait for a write, at most, while there is room on the disk. */
+/** The most bytes that a log buffers, unless the disk is full. */
 const unwrittenBytesMax = 256 * 1024
-/** In one piece: memory, and the next write. A record of its own may be larger; a log that gets little has smaller ones. */
+/** The size of a buffered block, which is one allocation and one write. A single record may exceed the maximum. */
 const blockBytes = { min: 1024, max: 64 * 1024 }
-/** Of a checkpoint: so many logs are written and synced at the same time; that many descriptors it takes at most. */
+/** The most logs that a checkpoint writes and syncs concurrently, which bounds its descriptors. */
 const syncsAtOnceMax = 16
 const root = 'streams'
 
-/** A file of records as it is now, for a snapshot. */
+/** The current extent of a record file, for a snapshot. */
 export interface RecordFile {
   /** `<stream>/<partition>-<birth>` */
   readonly log: string
@@ -57,24 +57,24 @@ export interface RecordFile {
 }
 
 interface OpenLog {
-  /** null until the first write: then it holds nothing, and begins at `base`. */
+  /** Null until the first write. Until then, the log has no files and starts at `base`. */
   segments: SegmentedLog | null
   base: number
-  /** Behind the end of `segments`, in order. */
+  /** Buffered records that follow the end of `segments`, in order. */
   unwritten: RecordBlock[]
   unwrittenCount: number
   unwrittenBytes: number
-  /** The next write is tried when so many wait: after one that found no room, later and later. */
+  /** The buffered size that triggers the next write. It backs off while the disk is full. */
   writeAt: number
-  /** Where readers begin; the files follow when they can. */
+  /** The first readable offset. The files are trimmed to it when possible. */
   start: number
 }
 
-/** As of the moment in which a checkpoint froze the rows. */
+/** The state of the logs when a checkpoint froze the rows. */
 export interface FrozenLogs {
   readonly starts: ReadonlyMap<string, number>
   readonly dropped: readonly string[]
-  /** By name, those with something to write or to sync. */
+  /** The logs that need a write or a sync, by name. */
   readonly due: ReadonlyMap<string, OpenLog>
 }
 
@@ -82,15 +82,15 @@ export class RecordLogs implements RecordStore {
   readonly directory: string
   private readonly home: RecordHome
   private readonly logs = new Map<string, OpenLog>()
-  /** Gone for readers; their files wait for a checkpoint. */
+  /** Dropped logs, whose files remain until the next checkpoint. */
   private readonly dropped = new Map<string, OpenLog>()
   private pins = 0
   private waiting = 0
-  /** A checkpoint is under way: all that was there when it began must get into files. */
+  /** True during a checkpoint, which must write every record that existed when it started. */
   private isFrozen = false
   /**
-   * Directories with names that no sync has made durable. Logs hand them over when they sync their files, and a checkpoint
-   * may fail after that: the next one still has to sync them.
+   * Directories with unsynced entries. Logs add them when they sync their files. The set outlives a failed checkpoint,
+   * because the next one must still sync them.
    */
   private readonly unsyncedDirectories = new Set<string>()
 
@@ -99,7 +99,7 @@ export class RecordLogs implements RecordStore {
     this.directory = directory
   }
 
-  /** Opens a log as a durable checkpoint names it. Throws CORRUPT where records are missing. */
+  /** Opens a log with the bounds from a durable checkpoint. Throws CORRUPT if records are missing. */
   resume(log: string, start: number, end: number): void {
     this.add(log, start === end ? null : this.openSegments(log, start, end), start)
   }
@@ -143,12 +143,12 @@ export class RecordLogs implements RecordStore {
       this.waiting += memoryBytes
     }
     if (found.unwrittenBytes < found.writeAt) return
-    // What waits counts as memory: where it can't be written for want of descriptors, a checkpoint comes soon and syncs.
+    // At the descriptor limit, keep buffering. The buffer counts as memory, so a checkpoint will soon sync the logs.
     if (this.home.warm.isCrowded && found.segments?.needsSync !== true) return
     if (!this.write(log, found)) found.writeAt = 2 * found.unwrittenBytes
   }
 
-  /** False: there is no room now; all stays in memory. The journal keeps the entries, and takes no more of them either. */
+  /** Returns false if the disk is full. The records stay buffered; the journal retains their entries and stops too. */
   private write(name: string, log: OpenLog): boolean {
     if (log.unwritten.length === 0) return true
     try {
@@ -184,19 +184,19 @@ export class RecordLogs implements RecordStore {
     const found = this.logs.get(log)
     assert(found !== undefined, `${this.directory}/${log}: searched, and never made`)
     const { segments, unwritten, start } = found
-    // What waits in memory is later than what is in files: only if all of it is, the time may begin there.
+    // Buffered records are the newest. The result can be in the files only if the first buffered record matches.
     const waiting = firstIn(unwritten, data => timestampOf(data) >= timestampMs)
     const offset =
       waiting > 0 || segments === null
         ? writtenTo(found) + waiting
         : this.readable(log, () => segments.seek(timestampMs))
-    // The files may still begin before the log does.
+    // The files may still hold trimmed records.
     return Math.max(start, offset)
   }
 
   /**
-   * What the disk does not give back is as lost as what does not fit its checksum: the others have it. What this process
-   * has too little of (descriptors, memory) is no damage, and passes.
+   * Classifies read errors. A missing file is corruption, to be repaired from other replicas. Running out of
+   * descriptors or memory is temporary.
    */
   private readable<T>(log: string, read: () => T): T {
     try {
@@ -205,7 +205,7 @@ export class RecordLogs implements RecordStore {
       const { code, message } = error as NodeJS.ErrnoException
       if (code === 'EMFILE' || code === 'ENFILE' || code === 'ENOMEM')
         throw new RoundhouseError('NOT_READY', { why: message })
-      // It may go by: no verdict for good. What never can be read again the scrub finds.
+      // An I/O error may be transient, so it is not reported as corruption. The scrub finds permanent damage.
       if (code === 'EIO')
         throw new RoundhouseError('STORAGE_FAILED', { what: `${this.directory}/${log}`, why: message })
       if (code !== 'ENOENT') throw error
@@ -221,8 +221,8 @@ export class RecordLogs implements RecordStore {
   }
 
   /**
-   * What can't be cut for want of room is cut with a later checkpoint. Records that only memory has just go: on a full disk
-   * there would be no room to write them first.
+   * Trims the log to its start. If the disk is full, a later checkpoint retries. Trimmed records that are still
+   * buffered are discarded without being written, since a full disk would have no space for them.
    */
   private cut(log: OpenLog): void {
     if ((log.segments?.lowestOffset ?? log.base) >= log.start) return
@@ -240,7 +240,7 @@ export class RecordLogs implements RecordStore {
     }
   }
 
-  /** The first of those that wait do so no longer. */
+  /** Removes the first `count` records from the buffer. */
   private took(log: OpenLog, count: number): void {
     let left = count
     while (left > 0) {
@@ -259,7 +259,7 @@ export class RecordLogs implements RecordStore {
     log.unwrittenCount -= count
   }
 
-  /** Memory of records that are in no file. */
+  /** The memory used by buffered records. */
   get waitingBytes(): number {
     return this.waiting
   }
@@ -275,7 +275,7 @@ export class RecordLogs implements RecordStore {
     const found = this.logs.get(log)
     if (found === undefined) return
     this.logs.delete(log)
-    // A checkpoint that is under way still names its end: what it has in memory goes with its files, not before.
+    // A checkpoint in progress still refers to this log's end, so keep its buffer until its files are removed.
     this.dropped.set(log, found)
   }
 
@@ -293,9 +293,9 @@ export class RecordLogs implements RecordStore {
     )
   }
 
-  /** To be called in the moment in which the rows are frozen. */
+  /** Must be called at the moment when the rows are frozen. */
   freeze(): FrozenLogs {
-    // One before this may have failed: what it named is named by this one, or is gone.
+    // An earlier checkpoint may have failed. This one supersedes it.
     this.isFrozen = false
     for (const log of this.logs.values()) this.cut(log)
     this.isFrozen = true
@@ -308,8 +308,8 @@ export class RecordLogs implements RecordStore {
   }
 
   /**
-   * What was frozen is durable when it resolves; each log is written whole, perhaps with what came since. Rejects with
-   * NO_SPACE when what is in memory finds no room.
+   * Makes the frozen records durable. Each log is written in full, possibly with newer records. Rejects with NO_SPACE
+   * if the disk is full.
    */
   async sync({ due }: FrozenLogs): Promise<void> {
     const directories = this.unsyncedDirectories
@@ -331,7 +331,7 @@ export class RecordLogs implements RecordStore {
     }
   }
 
-  /** The checkpoint that was frozen so is durable: what it does not need goes. */
+  /** Called once the checkpoint for `frozen` is durable. Removes the files that it does not need. */
   settle(frozen: FrozenLogs): void {
     this.isFrozen = false
     if (this.pins > 0) return
@@ -349,7 +349,7 @@ export class RecordLogs implements RecordStore {
     }
   }
 
-  /** Until `unpin`, every file that a durable checkpoint needs stays: at least what `files` lists now. */
+  /** Retains all files until `unpin`, including every one that `files` lists now. */
   pin(): void {
     this.pins++
   }
@@ -358,14 +358,14 @@ export class RecordLogs implements RecordStore {
     this.pins--
   }
 
-  /** All that is in files, trimmed and dropped logs among them: never less than the last durable checkpoint names. */
+  /** Lists all files, including trimmed and dropped ones. They always cover the last durable checkpoint. */
   files(): RecordFile[] {
     return [...this.logs, ...this.dropped].flatMap(([log, { segments }]) =>
       (segments?.allFiles() ?? []).map(({ path, from, bytes }) => ({ log, baseOffset: from, path, bytes })),
     )
   }
 
-  /** Not a sync. What waits in memory is the journal's to bring back. */
+  /** Closes without syncing. Buffered records are recovered from the journal. */
   close(): void {
     for (const { segments } of [...this.logs.values(), ...this.dropped.values()]) segments?.close()
     this.logs.clear()
@@ -374,8 +374,8 @@ export class RecordLogs implements RecordStore {
 }
 
 /**
- * The logs in a generation's directory that these rows name, as they name them. Throws CORRUPT where records are missing,
- * STORAGE_FAILED where the disk did not give them back this time: the node goes on with its other replicas.
+ * Opens the logs that `rows` describe in a generation's directory. Throws CORRUPT if records are missing, and
+ * STORAGE_FAILED on a possibly transient error. The node's other replicas are unaffected.
  */
 export function openLogs(
   home: RecordHome,
@@ -391,7 +391,7 @@ export function openLogs(
       const start = logStart(partition)
       const log = partitionLog(partitionIdOf(row), birth)
       logs.resume(log, start, end)
-      // Of one that is empty no file is needed.
+      // An empty log needs no files.
       if (start < end) named.add(log)
     }
     for (const stream of home.disk.list(directory))
@@ -401,7 +401,7 @@ export function openLogs(
   } catch (error) {
     logs.close()
     const { code, message } = error as NodeJS.ErrnoException
-    // It may go by, on several nodes at once too: no verdict. What can never be read again the scrub finds.
+    // The error may be transient and affect several nodes, so do not quarantine. The scrub finds permanent damage.
     if (code !== undefined && transientCodes.includes(code))
       throw new RoundhouseError('STORAGE_FAILED', { what: directory, why: message })
     if (code === undefined || !damageCodes.includes(code)) throw error
@@ -409,37 +409,37 @@ export function openLogs(
   }
 }
 
-/** Errors that may go away by themselves. */
+/** Errors that may be transient. */
 const transientCodes = ['EIO', 'EMFILE', 'ENFILE', 'ENOMEM']
 
-/** What the system says of one file that it can't give back. What it says of all (no descriptors, no rights) is not here. */
+/** Errors that concern a single file, unlike process-wide ones such as descriptor limits or permissions. */
 const damageCodes = ['EIO', 'ENOENT', 'EUCLEAN', 'EBADMSG', 'ENOTDIR', 'EISDIR']
 
-/** Files that could not be removed are referenced by no row: the next start removes them. */
+/** No row references a file that could not be removed, so the next start removes it. */
 const ignoreUntilNextStart = () => {}
 
-/** Removes it in the background. Its name is free at once: the same may be made again from the journal. */
+/** Renames a path and removes it in the background. Journal replay can reuse the name immediately. */
 function setAside({ disk, random }: RecordHome, path: string): void {
   const aside = `${path}.gone.${random.below(2 ** 32)}`
   try {
     disk.rename(path, aside)
   } catch (error) {
-    // A removal that an earlier owner of the directory began is complete.
+    // A removal started by an earlier owner of the directory has finished.
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return
     throw error
   }
   disk.removeAside(aside, ignoreUntilNextStart)
 }
 
-/** Generations below this one are read no more. A higher one may be on its way in. */
+/** Removes the generations below `generation`. A higher one may belong to an install in progress. */
 export function removeOlderLogs({ disk }: RecordHome, replica: number, generation: number): void {
   const parent = directoryOf(replica)
   try {
-    // Their numbers are never used again.
+    // Generation numbers are never reused.
     for (const name of disk.list(parent))
       if (Number(name) < generation) disk.removeAside(`${parent}/${name}`, ignoreUntilNextStart)
   } catch (error) {
-    // Opening its logs fails.
+    // The error surfaces when the replica's logs are opened.
     if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
   }
 }
@@ -448,7 +448,7 @@ function settled(begin: (done: (error: Error | null) => void) => void): Promise<
   return new Promise((resolve, reject) => begin(error => (error === null ? resolve() : reject(error))))
 }
 
-/** Puts `records` behind those in `blocks`, each with `stamp` before it, and answers how much data that is, and what it took. */
+/** Appends `records` to `blocks`, each prefixed with `stamp`. Returns the data size and the memory allocated. */
 function addTo(
   blocks: RecordBlock[],
   records: Packed,
@@ -458,12 +458,12 @@ function addTo(
   let last = blocks.at(-1)
   let dataBytes = 0
   let memoryBytes = 0
-  // More than what is left takes: lengths are part of what is packed.
+  // An overestimate of the remaining size, since the packed bytes include length prefixes.
   let left = records.bytes.length + records.count * aheadBytes
   for (const walk = new PackedWalk(records.bytes); walk.next(); ) {
     const needed = aheadBytes + walk.to - walk.from
     if (last === undefined || last.room < needed) {
-      // Room for what is at hand, or as much again as waits already; of two large records the second would not find it.
+      // Fit the remaining records, or double the last block. A large record gets its own block, as two would not fit.
       const wanted = Math.max(left, 2 * (last?.capacity ?? 0), blockBytes.min)
       const isLarge = 2 * needed > blockBytes.max
       last = new RecordBlock(isLarge ? needed : Math.max(needed, Math.min(wanted, blockBytes.max)))
@@ -479,7 +479,7 @@ function addTo(
   return { dataBytes, memoryBytes }
 }
 
-/** Of those that wait [from, to) as far as `bytesMax` goes, the first in any case. */
+/** Returns the buffered records [from, to), up to `bytesMax` but at least one. */
 function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: number): Bytes[] {
   const found: Bytes[] = []
   let bytes = 0
@@ -496,7 +496,7 @@ function unwrittenWithin(log: OpenLog, from: number, to: number, bytesMax: numbe
   return found
 }
 
-/** How many of the records in `blocks` come before the first that `is`; from that one on, all are. */
+/** Counts the records before the first that satisfies `is`. All later records must satisfy it too. */
 function firstIn(blocks: readonly RecordBlock[], is: (data: Bytes) => boolean): number {
   let before = 0
   for (const block of blocks) {
@@ -519,8 +519,9 @@ export function directoryOf(replica: number): string {
 }
 
 /**
- * At a start: what no checkpoint names goes. It comes again from the journal, or it was a snapshot that was never installed.
- * @param generationOf null for a replica without a checkpoint; unknown: nothing of it is touched
+ * Removes at startup the logs that no checkpoint references. They are either replayed from the journal or belong to a
+ * snapshot that was never installed.
+ * @param generationOf returns null for a replica without a checkpoint, or 'unknown' to leave its files untouched
  */
 export function removeStrayLogs(
   home: RecordHome,
@@ -534,7 +535,7 @@ export function removeStrayLogs(
       for (const generation of disk.list(`${root}/${replica}`))
         if (generation !== String(named)) setAside(home, `${root}/${replica}/${generation}`)
     } catch (error) {
-      // It concerns one replica only: opening its logs fails.
+      // Only this replica is affected: opening its logs will fail.
       if (!damageCodes.includes((error as NodeJS.ErrnoException).code ?? '')) throw error
     }
   }
@@ -546,14 +547,14 @@ export function generationDirectory(replica: number, generation: number): string
 
 // --- In snapshots ---------------------------------------------------------------------------------------------------
 
-/** The part of a snapshot that carries a file of records: `log.<stream>.<partition>-<birth>.<base offset>`. */
+/** The name of the snapshot part for a record file: `log.<stream>.<partition>-<birth>.<base offset>`. */
 export function recordPartName({ log, baseOffset }: RecordFile): string {
   return `log.${log.replace('/', '.')}.${baseOffset}`
 }
 
 const partName = /^log\.(\d+)\.(\d+-\d+)\.(\d+)$/
 
-/** Where in a generation's directory the part belongs; null for a part of another kind. */
+/** Parses a part name into its log and base offset. Returns null for other kinds of parts. */
 export function recordPartPlace(name: string): { readonly log: string; readonly baseOffset: number } | null {
   const match = partName.exec(name)
   return match === null ? null : { log: `${match[1]}/${match[2]}`, baseOffset: Number(match[3]) }

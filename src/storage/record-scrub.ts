@@ -12,9 +12,9 @@ import { baseOffsetOf, segmentName, storeSuffix } from '../log/segment-home.ts'
 import { Store, storeHeaderBytes } from '../log/store.ts'
 
 /**
- * Reads every record that a checkpoint's row of a partition names, whole, while others append to the same files; writes
- * nothing. Answers the bytes that were read. Throws CORRUPT where a record is not what was written, or is missing. `current`
- * is the row as it is now: damage in what was trimmed or dropped meanwhile does not count.
+ * Verifies every record that a checkpointed partition row references, and returns the number of bytes read. It writes
+ * nothing and tolerates concurrent appends. Throws CORRUPT if a record is damaged or missing. `current` returns the
+ * latest row, so that records trimmed or dropped meanwhile are not reported.
  */
 export function scrubRecords(
   disk: Disk,

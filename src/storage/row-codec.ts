@@ -2,19 +2,19 @@ import type { Bytes } from '../lib/bytes.ts'
 import { crc32, crc32Latin1 } from '../lib/crc.ts'
 
 /**
- * Rows as bytes, and the checks over them.
+ * The encoding, checksums and digest of rows.
  *
- * Packed rows, the form in which rows travel between threads and lie in a snapshot's blocks (little-endian):
+ * Packed rows are used between threads and in snapshot blocks (little-endian):
  *
  *     keyLength u32 | valueLength u32 (0xffffffff = deleted) | key | checksum u32 | value     (deleted: ends after the key)
  *
- * checksum = CRC-32 over key and value, started with the key's length so that the border between them counts too. LMDB
- * has no page checksums; this one, stored before the value and checked on every read, stands in for them.
+ * The checksum is a CRC-32 of key and value, seeded with the key length so that it also covers the boundary between
+ * them. LMDB has no page checksums, so this one is stored before the value and verified on every read.
  */
 const tombstone = 0xffff_ffff
 const headBytes = 8
 
-/** Longest key that a row may have: LMDB ends at 1,978, RowStore at 1,900. */
+/** The maximum row key length of RowStore. LMDB allows 1,978 bytes. */
 export const keyBytesMax = 1_900
 
 interface LatinBuffer extends Buffer {
@@ -34,7 +34,7 @@ export function packedBytes(key: string, value: Bytes | null): number {
   return headBytes + key.length + (value === null ? 0 : 4 + value.length)
 }
 
-/** Writes one row at `position` and returns the position after it. With no checksum given, one is computed. */
+/** Writes one row at `position` and returns its end. Computes the checksum if none is given. */
 export function packRow(
   target: Buffer,
   position: number,
@@ -55,16 +55,16 @@ export function packRow(
 export interface PackedRow {
   readonly key: string
   readonly deleted: boolean
-  /** As packed; `rowChecksum` of key and value, if nothing broke. */
+  /** The packed checksum. For an intact row, it equals `rowChecksum` of the key and value. */
   readonly checksum: number
-  /** Views of the packed bytes: the value, and checksum and value as a base stores them. */
+  /** Views of the packed bytes. `stored` is the checksum followed by the value, as a base stores them. */
   readonly value: Bytes
   readonly stored: Buffer
 }
 
 const nothing = Buffer.alloc(0)
 
-/** The rows of a packed buffer, or a throw by `fail` where the lengths don't add up. */
+/** Yields the rows of a packed buffer. Throws the result of `fail` if the lengths are inconsistent. */
 export function* unpackRows(packed: Bytes, fail: (what: string) => Error): Generator<PackedRow> {
   const buffer = bufferOf(packed) as LatinBuffer
   let position = 0
@@ -94,9 +94,9 @@ export function* unpackRows(packed: Bytes, fail: (what: string) => Error): Gener
 }
 
 /**
- * How many rows and an order-free digest of them: two 32-bit sums over the rows' checksums, the second of them mixed, so
- * that two changes which cancel in one sum don't in the other. Rows come and go without reading the others. The digest
- * depends on the rows alone: replicas of a shard at the same index have the same.
+ * The row count and an order-independent digest: two 32-bit sums of the row checksums. The second sum mixes each
+ * checksum first, so changes that cancel out in one sum do not in the other. The digest is updated incrementally and
+ * depends only on the rows, so all replicas of a shard agree on it at the same index.
  */
 export class RowDigest {
   count: number
@@ -126,7 +126,7 @@ export class RowDigest {
   }
 }
 
-/** MurmurHash3's finalizer: every bit of the input moves half of the output's. */
+/** MurmurHash3's finalizer: each input bit flips about half of the output bits. */
 function mix(value: number): number {
   let z = value ^ (value >>> 16)
   z = Math.imul(z, 0x85ebca6b)

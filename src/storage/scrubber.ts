@@ -3,45 +3,44 @@ import type { Logger } from '../lib/logger.ts'
 import { type ScrubFinding, type ScrubOptions, scrubState } from './state-scrub.ts'
 
 /**
- * Looks for rot before it is needed: reads everything that a node has on disk, again and again, slowly.
+ * Finds latent corruption by slowly and repeatedly reading everything that the node has on disk.
  *
- * A round is: every replica's checkpoint, whole, in a child process; then every entry of the journal's closed segments, a
- * piece at a time on the main thread, which alone knows where they lie. Damage is reported, and the replica is rebuilt from
- * the others while they still have the data: that is the point of not waiting until somebody asks for the row.
+ * A round reads every replica's checkpoint in a child process. It then reads the journal's closed segments in small
+ * steps on the main thread, which owns the index. Damage is reported early, so that the replica can be rebuilt while
+ * the other replicas still have the data.
  *
- * After an unclean stop the first round begins at once and reads checkpoints as fast as the disk gives them, *beside* the
- * node that serves. Not before it serves: the time of that grows with the data (10 GB: minutes), and would be an outage of
- * the whole cluster whenever all its nodes lost power. What may be served meanwhile is bounded by what every read checks
- * (a row's own checksum); only a row that a broken page hides, "not found", waits for the round. LMDB never writes over a
- * page in use, so a crash alone breaks none: it takes a disk that lies.
+ * After an unclean shutdown, the first round starts immediately and reads checkpoints at full speed *while* the node
+ * serves. Scrubbing first would take minutes for 10 GB, and would be a cluster-wide outage after a power loss on all
+ * nodes. Every read verifies its row's checksum meanwhile, so the only undetected error is "not found" for a row that a
+ * corrupt page hides. LMDB never overwrites a live page, so that takes a faulty disk and not just a crash.
  */
 export interface ScrubberOptions {
   /** The node's data directory. */
   readonly directory: string
   readonly clock: Clock
   readonly log: Logger
-  /** From the end of a round to the next; 0: there are none but one after an unclean stop. */
+  /** The pause between rounds. With 0, a round runs only after an unclean shutdown. */
   readonly intervalMs: number
   readonly bytesPerSecond: number
   readonly isSuspect: boolean
-  /** Whose checkpoints to read. */
+  /** Returns the replicas whose checkpoints are scrubbed. */
   readonly replicas: () => readonly number[]
   readonly journal: ScrubbedJournal
-  /** The replica's rows are not what was written. */
+  /** Called when a replica's rows are corrupt. */
   readonly onBrokenState: (replica: number, why: string) => void
-  /** An entry that was synced can't be read any more. */
+  /** Called when a synced entry is unreadable. */
   readonly onBrokenEntry: (replica: number, index: number, why: string) => void
-  /** A child process that read the state has ended, perhaps in the middle of it. */
+  /** Called after the child process has exited, possibly in the middle of a read. */
   readonly onReaderGone: () => void
   readonly scrub?: (options: ScrubOptions) => Promise<ScrubFinding[]>
 }
 
-/** What is asked of the journal. */
+/** The part of the journal that the scrubber uses. */
 export interface ScrubbedJournal {
   replicas(): readonly number[]
   /**
-   * Reads entries of closed segments from the disk, whatever memory has: from index `from` on, about `bytesMax` of them.
-   * Answers where to go on, null when there is no more, and the first that is not what was written.
+   * Verifies about `bytesMax` of a replica's entries in closed segments, starting at `from` and bypassing the cache.
+   * Returns the index to resume at (null at the end) and the first corrupt entry, if any.
    */
   check(
     replica: number,
@@ -54,7 +53,7 @@ export interface ScrubbedJournal {
   }
 }
 
-/** Of the journal, in one turn of the main thread. */
+/** The journal bytes verified per turn of the main thread. */
 const pieceBytes = 128 * 1024
 
 export class Scrubber {
@@ -69,7 +68,7 @@ export class Scrubber {
     this.options = options
   }
 
-  /** Call it when the node has its replicas. */
+  /** Must be called after the node has opened its replicas. */
   start(): void {
     if (this.options.isSuspect) this.begin(null)
     else this.wait()
@@ -142,7 +141,7 @@ export class Scrubber {
         }
         total += bytes
         from = next
-        // After each piece, also a small one: the main thread has other work.
+        // Yield after every step, however small, since this runs on the main thread.
         const pauseMs = Math.max(1, (bytes * 1000) / bytesPerSecond)
         await new Promise<void>(resolve => {
           this.wakeUp = resolve

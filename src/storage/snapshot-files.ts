@@ -5,7 +5,7 @@ import { assert } from '../lib/assert.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Snapshot, SnapshotManifest } from '../shard/ports.ts'
 
-/** A copied checkpoint in its files (snapshots/<id>/<part>), read by position until it is released. */
+/** A checkpoint copied to files (snapshots/<id>/<part>), readable by position until it is released. */
 export class FileSnapshot implements Snapshot {
   readonly manifest: SnapshotManifest
   private readonly directory: string
@@ -19,7 +19,7 @@ export class FileSnapshot implements Snapshot {
     this.remove = remove
   }
 
-  /** Up to `length` bytes, fewer at the part's end. Throws NO_SUCH_TRANSFER for a part that is none: peers name it. */
+  /** Reads up to `length` bytes. Part names come from peers, so an unknown one throws NO_SUCH_TRANSFER. */
   read(part: string, position: number, length: number): Bytes {
     assert(!this.released, `snapshot ${this.manifest.id} is read after it was released`)
     const known = this.manifest.parts.find(({ name }) => name === part)
@@ -38,7 +38,7 @@ export class FileSnapshot implements Snapshot {
         throw new RoundhouseError('CORRUPT', { where: `snapshot part ${part}`, what: 'it is cut' })
       filled += got
     }
-    // Parts are read from their start to their end, one after another.
+    // Parts are read sequentially, so close each one at its end.
     if (position + filled >= known.bytes) {
       closeSync(file)
       this.files.delete(part)

@@ -4,23 +4,23 @@ import { crc32 } from '../lib/crc.ts'
 import { bufferOf, packedBytes, packRow } from './row-codec.ts'
 
 /**
- * The rows of a checkpoint as files that travel: parts named rows.0, rows.1, … (little-endian).
+ * The transfer format of a checkpoint's rows: parts named rows.0, rows.1, … (little-endian).
  *
  *     part   = "RHROWS01" | part number u32 | row count u64 | sum u32 | mixed u32 | CRC-32 of the 28 bytes u32 | block…
  *     block  = length u32 | CRC-32 of the payload u32 | payload: packed rows (row-codec.ts), at least one
  *
- * Count and sums are those of the whole checkpoint (RowDigest), the same in every part: a receiver that loaded all parts
- * knows whether it has all rows. A row lies in one block, a block in one part. Rows come in key order.
+ * Every part carries the count and sums of the whole checkpoint (RowDigest), so a receiver can verify that it has all
+ * rows. Rows are in key order. A row never spans blocks, and a block never spans parts.
  */
 const magic = Buffer.from('RHROWS01', 'latin1')
 const headerBytes = 32
 const blockHeadBytes = 8
 
-/** A block is closed when it has reached this. */
+/** A block is closed once it reaches this size. */
 export const blockBytes = 64 * 1024
-/** A part is closed when it has reached this. */
+/** A part is closed once it reaches this size. */
 export const partBytesDefault = 64 * 1024 * 1024
-/** One block holds one row at least; longer ones are rejected. */
+/** Longer blocks are rejected. The limit is high because a block must fit at least one row. */
 const blockBytesMax = 64 * 1024 * 1024
 
 export interface RowTotals {
@@ -29,7 +29,7 @@ export interface RowTotals {
   readonly mixed: number
 }
 
-/** Where finished bytes go: a new part begins with `begin`. */
+/** Receives the encoded bytes. `begin` starts a new part. */
 export interface PartSink {
   begin(name: string): void
   write(bytes: Bytes): void
@@ -39,12 +39,12 @@ export function rowsPartName(part: number): string {
   return `rows.${part}`
 }
 
-/** Other parts may travel in the same snapshot. */
+/** A snapshot may also contain other kinds of parts. */
 export function isRowsPart(name: string): boolean {
   return /^rows\.\d+$/.test(name)
 }
 
-/** Cuts rows into blocks and parts. Part and block boundaries depend on the rows alone. */
+/** Splits rows into blocks and parts. The boundaries depend only on the rows. */
 export class SnapshotWriter {
   private readonly sink: PartSink
   private readonly totals: RowTotals
@@ -61,7 +61,7 @@ export class SnapshotWriter {
     this.beginPart()
   }
 
-  /** `checksum` is the row's (`rowChecksum`), carried along so that rot on the way shows. */
+  /** `checksum` is the row's `rowChecksum`, which is carried end to end to detect corruption in transit. */
   add(key: string, value: Bytes, checksum: number): void {
     const needed = this.blockLength + packedBytes(key, value)
     if (needed > this.block.length) {
@@ -126,7 +126,7 @@ export function readPartTotals(name: string, read: PartReader): RowTotals {
   }
 }
 
-/** The payloads of a part's blocks, each checked. Throws CORRUPT where one is not what was written. */
+/** Yields the verified payloads of a part's blocks. Throws CORRUPT at a damaged block. */
 export function* readPartBlocks(name: string, read: PartReader): Generator<Bytes> {
   let position = headerBytes
   for (;;) {

@@ -21,22 +21,22 @@ import { StagingProgress } from './staging.ts'
 import type { StagedFile } from './state-worker-port.ts'
 
 /**
- * The files of a snapshot being received: staging/<replica>/<id>/<part>, and beside them `progress`, an append-only list
- * of what is synced (little-endian):
+ * The files of an incoming snapshot: staging/<replica>/<id>/<part>. Next to them, `progress` is an append-only list of
+ * synced lengths (little-endian):
  *
  *     part u32 | length u64 | CRC-32 of the 12 bytes u32
  *
- * A record is written after the fdatasync of the bytes it speaks of, so it never says too much; it is not synced itself,
- * so it may say too little, and then some bytes are fetched again. One sync is under way at a time and covers what was
- * written meanwhile with the next one.
+ * A record is written after the fdatasync of the bytes that it covers, so it never overstates progress. The list itself
+ * is not synced, so it may understate progress, and some bytes are then fetched again. One sync runs at a time, and the
+ * next one covers the writes made meanwhile.
  */
 const recordBytes = 16
 const progressName = 'progress'
-/** Files that are worth deleting aside, and how many of them at most. */
+/** Files of at least this size are freed off the main thread, up to `heldFilesMax` of them. */
 const largeBytes = 1024 * 1024
 const heldFilesMax = 32
 
-/** Names and ids come from another node: nothing that could leave the directory. */
+/** Names and ids come from another node and must not escape the directory. */
 const safePart = /^[a-z0-9][a-z0-9._-]{0,63}$/i
 const safeId = /^[0-9a-f]{32}$/
 
@@ -49,11 +49,11 @@ export class StagedFiles {
   private readonly files = new Map<number, number>()
   private log: number | null = null
   private syncing: Promise<void> | null = null
-  /** Part → length that the next syncs have to cover. */
+  /** The length that the next sync must cover, by part. */
   private readonly unsynced = new Map<number, number>()
   private failed: Error | null = null
 
-  /** What was staged of other snapshots for this replica goes. `isTemporary`: nothing is synced, and after a restart all is fetched again. */
+  /** Deletes other snapshots staged for this replica. With `isTemporary`, nothing is synced or resumed. */
   constructor(staging: string, replica: number, manifest: SnapshotManifest, isTemporary = false) {
     const named = new Set(manifest.parts.map(part => part.name))
     const bad = manifest.parts.find(part => !safePart.test(part.name) || part.name === progressName)
@@ -81,7 +81,7 @@ export class StagedFiles {
     return this.progress.next()
   }
 
-  /** Throws STORAGE_FAILED when the disk refuses; the snapshot can be discarded or continued. */
+  /** Throws STORAGE_FAILED on a disk error. The snapshot can then be discarded or resumed. */
   write(name: string, position: number, bytes: Bytes): void {
     const part = this.progress.admit(name, position, bytes.length)
     try {
@@ -98,18 +98,18 @@ export class StagedFiles {
     this.syncing ??= this.sync()
   }
 
-  /** The parts' files, with all that was written to them synced and their handles closed. */
+  /** Waits for all syncs, closes the files and returns them. */
   async finished(): Promise<readonly (StagedFile & SnapshotPart)[]> {
     assert(this.next() === null, `snapshot ${this.manifest.id} is not complete`)
     await this.settle()
     if (this.failed !== null) throw this.failed
-    // An empty part was never written.
+    // Create the files of empty parts, which were never written.
     for (const [i, part] of this.manifest.parts.entries()) if (part.bytes === 0) this.file(i)
     this.closeFiles()
     return this.manifest.parts.map(part => ({ ...part, path: join(this.directory, part.name) }))
   }
 
-  /** Nothing is staged any more; it may begin again. */
+  /** Discards the staged data, so that the download can start over. */
   async forget(): Promise<void> {
     await this.settle()
     this.closeFiles()
@@ -118,12 +118,12 @@ export class StagedFiles {
     mkdirSync(this.directory, { recursive: true })
   }
 
-  /** The files go; the object is not used again. */
+  /** Deletes the files. The object cannot be used afterward. */
   async remove(): Promise<void> {
     await this.settle()
     this.closeFiles()
-    // The names go at once, so that the same snapshot can be staged anew. To free the blocks takes long: of a file that is
-    // open, that is left to its last close, which runs in another thread.
+    // Unlink immediately, so that the same snapshot can be staged again. Freeing blocks is slow, so hold large files
+    // open: the work then happens on the last close, which runs on another thread.
     const large = this.manifest.parts.filter((_, i) => this.progress.lengths[i]! >= largeBytes)
     const held = large
       .slice(0, heldFilesMax)
@@ -135,7 +135,7 @@ export class StagedFiles {
     }
   }
 
-  /** Resolves when no sync runs; releases the handles. What is not synced is fetched again after a restart. */
+  /** Waits for the running sync and closes the files. Unsynced data is fetched again after a restart. */
   async close(): Promise<void> {
     await this.settle()
     this.closeFiles()
@@ -166,7 +166,7 @@ export class StagedFiles {
         this.record(part, length)
         if (length === this.manifest.parts[part]!.bytes && !this.unsynced.has(part)) this.closeFile(part)
       } catch (error) {
-        // A failed sync may have lost what it should have written, and another one would not say so.
+        // A failed sync may have lost data, and a retry would not report that.
         this.failed = new RoundhouseError('STORAGE_FAILED', {
           what: 'staging',
           why: (error as Error).message,
@@ -193,7 +193,7 @@ export class StagedFiles {
     writeSync(this.log, record)
   }
 
-  /** The synced lengths of an earlier life; files are cut to them. */
+  /** Reads the lengths that an earlier attempt synced, and truncates the files to them. */
   private recover(): number[] {
     const lengths = this.manifest.parts.map(() => 0)
     let list: Buffer
@@ -234,7 +234,7 @@ export class StagedFiles {
   }
 }
 
-/** Its descriptor, or none. */
+/** Returns the descriptor in an array, which is empty if the file cannot be opened. */
 function openIfPossible(path: string): number[] {
   try {
     return [openSync(path, 'r')]

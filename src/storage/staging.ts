@@ -1,10 +1,10 @@
 import { assert } from '../lib/assert.ts'
 import type { SnapshotManifest } from '../shard/ports.ts'
 
-/** Most bytes that a receiver asks for at once. Both main threads are blocked while they copy one: a millisecond or two. */
+/** The largest chunk that a receiver requests. Copying one blocks each main thread for a millisecond or two. */
 export const chunkBytesMax = 512 * 1024
 
-/** How far a receiver is: bytes per part, in the manifest's order. Parts are filled one after the other, from their start. */
+/** The bytes received per part, in manifest order. Parts are filled sequentially. */
 export class StagingProgress {
   readonly manifest: SnapshotManifest
   readonly lengths: number[]
@@ -27,7 +27,7 @@ export class StagingProgress {
     return null
   }
 
-  /** The part's ordinal, when `length` bytes at `position` are what comes next in it. */
+  /** Asserts that `length` bytes at `position` continue the part, and returns the part's index. */
   admit(name: string, position: number, length: number): number {
     const i = this.manifest.parts.findIndex(part => part.name === name)
     assert(i >= 0, `snapshot ${this.manifest.id} has no part ${name}`)

@@ -21,23 +21,23 @@ import { generationDirectory } from './record-logs.ts'
 import { scrubRecords } from './record-scrub.ts'
 import type { ScrubLine, ScrubTask } from './state-scrub.ts'
 
-/** The child of state-scrub.ts. Opens the environment read-only, so that it can't make anything worse. */
+/** The child process of state-scrub.ts. It opens the environment read-only, so it cannot cause further damage. */
 const task = JSON.parse(process.argv[2]!) as ScrubTask
 const root = openEnvironment(join(task.directory, 'state'), task.replicasMax, true)
 const directory = openRows(root, directoryName)
 const disk = new FileDisk(task.directory)
 
-/** Synchronously: the next thing may be a crash. */
+/** Writes synchronously, because the next read may crash the process. */
 const say = (line: ScrubLine) => void writeSync(1, `${JSON.stringify(line)}\n`)
 
-/** Which rows are the replica's now: null when it has none (any more). Throws CORRUPT. */
+/** The replica's current generation, or null if it has none. Throws CORRUPT. */
 function generationOf(replica: number): number | null {
   root.resetReadTxn()
   const record = directory.get(directoryKey(replica))
   return record === undefined || isAbandoned(record) ? null : decodeRecord(replica, record).generation
 }
 
-/** undefined: there is none any more, or all of them were replaced. */
+/** The current value of a row, or undefined if the row or the replica is gone. */
 function rowNow(replica: number, row: string): Uint8Array | undefined {
   const generation = generationOf(replica)
   if (generation === null) return undefined
@@ -45,7 +45,7 @@ function rowNow(replica: number, row: string): Uint8Array | undefined {
   return stored && checkedValue(stored, row, replica, rowSalt(replica, generation))
 }
 
-// What every start reads.
+// Read the pages that every start reads.
 databaseNames(root)
 for (const _ of directory.getRange({ start: '\x00' })) {
 }
@@ -73,7 +73,7 @@ for (const replica of task.replicas) {
       // The rows were dropped or replaced by a snapshot during the read: their damage no longer matters.
       if (generation !== null && generationOf(replica) !== generation) trouble = null
     } catch {
-      // The directory of generations can't be read: that is damage as well.
+      // An unreadable directory database is damage too.
     }
   }
   say({ replica, trouble })

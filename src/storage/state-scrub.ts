@@ -5,28 +5,28 @@ import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 
 /**
- * Reads whole checkpoints, rows and records, and says which of them are broken. It runs in a child process
- * (state-scrub-child.ts): LMDB trusts its pages, and a broken one can crash its reader. When the child dies, the replica it
- * was at is broken and a new child goes on behind it. May run beside a live store; it reads what is checkpointed at the time.
+ * Verifies whole checkpoints, including their records. LMDB trusts its pages and can crash on a corrupt one, so the
+ * reading happens in a child process (state-scrub-child.ts). If the child dies, the replica that it was reading is
+ * reported as corrupt, and a new child continues with the next. The scrub may run alongside a live store.
  *
- * A replica is read at once, in one read transaction, since rows and digest must be of one moment and a long transaction
- * would keep LMDB from using pages again. So the rate holds between replicas: after each the child sleeps.
+ * Each replica is read at full speed in one transaction: rows and digest must be consistent, and a long transaction
+ * would block page reuse. The rate limit is enforced by sleeping between replicas.
  */
 export interface ScrubOptions {
   readonly directory: string
   readonly replicas: readonly number[]
   readonly replicasMax?: number
-  /** On the average; absent: as fast as it can. */
+  /** The average read rate. Unlimited if absent. */
   readonly bytesPerSecond?: number
-  /** Told of each replica as soon as it is read. */
+  /** Called for each replica as soon as it has been read. */
   readonly onFinding?: (finding: ScrubFinding) => void
-  /** Ends the scrub early; what was found so far is answered. */
+  /** Stops the scrub early. The findings so far are returned. */
   readonly signal?: AbortSignal
 }
 
 export interface ScrubFinding {
   readonly replica: number
-  /** null = every row is what was written, and none is missing. */
+  /** Null if all rows are present and intact. */
   readonly trouble: string | null
 }
 
@@ -39,7 +39,7 @@ export interface ScrubTask {
   readonly bytesPerSecond: number | null
 }
 
-/** What the child prints, a line of JSON each: `begin` before it reads a replica, a finding after. */
+/** The child prints one JSON line with `begin` before it reads a replica, and one with the finding after. */
 export type ScrubLine = { readonly begin: number } | ScrubFinding
 
 export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]> {
@@ -47,7 +47,7 @@ export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]>
   let left = [...options.replicas]
   const aborted = () => options.signal?.aborted === true
   if (aborted()) return findings
-  // Also without any replica: what all of them share is read first.
+  // Run at least once, even without replicas, to check the shared pages.
   do {
     const note = (finding: ScrubFinding) => {
       findings.push(finding)
@@ -57,7 +57,7 @@ export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]>
     const done = new Set(findings.map(finding => finding.replica))
     if (aborted()) break
     if (outcome !== null) {
-      // A child that dies before it begins any replica (no memory, no executable) would die again and again.
+      // A child that dies before its first replica (no memory, no executable) would fail the same way on a retry.
       if (outcome.replica === null)
         throw new Error(`the scrub's process ${outcome.how} before it read anything`)
       note({ replica: outcome.replica, trouble: `the process that read it ${outcome.how}` })
@@ -68,16 +68,16 @@ export async function scrubState(options: ScrubOptions): Promise<ScrubFinding[]>
   return findings
 }
 
-/** Serving goes before checking. */
+/** Lowers the child's priority, so that serving takes precedence. */
 function yieldToOthers(pid: number | undefined): void {
   try {
     if (pid !== undefined) setPriority(pid, constants.priority.PRIORITY_BELOW_NORMAL)
   } catch {
-    // It may have ended already, or the system has no such thing.
+    // The child may have exited, or the system may not support priorities.
   }
 }
 
-/** null when it came to its end; else where and how it died. */
+/** Returns null if the child finished, or else where and how it died. */
 async function runChild(
   options: ScrubOptions,
   replicas: readonly number[],

@@ -4,19 +4,19 @@ import { RoundhouseError } from '../errors.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
 import type { CheckpointMeta, SnapshotPart } from '../shard/ports.ts'
 
-/** What the main thread may ask of a state worker (state-worker.ts), and how it is told. */
+/** A request from the main thread to a state worker (state-worker.ts). */
 export type WorkerRequest =
   /** Rows are not in shared memory: V8 copies to and from it slowly, and lmdb-js cannot write from it. */
   | { kind: 'commit'; replica: number; meta: CheckpointMeta; rows: readonly Uint8Array[] }
   | { kind: 'drop'; replica: number; broken: boolean }
-  /** null = of all replicas. */
+  /** A null replica sweeps all replicas. */
   | { kind: 'sweep'; replica: number | null }
   | { kind: 'snapshot'; replica: number; directory: string; partBytes: number }
-  /** Files of records beside a copied checkpoint get a second name there. */
+  /** Hard-links record files into a snapshot's directory. */
   | { kind: 'link'; directory: string; files: readonly StagedFile[] }
-  /** Answers the CRC of a file's first `bytes` bytes. */
+  /** Returns the CRC of a file's first `bytes` bytes. */
   | { kind: 'sum'; path: string; bytes: number }
-  /** Answers the name of a part that does not fit, or null. */
+  /** Returns the name of a part that does not match the manifest, or null. */
   | { kind: 'verify'; files: readonly (StagedFile & SnapshotPart)[] }
   | {
       kind: 'install'
@@ -24,7 +24,7 @@ export type WorkerRequest =
       generation: number
       meta: CheckpointMeta
       files: readonly StagedFile[]
-      /** The node's data directory, and where in it the logs of records of this generation go. */
+      /** The node's data directory. `records` is the path of this generation's record logs within it. */
       home: string
       records: string
     }
@@ -42,26 +42,26 @@ export type WorkerReply =
       readonly failure: {
         readonly text: string
         readonly corrupt: { readonly where: string; readonly what: string } | null
-        /** There was no room; what was asked for did not happen, and may be asked for again. */
+        /** True if the disk was full. The request had no effect and may be retried. */
         readonly noSpace: boolean
         readonly fatal: boolean
       }
     }
 
-// The first transfer of a buffer makes V8 discard all compiled code that reads bytes. It is made here, where there is none
-// yet: otherwise the first checkpoint would make it, in the middle of the load.
+// The first buffer transfer makes V8 discard all compiled code that reads bytes. Trigger that at load time. Otherwise
+// the first checkpoint would trigger it under load.
 const first = new ArrayBuffer(1)
 structuredClone(first, { transfer: [first] })
 
 /**
- * One worker thread, begun with the first request. It does not keep the process alive but while it owes an answer. A
- * worker that dies takes its requests with it: that is as fatal as a failed write.
+ * A worker thread that starts with the first request. It keeps the process alive only while a request is pending. If
+ * the worker dies, its requests are lost, which is as fatal as a failed write.
  */
 export class StateWorker {
   private readonly path: string
   private readonly replicasMax: number
   private readonly isTemporary: boolean
-  /** Its work is no hurry: it steps back for others (rests.ts), until the store is closed. */
+  /** A bulk worker throttles itself (throttle.ts) until the store closes. */
   private readonly isBulk: boolean
   private readonly hurry = new Int32Array(new SharedArrayBuffer(4))
   private readonly onFatal: (why: string) => Error
@@ -70,7 +70,7 @@ export class StateWorker {
   private nextId = 0
   private readonly waiting = new Map<number, Deferred<unknown>>()
 
-  /** `onFatal` marks the state as failed and gives the error that everybody gets from now on. */
+  /** `onFatal` marks the state as failed and returns the error for all pending and later requests. */
   constructor(
     { path, replicasMax, isTemporary }: Pick<WorkerData, 'path' | 'replicasMax' | 'isTemporary'>,
     isBulk: boolean,
@@ -93,7 +93,7 @@ export class StateWorker {
     return answer.promise as Promise<T>
   }
 
-  /** From now on it does not pause any more. */
+  /** Turns off throttling. */
   hasten(): void {
     Atomics.store(this.hurry, 0, 1)
     Atomics.notify(this.hurry, 0)
@@ -145,15 +145,15 @@ export class StateWorker {
 export interface WorkerData {
   readonly path: string
   readonly replicasMax: number
-  /** Nothing of it is synced. */
+  /** Disables syncing. */
   readonly isTemporary: boolean
   readonly isBulk: boolean
   readonly hurry: Int32Array
 }
 
 /**
- * Compiled, the entry is .js and runs as it is. From source it is .ts, and on Node 20 a worker inherits no loader: a line
- * of script registers tsx in it first.
+ * A compiled .js entry point runs directly. From source it is a .ts file, and workers inherit no loader on Node 20, so
+ * a short script registers tsx first.
  */
 function startThread(workerData: WorkerData): Worker {
   const extension = extname(import.meta.url)

@@ -55,12 +55,12 @@ import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state
 import { stepBack, Throttle } from './throttle.ts'
 
 /**
- * The thread that does what must not run on the main one: every write transaction of the state with its sync, copying a
- * checkpoint into snapshot files, checking and loading received ones. Requests are done one after the other, each wholly
- * or not at all. A transaction that fails is reported as fatal: the main thread then asks for nothing more.
+ * The worker thread for slow state operations: write transactions and their syncs, copying checkpoints to snapshot
+ * files, and verifying and loading received snapshots. Requests run one at a time, and each takes effect completely or
+ * not at all. A failed transaction is reported as fatal, and the main thread then sends no more requests.
  */
 
-/** A snapshot is loaded in transactions of about this size, so that checkpoints of other replicas get between. */
+/** A snapshot is loaded in transactions of about this size, so that other replicas' checkpoints can interleave. */
 const installBytes = 4 * 1024 * 1024
 /** Files are read in pieces of this size. */
 const readBytes = 1024 * 1024
@@ -78,7 +78,7 @@ class Writer {
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
     const fail = (what: string) => new Error(`packed rows: ${what}`)
-    // In key order LMDB fills neighbouring pages. No key comes twice.
+    // Writing in key order fills adjacent pages. Keys are unique.
     const sorted = packed
       .flatMap(each => [...unpackRows(each, fail)])
       .sort((a, b) => (a.key < b.key ? -1 : 1))
@@ -90,7 +90,7 @@ class Writer {
       const digest = new RowDigest(before)
       for (const row of sorted) {
         const old = rows.getBinaryFast(row.key)
-        // The stored checksum says what to subtract; whether the old value still fits it is a reader's question.
+        // Subtract the stored checksum. Verifying it against the old value is left to readers.
         if (old !== undefined) digest.remove((Buffer.prototype.readUInt32LE.call(old, 0) ^ salt) >>> 0)
         if (row.deleted) {
           if (old !== undefined) void rows.remove(row.key)
@@ -102,7 +102,7 @@ class Writer {
     })
   }
 
-  /** The value goes from the packed bytes into LMDB's page; its checksum is salted in place. */
+  /** Copies the value directly from the packed bytes into LMDB, after salting its checksum in place. */
   private put(
     rows: Rows,
     { key, stored }: PackedRow,
@@ -128,8 +128,8 @@ class Writer {
   }
 
   /**
-   * Directory entry and all generations, in one transaction. Dropping a database walks its pages and frees what they
-   * name; of a broken one that could be its neighbours' pages, so it is left where it is.
+   * Drops the directory entry and all generations in one transaction. A drop traverses a database and frees the pages
+   * that it references. A corrupt database might reference other replicas' pages, so it is abandoned instead.
    */
   drop(replica: number, broken: boolean): void {
     if (broken) {
@@ -143,7 +143,7 @@ class Writer {
     })
   }
 
-  /** Generations that the directory does not name: what a crash left of installs and drops. */
+  /** Drops the generations that the directory does not reference, as left by installs and crashes. */
   sweep(replica: number | null): void {
     for (const name of databaseNames(this.root)) {
       const rows = parseRowsName(name)
@@ -160,7 +160,7 @@ class Writer {
     try {
       return !isAbandoned(bytes) && decodeRecord(replica, bytes).generation !== generation
     } catch {
-      // Which generation is valid is not known: none is dropped.
+      // The valid generation is unknown, so keep all of them.
       return false
     }
   }
@@ -243,7 +243,7 @@ class Writer {
   }
 }
 
-/** Names the files a second time, in the snapshot's directory: from now on they stay. */
+/** Hard-links the files into the snapshot's directory, so that they outlive their original names. */
 function link(directory: string, files: readonly StagedFile[]): void {
   for (const { name, path } of files) linkSync(path, join(directory, name))
 }
@@ -265,8 +265,8 @@ function sum(path: string, bytes: number, rests: Throttle): number {
 }
 
 /**
- * The received files of records become the logs of a generation that nothing names yet: each file under its name, with
- * the indexes that the main thread would otherwise make when it opens them, and all names durable.
+ * Turns the received record files into the logs of a generation that is not referenced yet. Links each file into place,
+ * builds the indexes so that the main thread does not have to, and syncs the directories.
  */
 function placeRecords(
   home: string,
@@ -275,7 +275,7 @@ function placeRecords(
   partitions: readonly (readonly [row: string, value: Uint8Array])[],
 ): void {
   const disk = new FileDisk(home)
-  // What an earlier attempt left under the same number.
+  // Remove what an earlier attempt left under the same generation.
   disk.removeTree(records)
   const places = files.flatMap(({ name, path }) => {
     const place = recordPartPlace(name)
@@ -291,17 +291,17 @@ function placeRecords(
   const directories = new Set<string>()
   for (const { log } of places)
     for (let path = `${records}/${log}`; path !== '.'; path = dirname(path))
-      // A partition that was emptied may still have had a file at the sender. `openLogs` has moved its directory away.
+      // The sender may still have had a file for an emptied partition. `openLogs` has removed that directory.
       if (existsSync(join(home, path))) directories.add(path)
   for (const directory of [...directories, '']) disk.syncDirectory(directory)
 }
 
-/** Of one copy, all together: while its transaction is open, the pages that checkpoints free are not used again. */
+/** The total pause allowed per copy. While its transaction is open, pages freed by checkpoints cannot be reused. */
 const copyRestsMsMax = 5_000
 
 /**
- * Files of a snapshot being written. They are gone at the next start, and yet each piece is synced: otherwise the system would
- * write many copies at once, half a minute later, and the journal's syncs would wait behind all of that.
+ * Writes a snapshot's files. They need not survive a restart, but each chunk is synced anyway. Otherwise the kernel
+ * would flush many copies at once half a minute later, and the journal's syncs would wait behind them.
  */
 class FileSink {
   private readonly directory: string
@@ -382,7 +382,7 @@ function withFile(path: string, use: (read: PartReader) => void): void {
   }
 }
 
-/** Which of the received parts is not what the manifest says, if any; the good ones are synced, names and all. */
+/** Returns the first part that does not match the manifest. If all match, syncs them and their directory. */
 function verify(
   files: readonly (StagedFile & SnapshotPart)[],
   rests: Throttle,
@@ -447,7 +447,7 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
   }
 }
 
-/** Whose pages it reads. */
+/** The read mark for a request (read-marks.ts). */
 function markOf(request: WorkerRequest): number {
   if (request.kind === 'sweep') return reading.leftovers
   return ['commit', 'drop', 'snapshot', 'install'].includes(request.kind) && 'replica' in request
@@ -455,29 +455,29 @@ function markOf(request: WorkerRequest): number {
     : reading.nothing
 }
 
-/** A read that fails concerns one replica; a write that fails, the disk. */
+/** A failed read affects one replica, but a failed write means that the disk cannot be trusted. */
 function isFatal(request: WorkerRequest, error: unknown): boolean {
   const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
   return !isRead && !isError(error, 'CORRUPT') && !lackedRoom(request, error)
 }
 
 /**
- * A transaction that found no room has changed nothing: LMDB writes its pages beside those in use and then the one that
- * names them. Were it the sync that found none, every page that it may have lost is written anew by the next try, and
- * nothing else is: that failed sync alone may be forgiven. Whether the sync of staged parts failed so can't be told from
- * a lost write, so `verify` is not among them.
+ * Whether a request failed for lack of space. Such a transaction has changed nothing, because LMDB writes new pages
+ * beside the live ones and switches to them last. Even if it was the sync that failed, a retry rewrites every page that
+ * may have been lost, so this is the one failed sync that is safe to retry. `verify` is excluded, because its failed
+ * sync of staged parts is indistinguishable from a lost write.
  */
 function lackedRoom(request: WorkerRequest, error: unknown): boolean {
   if (request.kind === 'verify' || request.kind === 'close' || !(error instanceof Error)) return false
   const { code } = error as { code?: unknown }
   if (isNoSpace(error) || code === mapFull) return true
-  // A write that the system cut short at the last free page is an I/O error to LMDB: the disk tells them apart.
+  // LMDB reports a short write on a full disk as EIO, so check the free space to tell the two apart.
   return code === constants.errno.EIO && freeBytes((workerData as WorkerData).path) < fullBytes
 }
 
-/** MDB_MAP_FULL of lmdb.h. LMDB's errors carry its numbers, and the system's. */
+/** MDB_MAP_FULL from lmdb.h. LMDB errors carry either its own codes or errno values. */
 const mapFull = -30_792
-/** A disk with less is full: a write that was cut short leaves nothing. */
+/** A disk with less free space counts as full. A short write leaves practically none. */
 const fullBytes = 1024 * 1024
 
 if (parentPort !== null) {
@@ -498,7 +498,7 @@ if (parentPort !== null) {
         const text = error instanceof Error ? error.message : String(error)
         const facts = isError(error, 'CORRUPT') ? error.facts : null
         const noSpace = facts === null && lackedRoom(request, error)
-        // The log names the file that failed: LMDB does not.
+        // Add the file name, which LMDB's errors omit.
         const named = facts === null ? `${join(path, 'data.mdb')}: ${text}` : text
         reply = { id, failure: { text: named, corrupt: facts, noSpace, fatal: isFatal(request, error) } }
       }

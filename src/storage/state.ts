@@ -28,61 +28,62 @@ import {
 import { keyBytesMax } from './row-codec.ts'
 
 /**
- * A replica's rows: a memtable over a frozen memtable over a base of checkpointed rows. Everything that LMDB and its twin
- * for the simulator share is here; a base only keeps rows and changes them in whole transactions.
+ * A replica's rows are three layers: the memtable, a frozen memtable, and a base of checkpointed rows. This file holds
+ * the logic that LMDB and the simulated base share. A base only stores rows and changes them in atomic transactions.
  *
- * A checkpoint freezes the memtable (a new one takes the writes from now on) and hands it to the base. Reads look at
- * memtable, frozen, base in this order, so the commit is invisible to them: the frozen rows hide the same rows below them.
- * The invariant: the frozen memtable goes only once a *new* read transaction of the base shows the checkpoint's index; a read
- * in an older one would otherwise find neither.
+ * A checkpoint freezes the memtable, starts a new one for writes, and passes the frozen one to the base. Reads check
+ * the layers from top to bottom, so the commit is invisible to them: the frozen rows hide their copies in the base.
+ *
+ * Invariant: the frozen memtable is dropped only after a *new* read transaction on the base shows the checkpoint's
+ * index. A read in an older transaction would otherwise find the rows in neither layer.
  */
 
-/** What lies under the memtables of a node. */
+/** The durable layer below the memtables of a node. */
 export interface StateBase {
-  /** Where the logs of records are; null: this base is for states without any. */
+  /** The location of record logs, or null if this base does not support them. */
   readonly recordHome: RecordHome | null
-  /** Why every call is refused, once one commit was. */
+  /** Set after a failed commit. All later calls fail with it. */
   readonly failure: Error | null
   replicas(): readonly number[]
   /** The durable checkpoint as a new read transaction shows it. */
   record(replica: number): CheckpointRecord | null
-  /** `isGlance`: as `RowStore.get` has it. */
+  /** See `RowStore.get` for `isGlance`. */
   get(replica: number, key: string, isGlance?: boolean): Bytes | undefined
   range(replica: number, from: string, to: string): Iterable<readonly [string, Bytes]>
   /** The space that the replica's checkpointed rows take. */
   bytesOf?(replica: number): number
-  /** One durable transaction: the rows and tombstones of `rows` (nobody changes it any more), and `meta`. */
+  /** Commits the rows and tombstones of the frozen `rows`, and `meta`, in one durable transaction. */
   commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void>
-  /** Everything of the replica goes, durably. */
+  /** Durably deletes all data of the replica. */
   drop(replica: number): Promise<void>
-  /** `recordFiles` is called once the rows are copied, and lists what belongs to them at least. */
+  /** `recordFiles` is called after the rows are copied, and must list at least the files that they reference. */
   snapshot(replica: number, recordFiles: () => readonly RecordFile[]): Promise<Snapshot>
   stage(replica: number, manifest: SnapshotManifest): BaseStaged
   close(): Promise<void>
 }
 
 export interface BaseStaged extends Omit<StagedSnapshot, 'install'> {
-  /** Calls `flipped` in the very moment in which the base begins to show the staged rows. */
+  /** Calls `flipped` at the exact moment when the staged rows become visible in the base. */
   install(flipped: () => void): Promise<void>
 }
 
-/** Of the rows and logs of a replica before any snapshot was installed. */
+/** The generation of a replica that has never installed a snapshot. */
 export const firstGeneration = 1
 
 class LayeredState implements ReplicaState {
   private readonly replica: number
   private readonly base: StateBase
   private memtable = new Memtable()
-  /** On its way into the base; null when no checkpoint runs. */
+  /** The memtable being checkpointed, or null. */
   private frozen: Memtable | null = null
   private longRows = new LongRows()
   private record: CheckpointRecord | null
-  /** The checkpoint or install under way, for those who must wait for it. Never rejects. */
+  /** The checkpoint or install in progress. Never rejects. */
   private running: Promise<void> | null = null
-  /** Why a checkpoint was refused: its rows stay in `frozen` and readable, and no other is begun. */
+  /** The error of a failed checkpoint. Its rows stay readable in `frozen`, and no further checkpoint starts. */
   private refused: Error | null = null
   private destroyed = false
-  /** Opened by the first who asks for them. */
+  /** Opened on first use. */
   private logs: RecordLogs | null = null
 
   constructor(replica: number, base: StateBase) {
@@ -101,7 +102,7 @@ class LayeredState implements ReplicaState {
     return { count, sum, mixed }
   }
 
-  /** Of rows and records that only memory has: those being checkpointed included. */
+  /** The size of the rows and records that are only in memory, including those being checkpointed. */
   get memtableBytes(): number {
     return this.memtable.bytes + (this.frozen?.bytes ?? 0) + (this.logs?.waitingBytes ?? 0)
   }
@@ -110,7 +111,7 @@ class LayeredState implements ReplicaState {
     return (this.base.bytesOf?.(this.replica) ?? 0) + this.memtableBytes + (this.logs?.fileBytes ?? 0)
   }
 
-  /** As of the last checkpoint: whether a put is a new row is not asked of the base. */
+  /** As of the last checkpoint, since a put does not check the base for an existing row. */
   get rowCount(): number {
     return this.record?.count ?? 0
   }
@@ -137,7 +138,7 @@ class LayeredState implements ReplicaState {
     return this.logs
   }
 
-  /** As of the last durable checkpoint: entries behind it come again. Throws CORRUPT where records are missing. */
+  /** Opens the logs as of the last durable checkpoint. Throws CORRUPT if records are missing. */
   private openLogs(): RecordLogs {
     const home = this.base.recordHome
     assert(home !== null, `replica ${this.replica}: this state keeps no records`)
@@ -154,7 +155,8 @@ class LayeredState implements ReplicaState {
   }
 
   delete(key: string): void {
-    // Put once, and here, so no layer below has it (RocksDB's SingleDelete): most answers of sessions never reach a checkpoint.
+    // A write-once row in this memtable is in no lower layer, so it needs no tombstone (RocksDB's SingleDelete). Most
+    // session responses therefore never reach a checkpoint.
     if (isPutOnce(key) && this.memtable.retract(key)) return
     this.write(key, null)
   }
@@ -186,13 +188,13 @@ class LayeredState implements ReplicaState {
     const refused = this.refused ?? this.base.failure
     if (refused !== null) return Promise.reject(refused)
     const logs = this.logs?.freeze() ?? null
-    // Puts go on into the new memtable.
+    // Later puts go to the new memtable.
     const frozen = this.memtable
     this.frozen = frozen
     this.memtable = new Memtable()
     return this.run(async () => {
       try {
-        // First the records, then the rows that say they are there.
+        // Sync the records before committing the rows that reference them.
         if (logs !== null) await this.recordLogs.sync(logs)
         await this.base.commit(this.replica, frozen, meta)
       } catch (error) {
@@ -206,7 +208,7 @@ class LayeredState implements ReplicaState {
     })
   }
 
-  /** The base has none of the frozen rows: they belong to the next checkpoint, under those that were put since. */
+  /** Undoes a freeze after a failed commit. Newer rows override the frozen ones, and the next checkpoint takes all. */
   private thaw(frozen: Memtable): void {
     for (const [key, value] of this.memtable.all()) frozen.set(key, value)
     this.memtable = frozen
@@ -218,7 +220,7 @@ class LayeredState implements ReplicaState {
       this.record !== null,
       `replica ${this.replica}: a snapshot is a copy of a checkpoint, and there is none`,
     )
-    // The files of the checkpoint that is copied now stay until they are linked, whatever later ones need.
+    // Retain this checkpoint's files until they are linked, even if later checkpoints no longer need them.
     const logs = this.base.recordHome === null ? null : this.recordLogs
     logs?.pin()
     try {
@@ -243,7 +245,7 @@ class LayeredState implements ReplicaState {
     }
   }
 
-  /** Rows put before the flip belong to the history that the snapshot replaces; they go. */
+  /** Discards all rows put before the switch, since the snapshot replaces that history. */
   private async install(staged: BaseStaged): Promise<void> {
     const { manifest } = staged
     while (this.running !== null) await this.running
@@ -259,7 +261,7 @@ class LayeredState implements ReplicaState {
         this.longRows = new LongRows()
         this.refused = null
         this.showRecord(manifest)
-        // Those of the generation before are read no more; the new ones are opened by the first who asks.
+        // Close the old generation's logs. The new ones are opened on first use.
         this.logs?.close()
         this.logs = null
       }),
@@ -287,7 +289,7 @@ class LayeredState implements ReplicaState {
     }
   }
 
-  /** No more writes; resolves when nothing of this replica is under way. */
+  /** Stops writes, and resolves when no checkpoint or install is in progress. */
   async retire(): Promise<void> {
     this.destroyed = true
     while (this.running !== null) await this.running
@@ -315,14 +317,14 @@ export class LayeredStateStore implements StateStore {
     if (base.recordHome === null) return
     const named = new Map<number, number | 'unknown'>()
     for (const replica of base.replicas()) {
-      // Unreadable files are kept for an examination.
+      // Keep the files of an unreadable checkpoint for inspection.
       const generation = generationOf(base, replica)
       if (generation !== null) named.set(replica, generation)
     }
     removeStrayLogs(base.recordHome, replica => named.get(replica) ?? null)
   }
 
-  /** Set once a commit was refused: nothing is durable here any more, and the host ends the process. */
+  /** Set after a failed commit. Nothing can be made durable after that, and the host stops the process. */
   get failure(): Error | null {
     return this.base.failure
   }
@@ -347,7 +349,7 @@ export class LayeredStateStore implements StateStore {
     await this.base.drop(replica)
   }
 
-  /** Waits for the checkpoints under way. Rows in memtables are the journal's to bring back. */
+  /** Waits for checkpoints in progress. Rows in memtables are recovered from the journal. */
   async close(): Promise<void> {
     await Promise.all([...this.states.values()].map(state => state.retire()))
     await this.base.close()

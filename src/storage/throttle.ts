@@ -1,18 +1,18 @@
 import { constants, setPriority } from 'node:os'
 
 /**
- * A thread that makes and takes in snapshots steps back for those who answer people: it runs at a lower priority, and after
- * each piece of work it rests `restFactor` times as long as that took. Where processors and disk are free a piece is short,
- * and so is the rest; where they are not, both grow, and the thread's share stays bounded. Priority alone does not do:
- * Linux weighs it among the threads of one session or container only, and knows nothing of the disk.
+ * Throttles the thread that creates and installs snapshots, in favor of client requests. The thread runs at a lower
+ * priority, and after each unit of work it pauses for `restFactor` times that unit's duration. On an idle machine both
+ * are short. Under load both grow, and the thread's share stays bounded. Priority alone is not enough: Linux applies it
+ * only within one session or container, and not to the disk.
  *
- * A rest is bounded, so is the time that a request takes; and closing the store ends all rests at once.
+ * Each pause is capped, which bounds the duration of a request. Closing the store ends all pauses immediately.
  */
 export const restFactor = 2
 export const restMsMax = 200
 
 export class Throttle {
-  /** One 32-bit word shared with the main thread: 0 while there is time, 1 when there is none left. */
+  /** A 32-bit flag shared with the main thread, which sets it to 1 to stop throttling. */
   private readonly hurry: Int32Array
   private readonly now: () => number
   private sinceMs = 0
@@ -22,12 +22,12 @@ export class Throttle {
     this.now = now
   }
 
-  /** A request begins: what was before it was no work. */
+  /** Starts timing a request, so that idle time does not count as work. */
   begin(): void {
     this.sinceMs = this.now()
   }
 
-  /** A piece of work is done. Hold no lock here that others wait for. Answers how long it pauses unless it is hurried, ms. */
+  /** Pauses after a unit of work, and returns the planned pause in ms. The caller must not hold a contended lock. */
   rest(): number {
     const ms = Math.min(restMsMax, (this.now() - this.sinceMs) * restFactor)
     Atomics.wait(this.hurry, 0, 0, ms)
@@ -36,12 +36,12 @@ export class Throttle {
   }
 }
 
-/** Linux's priorities are those of threads, other systems' of the whole process. Where it is not permitted, the priority stays. */
+/** Lowers this thread's priority if permitted. Linux only: elsewhere it would affect the whole process. */
 export function stepBack(): void {
   if (process.platform !== 'linux') return
   try {
     setPriority(0, constants.priority.PRIORITY_BELOW_NORMAL)
   } catch {
-    // A sandbox without it.
+    // A sandbox may forbid it.
   }
 }
