@@ -113,7 +113,7 @@ export class Detector {
       this.view.beat()
       this.nextBeat = Math.max(this.nextBeat + interval, now + interval / 2)
     }
-    const changes = this.judge(now)
+    const changes = this.checkSilence(now)
     return { probe: isBeat && this.view.self.state !== 'left' ? this.choose() : [], changes }
   }
 
@@ -191,7 +191,7 @@ export class Detector {
     for (const nodeId of this.heard.keys()) this.heard.set(nodeId, this.awake)
   }
 
-  private judge(now: number): Change[] {
+  private checkSilence(now: number): Change[] {
     const changes: Change[] = []
     for (const { nodeId, state } of [...this.view.otherMembers()]) {
       if (state === 'left' || state === 'dead') continue

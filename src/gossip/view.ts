@@ -145,7 +145,7 @@ export class View {
   /** Worsens a member's state at its present incarnation and heartbeat. */
   accuse(nodeId: string, state: 'suspect' | 'dead'): Change[] {
     const known = this.others.get(nodeId)
-    assert(known !== undefined, `${nodeId} is accused and no member`)
+    assert(known !== undefined, `${nodeId} is suspected but is not a member`)
     return this.merge({ ...known, state })
   }
 

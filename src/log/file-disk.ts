@@ -66,8 +66,8 @@ export class FileDisk implements Disk {
 
   open(path: string, options: { readonly create?: boolean } = {}): File {
     const flags = constants.O_RDWR | (options.create === true ? constants.O_CREAT : 0)
-    const place = join(this.root, path)
-    return new DiskFile(path, place, openSync(place, flags, 0o600))
+    const fullPath = join(this.root, path)
+    return new DiskFile(path, fullPath, openSync(fullPath, flags, 0o600))
   }
 
   exists(path: string): boolean {
@@ -139,14 +139,14 @@ export class FileDisk implements Disk {
 class DiskFile implements File {
   readonly path: string
   /** The full path, for error messages. */
-  private readonly place: string
+  private readonly fullPath: string
   private readonly descriptor: number
   private isCommitting = false
   private isClosed = false
 
-  constructor(path: string, place: string, descriptor: number) {
+  constructor(path: string, fullPath: string, descriptor: number) {
     this.path = path
-    this.place = place
+    this.fullPath = fullPath
     this.descriptor = descriptor
   }
 
@@ -204,7 +204,7 @@ class DiskFile implements File {
     done: (error: Error | null) => void,
   ): void {
     this.assertOpen()
-    assert(!this.isCommitting, `${this.path}: a commit is under way`)
+    assert(!this.isCommitting, `${this.path}: a commit is in progress`)
     this.isCommitting = true
     const finish = (error: Error | null) => {
       this.isCommitting = false
@@ -237,7 +237,7 @@ class DiskFile implements File {
 
   close(): void {
     this.assertOpen()
-    assert(!this.isCommitting, `${this.path}: closed while a commit is under way`)
+    assert(!this.isCommitting, `${this.path}: closed while a commit is in progress`)
     this.isClosed = true
     closeSync(this.descriptor)
   }
@@ -252,7 +252,7 @@ class DiskFile implements File {
   }
 
   private named(error: Error): Error {
-    error.message = `${this.place}: ${error.message}`
+    error.message = `${this.fullPath}: ${error.message}`
     return error
   }
 

@@ -70,7 +70,7 @@ class HeapFile implements MappedFile {
   }
 
   get bytes(): Bytes {
-    assert(this.content !== null, 'the bytes of a closed file were asked for')
+    assert(this.content !== null, 'the bytes of a closed file were accessed')
     return this.content
   }
 
@@ -94,7 +94,7 @@ class MemoryFile implements MappedFile {
   }
 
   get bytes(): Bytes {
-    assert(this.content !== null, 'the bytes of a closed file were asked for')
+    assert(this.content !== null, 'the bytes of a closed file were accessed')
     return this.content
   }
 

@@ -16,7 +16,7 @@ import type { Bytes } from '../lib/bytes.ts'
 import { HeapIndex, type OffsetIndex, offsetWithin, SealedIndex, writeIndexFile } from './offset-index.ts'
 import { type RecordBlock, recordHeaderBytes } from './record-block.ts'
 import { indexSuffix, type SegmentHome, segmentName, storeSuffix } from './segment-home.ts'
-import { Store, type StorePlace, storeHeaderBytes } from './store.ts'
+import { Store, type StoreLocation, storeHeaderBytes } from './store.ts'
 import { around, timeIntervalBytes } from './time-index.ts'
 
 /** The records [foundOffset, wantedOffset) are missing from the file at `path`. */
@@ -45,11 +45,11 @@ export class Segment {
   /** The store's salt, known once the store has been opened. */
   private salt = 0
   /** The end of a sealed segment's records. Null while the segment is active. */
-  private sealedEnd: StorePlace | null = null
+  private sealedEnd: StoreLocation | null = null
   /** The timestamp of a sealed segment's first record. */
   private sealedFirstMs = Number.POSITIVE_INFINITY
   /** The end of an active segment's records while its store is closed. */
-  private restingEnd: StorePlace | null = null
+  private restingEnd: StoreLocation | null = null
   /** True if records were appended since the last sync started. */
   private dirty = false
   private syncing = false
@@ -67,7 +67,7 @@ export class Segment {
     baseOffset: number,
     store: Store | null,
     index: OffsetIndex | null,
-    sealedEnd: StorePlace | null,
+    sealedEnd: StoreLocation | null,
   ) {
     this.home = home
     this.baseOffset = baseOffset
@@ -153,7 +153,7 @@ export class Segment {
         if (index.nextOffset !== nextOffset) {
           segment.release()
           const why =
-            index.nextOffset < nextOffset ? 'its valid records end there' : 'it runs into the next file'
+            index.nextOffset < nextOffset ? 'its valid records end there' : 'it overlaps the next file'
           return segment.loss(nextOffset, Math.min(index.nextOffset, nextOffset), why)
         }
         segment.isIndexScanned = true
@@ -192,8 +192,8 @@ export class Segment {
     return this.index?.times.firstMs ?? this.sealedFirstMs
   }
 
-  private get end(): StorePlace {
-    return this.sealedEnd ?? this.restingEnd ?? this.activeStore.endPlace
+  private get end(): StoreLocation {
+    return this.sealedEnd ?? this.restingEnd ?? this.activeStore.endLocation
   }
 
   get isSealed(): boolean {
@@ -213,8 +213,8 @@ export class Segment {
   append(block: RecordBlock): number {
     const store = this.activeStore
     const index = this.index as HeapIndex
-    const first = store.endPlace.offset
-    assert(!this.hasRemains && !this.hasTail, `${this.storePath}: append behind what was left there`)
+    const first = store.endLocation.offset
+    assert(!this.hasRemains && !this.hasTail, `${this.storePath}: append before the tail was truncated`)
     let position: number
     try {
       position = store.appendBlock(block)
@@ -232,11 +232,11 @@ export class Segment {
    * truncated durably. A tail found at open needs no sync of its own: the owner cannot checkpoint a later end before
    * the next sync, so if a crash restores the tail, it is truncated again.
    */
-  cutRemains(): void {
+  truncateTail(): void {
     if (!this.hasRemains && !this.hasTail) return
     const store = this.activeStore
-    if (this.hasRemains) store.truncate(store.endPlace)
-    else store.cutUnsynced()
+    if (this.hasRemains) store.truncate(store.endLocation)
+    else store.truncateUnsynced()
     this.mark(true, this.syncing)
     this.hasRemains = false
     this.hasTail = false
@@ -265,7 +265,8 @@ export class Segment {
       const endPosition = index.position(end)
       this.checkEntries(from, position, endPosition - position, this.bytes)
       const records = store.readRange({ offset: from, position }, endPosition)
-      if (records.length !== end - from) throw this.corrupt(from, 'an index that points elsewhere')
+      if (records.length !== end - from)
+        throw this.corrupt(from, 'the offset index does not match the records')
       return records
     })
   }
@@ -282,14 +283,14 @@ export class Segment {
       const first = Math.max(from, baseOffset + earlier)
       const last = Math.max(first, baseOffset + later)
       const isFit = last <= nextOffset && (first < last || first === from)
-      if (!isFit) throw this.corrupt(first, 'a time index that points elsewhere')
+      if (!isFit) throw this.corrupt(first, 'the time index points to the wrong records')
       const found = this.intervalOf(store, index, first, last).findIndex(data => home.timeOf(data) >= timeMs)
       // An index built by scanning the records needs no verification.
       if (!this.isIndexScanned) {
         const isBegun = found === 0 && first > from
         const isEarly =
           found === -1 && last < nextOffset && home.timeOf(this.readAt(store, index, last)) < timeMs
-        if (isBegun || isEarly) throw this.corrupt(first, 'a time index of other times')
+        if (isBegun || isEarly) throw this.corrupt(first, 'the time index does not match the timestamps')
       }
       return found === -1 ? last : first + found
     })
@@ -303,7 +304,7 @@ export class Segment {
     this.checkEntries(from, position, endPosition - position, this.bytes)
     const isFit = index.position(to - 1) - position < timeIntervalBytes
     const records = isFit ? store.readRange({ offset: from, position }, endPosition) : []
-    if (records.length !== to - from) throw this.corrupt(from, 'an index that points elsewhere')
+    if (records.length !== to - from) throw this.corrupt(from, 'the offset index does not match the records')
     return records
   }
 
@@ -323,10 +324,10 @@ export class Segment {
     const { index } = this
     assert(
       index !== null && !this.hasRemains && !this.hasTail,
-      `${this.storePath}: sealed with what was left behind its end`,
+      `${this.storePath}: sealed before the tail was truncated`,
     )
     writeIndexFile(this.home.disk, this.indexPath, index, store.salt)
-    this.sealedEnd = store.endPlace
+    this.sealedEnd = store.endLocation
     this.sealedFirstMs = index.times.firstMs
     this.index = null
     if (!this.needsSync) this.home.warm.touch(this)
@@ -348,7 +349,7 @@ export class Segment {
     if (this.needsSync || this.store === null) return
     if (this.isSealed) this.release()
     else {
-      this.restingEnd = this.store.endPlace
+      this.restingEnd = this.store.endLocation
       this.closeStore()
     }
   }
@@ -370,7 +371,7 @@ export class Segment {
     this.home.warm.forget(this)
     try {
       if (this.sealedEnd === null && this.index !== null) {
-        this.cutRemains()
+        this.truncateTail()
         if (this.bytes > this.indexedBytes) this.tryWriteIndex(this.index, this.salt)
       }
     } finally {
@@ -467,7 +468,7 @@ export class Segment {
     this.store = store
     this.salt = store.salt
     if (store.baseOffset !== this.baseOffset) {
-      throw this.corrupt(this.baseOffset, `a store of records from ${store.baseOffset} on`)
+      throw this.corrupt(this.baseOffset, `the file starts at record ${store.baseOffset}`)
     }
     return store
   }
@@ -517,7 +518,7 @@ export class Segment {
   private indexByScan(store: Store, known: HeapIndex | null, end?: number): HeapIndex {
     const index = known ?? new HeapIndex(this.baseOffset, storeHeaderBytes, this.home.timeOf)
     const from = { offset: index.nextOffset, position: index.position(index.nextOffset) }
-    const visit = ({ position }: StorePlace, data: Bytes) =>
+    const visit = ({ position }: StoreLocation, data: Bytes) =>
       index.append(position, position + recordHeaderBytes + data.length, data)
     store.scan(from, visit, end)
     return index
@@ -526,7 +527,7 @@ export class Segment {
   /** Rejects impossible index entries, which could otherwise cause a read of gigabytes. */
   private checkEntries(offset: number, position: number, bytes: number, end: number): void {
     if (position < storeHeaderBytes || bytes < recordHeaderBytes || position + bytes > end) {
-      throw this.corrupt(offset, 'an index that points outside')
+      throw this.corrupt(offset, 'the offset index points outside the file')
     }
   }
 

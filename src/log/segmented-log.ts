@@ -9,7 +9,7 @@
  * passes them to `open`. Records past that end are truncated, and the owner appends them again from its journal.
  * Records missing before it are reported as data loss and not repaired.
  *
- * Trimming moves a logical start and deletes no file. Only `giveUpBefore` releases files, once a checkpoint that no
+ * Trimming moves a logical start and deletes no file. Only `releaseBefore` releases files, once a checkpoint that no
  * longer needs them is durable. The log proposes a start for retention but never trims itself.
  */
 import { RoundhouseError } from '../errors.ts'
@@ -127,7 +127,7 @@ export class SegmentedLog {
     )
     assert(
       noted === null || (noted.start >= 0 && noted.start <= noted.end),
-      'a noted range that ends before it starts',
+      'the checkpointed range ends before it starts',
     )
     const home: SegmentHome = {
       disk,
@@ -155,7 +155,7 @@ export class SegmentedLog {
     const isEmpty = end === null ? bases.length === 0 : start === end
     if (!isEmpty && (bases.length === 0 || bases[first]! > start)) {
       const path = `${directory}/${segmentName(start)}`
-      const why = 'there is no file with it'
+      const why = 'the segment file is missing'
       return { kind: 'data_loss', path, wantedOffset: end ?? start, foundOffset: start, why }
     }
     // Checkpointed records were synced together with their directory entries, up to the root.
@@ -203,7 +203,7 @@ export class SegmentedLog {
     this.assertUsable()
     const bytes = block.position(block.count)
     assert(bytes <= segmentBytesMaxLimit, `a batch of ${bytes} bytes`)
-    this.orFail(() => this.active.cutRemains())
+    this.orFail(() => this.active.truncateTail())
     if (block.count > 0 && this.hasRecords && this.active.bytes + bytes > this.segmentBytesMax) this.roll()
     return this.active.append(block)
   }
@@ -249,13 +249,13 @@ export class SegmentedLog {
     return segment.seek(Math.max(this.start, segment.baseOffset), timeMs)
   }
 
-  /** Hides the records before `start` from readers. Their files remain until `giveUpBefore`. */
+  /** Hides the records before `start` from readers. Their files remain until `releaseBefore`. */
   truncateBefore(start: number): TruncateResult {
     this.assertUsable()
     if (start < this.start || start > this.nextOffset) return this.outOfRange(start)
     // The whole active segment is trimmed. Roll it so that its space can be reclaimed.
     if (start === this.nextOffset && this.hasRecords) {
-      this.orFail(() => this.active.cutRemains())
+      this.orFail(() => this.active.truncateTail())
       this.roll()
     }
     this.start = start
@@ -304,7 +304,7 @@ export class SegmentedLog {
    * `start` must come from a durable checkpoint. A file that is being synced is left for the next call. A file that
    * reappears after a crash lies before the start and is trimmed again.
    */
-  giveUpBefore(start: number): readonly string[] {
+  releaseBefore(start: number): readonly string[] {
     this.assertUsable()
     const paths: string[] = []
     while (this.trimmed.length > 0 && this.trimmed[0]!.nextOffset <= start && !this.trimmed[0]!.isSyncing)
@@ -342,7 +342,7 @@ export class SegmentedLog {
    */
   sync(done: (error: Error | null) => void, names?: Set<string>): void {
     this.assertUsable()
-    assert(!this.isSyncing, 'a sync is under way')
+    assert(!this.isSyncing, 'a sync is already in progress')
     this.isSyncing = true
     const directories = this.unsyncedDirectories
     this.unsyncedDirectories = []

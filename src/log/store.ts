@@ -31,7 +31,7 @@ const scanBytes = 1024 * 1024
 const zeroes = new Uint8Array(scanBytes)
 
 /** The byte position and the offset of a record. */
-export interface StorePlace {
+export interface StoreLocation {
   readonly position: number
   readonly offset: number
 }
@@ -45,11 +45,11 @@ export interface StoreCreateOptions {
 
 export interface StoreRecoverOptions {
   /** Where the scan starts: a known record boundary. Defaults to the first record. */
-  readonly from?: StorePlace
+  readonly from?: StoreLocation
   /** Bytes before this position were synced. Damage there is data loss and is never truncated. */
   readonly durablePosition?: number
   /** Called for every valid record, in order. */
-  readonly visit?: (place: StorePlace, data: Bytes) => void
+  readonly visit?: (location: StoreLocation, data: Bytes) => void
 }
 
 /** Writes zeroes into `file` from `from` to `to`. */
@@ -68,14 +68,14 @@ export class Store {
   /** The fixed size of the file, or 0 if it grows with its records. */
   private readonly preallocated: number
   /** Where the next record goes. After `open`, null until `recover` or `resume` is called. */
-  private end: StorePlace | null
+  private end: StoreLocation | null
 
   private constructor(
     file: File,
     salt: number,
     baseOffset: number,
     preallocated: number,
-    end: StorePlace | null,
+    end: StoreLocation | null,
   ) {
     this.file = file
     this.path = file.path
@@ -119,13 +119,13 @@ export class Store {
   }
 
   /** Where the next record goes: `position` is the size in use, and `offset` is the next record's offset. */
-  get endPlace(): StorePlace {
+  get endLocation(): StoreLocation {
     assert(this.end !== null, `store ${this.path}: neither recovered nor resumed`)
     return this.end
   }
 
   /** Sets the end without a scan, for example from a sealed segment's index. */
-  resume(end: StorePlace): void {
+  resume(end: StoreLocation): void {
     assert(
       end.position >= storeHeaderBytes && end.offset >= this.baseOffset,
       `store ${this.path}: end before start`,
@@ -140,7 +140,7 @@ export class Store {
 
   /** Appends `block` in one write and returns its position. A failed write does not move the end. */
   appendBlock(block: RecordBlock): number {
-    const { position, offset } = this.endPlace
+    const { position, offset } = this.endLocation
     for (let i = 0; i < block.count; i++)
       if (block.dataBytesOf(i) > recordBytesMax)
         throw new BrokenInvariant(`store ${this.path}: a record of ${block.dataBytesOf(i)} bytes`)
@@ -157,11 +157,11 @@ export class Store {
   read(position: number, offset: number, recordBytes = firstReadBytes): Bytes {
     const first = this.file.read(position, Math.max(recordBytes, recordHeaderBytes))
     const length = this.lengthAt(first, 0)
-    if (length === null) throw this.corrupt({ position, offset }, 'a record that does not fit the file')
+    if (length === null) throw this.corrupt({ position, offset }, 'invalid record length')
     const end = recordHeaderBytes + length
     const bytes = first.length >= end ? first : this.file.read(position, end)
     const data = this.validAt(bytes, 0, offset)
-    if (data === null) throw this.corrupt({ position, offset }, 'a wrong checksum')
+    if (data === null) throw this.corrupt({ position, offset }, 'checksum mismatch')
     return data
   }
 
@@ -169,7 +169,7 @@ export class Store {
    * Returns the data of the records from `from` up to the position `to`, which must be a record boundary, in one disk
    * read. Throws CORRUPT at the first invalid record.
    */
-  readRange(from: StorePlace, to: number): Bytes[] {
+  readRange(from: StoreLocation, to: number): Bytes[] {
     const bytes = this.file.read(from.position, to - from.position)
     const records: Bytes[] = []
     let at = 0
@@ -177,7 +177,7 @@ export class Store {
       const offset = from.offset + records.length
       const data = this.validAt(bytes, at, offset)
       if (data === null)
-        throw this.corrupt({ position: from.position + at, offset }, 'a wrong length or checksum')
+        throw this.corrupt({ position: from.position + at, offset }, 'invalid length or checksum')
       records.push(data)
       at += recordHeaderBytes + data.length
     }
@@ -193,18 +193,18 @@ export class Store {
     const end = this.scan(from, options.visit)
     const { durablePosition = 0 } = options
     if (end.position < durablePosition) {
-      throw this.corrupt(end, `an invalid record, though everything before ${durablePosition} was synced`)
+      throw this.corrupt(end, `invalid record before the synced position ${durablePosition}`)
     }
     this.end = end
-    return this.cut(end.position)
+    return this.truncateAt(end.position)
   }
 
   /** Visits the valid records from `from` up to the offset `to`, and returns where they end. Changes nothing. */
   scan(
-    from: StorePlace,
-    visit?: (place: StorePlace, data: Bytes) => void,
+    from: StoreLocation,
+    visit?: (location: StoreLocation, data: Bytes) => void,
     to = Number.MAX_SAFE_INTEGER,
-  ): StorePlace {
+  ): StoreLocation {
     const size = this.file.size()
     let { position, offset } = from
     let window: Bytes = emptyBytes
@@ -236,20 +236,20 @@ export class Store {
   }
 
   /** Durably removes the records from `end` on. `end` must be a record boundary. */
-  truncate(end: StorePlace): void {
-    assert(end.position >= storeHeaderBytes, `store ${this.path}: cut inside the header`)
+  truncate(end: StoreLocation): void {
+    assert(end.position >= storeHeaderBytes, `store ${this.path}: truncation inside the header`)
     assert(
-      end.position <= this.endPlace.position && end.offset <= this.endPlace.offset,
-      `store ${this.path}: cut at ${end.position} past the end ${this.endPlace.position}`,
+      end.position <= this.endLocation.position && end.offset <= this.endLocation.offset,
+      `store ${this.path}: truncation at ${end.position} past the end ${this.endLocation.position}`,
     )
     this.end = end
-    this.cut(end.position)
+    this.truncateAt(end.position)
   }
 
   /** Truncates the file at the end. Durable after the next sync. Not valid for preallocated files. */
-  cutUnsynced(): void {
-    assert(this.preallocated === 0, `store ${this.path}: an unsynced cut of a preallocated file`)
-    this.file.truncate(this.endPlace.position)
+  truncateUnsynced(): void {
+    assert(this.preallocated === 0, `store ${this.path}: unsynced truncation of a preallocated file`)
+    this.file.truncate(this.endLocation.position)
   }
 
   /** Bytes in the file, used or not. */
@@ -266,7 +266,7 @@ export class Store {
    * at a time. A failure is fatal.
    */
   syncAside(done: (error: Error | null) => void): void {
-    this.file.commit(this.endPlace.position, [], done)
+    this.file.commit(this.endLocation.position, [], done)
   }
 
   close(): void {
@@ -277,7 +277,7 @@ export class Store {
    * Truncates and syncs immediately. If a crash undid the truncation, a removed record could follow a newly appended
    * one and still be valid for its salt and offset.
    */
-  private cut(position: number): number {
+  private truncateAt(position: number): number {
     const size = this.file.size()
     if (position >= size) return 0
     if (this.preallocated === 0) {
@@ -328,8 +328,8 @@ export class Store {
     return (this.salt ^ (offset >>> 0) ^ Math.imul(high, 0x9e3779b1)) >>> 0
   }
 
-  private corrupt(place: StorePlace, what: string): RoundhouseError<'CORRUPT'> {
-    const where = `${this.path} at ${place.position}, record ${place.offset}`
+  private corrupt(location: StoreLocation, what: string): RoundhouseError<'CORRUPT'> {
+    const where = `${this.path} at ${location.position}, record ${location.offset}`
     return new RoundhouseError('CORRUPT', { where, what })
   }
 }
@@ -357,10 +357,10 @@ function decodeHeader(
   const corrupt = (what: string) => new RoundhouseError('CORRUPT', { where: `${path} at 0, header`, what })
   if (header.length < storeHeaderBytes) throw corrupt(`only ${header.length} bytes`)
   const view = new DataView(header.buffer, header.byteOffset, header.length)
-  if (magic.some((byte, i) => header[i] !== byte)) throw corrupt('not a store: another magic')
-  if (view.getUint32(28, true) !== crc32(header.subarray(0, 28))) throw corrupt('a wrong checksum')
+  if (magic.some((byte, i) => header[i] !== byte)) throw corrupt('not a store file: wrong magic number')
+  if (view.getUint32(28, true) !== crc32(header.subarray(0, 28))) throw corrupt('checksum mismatch')
   const found = view.getUint32(8, true)
-  if (found !== version) throw corrupt(`format ${found}, this program knows ${version}`)
+  if (found !== version) throw corrupt(`unsupported format ${found}, expected ${version}`)
   return {
     salt: view.getUint32(12, true),
     baseOffset: view.getFloat64(16, true),

@@ -65,7 +65,7 @@ export function decodeConfChange(bytes: Uint8Array): ConfChange {
   assert(transition !== undefined, `an unknown transition ${view.getUint8(1)}`)
   const count = view.getUint16(2)
   const contextPosition = headerBytes + count * singleBytes
-  assert(bytes.length >= contextPosition, `a configuration change cut short: ${bytes.length} bytes`)
+  assert(bytes.length >= contextPosition, `truncated configuration change: ${bytes.length} bytes`)
   const changes: ConfChangeSingle[] = []
   for (let position = headerBytes; position < contextPosition; position += singleBytes) {
     const kind = kinds[view.getUint8(position)]

@@ -10,7 +10,7 @@ import { leavesJoint, transitionOf } from './conf-change.ts'
 import type { Progress, ProgressTracker } from './tracker.ts'
 import type { ConfChange, ConfChangeSingle, ConfState } from './types.ts'
 
-export type ChangeRefusal =
+export type ChangeRejection =
   | 'alreadyJoint'
   | 'notJoint'
   | 'simpleInJoint'
@@ -20,9 +20,9 @@ export type ChangeRefusal =
 
 export type ChangeResult =
   | { readonly kind: 'changed'; readonly config: ConfState; readonly progress: Map<number, Progress> }
-  | { readonly kind: 'refused'; readonly reason: ChangeRefusal }
+  | { readonly kind: 'refused'; readonly reason: ChangeRejection }
 
-const refused = (reason: ChangeRefusal): ChangeResult => ({ kind: 'refused', reason })
+const refused = (reason: ChangeRejection): ChangeResult => ({ kind: 'refused', reason })
 
 /** Probing of a new replica starts at `lastIndex`. The replica usually rejects that and receives a snapshot. */
 export function change(tracker: ProgressTracker, lastIndex: number, change: ConfChange): ChangeResult {
@@ -180,7 +180,7 @@ class Configuration {
     for (const ids of [this.voters, this.outgoing, this.learners, this.learnersNext]) {
       for (const id of ids) assert(this.progress.has(id), `no progress of replica ${id}`)
     }
-    for (const id of this.learnersNext) assert(this.outgoing.has(id), `${id} was no voter`)
+    for (const id of this.learnersNext) assert(this.outgoing.has(id), `${id} is not an outgoing voter`)
     for (const id of this.learners) {
       assert(!this.voters.has(id) && !this.outgoing.has(id), `${id} is voter and learner`)
     }

@@ -14,7 +14,7 @@ import { assert } from '../lib/assert.ts'
 import { emptyBytes, equalBytes, fromLatin1 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import { decodeConfChange, encodeConfChange, leaveJoint, leavesJoint } from './conf-change.ts'
-import { type ChangeRefusal, change, restore } from './confchange.ts'
+import { type ChangeRejection, change, restore } from './confchange.ts'
 import { fingerprintOf } from './fingerprint.ts'
 import { decodePosition, encodePosition } from './position.ts'
 import { jointIndex } from './quorum.ts'
@@ -67,7 +67,7 @@ export interface Config {
   /** Accepts any configuration change into the log. The host must then validate it at apply time. */
   readonly disableConfChangeValidation?: boolean
   /** Appends an empty entry for a rejected configuration change, as etcd does, instead of returning the reason. */
-  readonly emptyEntryForRefusedConfChange?: boolean
+  readonly emptyEntryForRejectedConfChange?: boolean
   /** A leader that applies its own removal or demotion becomes a follower. */
   readonly stepDownOnRemoval: boolean
   /** Announces commits to up-to-date replicas with MsgCommit. Unlike an empty append, it needs no response. */
@@ -103,7 +103,7 @@ export type DropReason =
   | 'transferring'
   | 'uncommittedFull'
   | 'confChangePending'
-  | ChangeRefusal
+  | ChangeRejection
 
 /** `ok` means appended locally, ending at (term, lastIndex). It has committed if that index is applied in that term. */
 export type ProposeResult = 'ok' | 'forwarded' | DropReason
@@ -561,9 +561,9 @@ export class Raft {
     // The vote requests were sent before this log was durable. A candidate that crashed may restart with a shorter log
     // and campaign in the same term again. A vote granted for the log that it lost must not count. An equal last entry
     // implies an equal log (§5.3).
-    const asked = decodePosition(message.context)
+    const requested = decodePosition(message.context)
     const isForThisLog =
-      asked !== null && asked.index === this.log.lastIndex() && asked.term === this.log.lastTerm()
+      requested !== null && requested.index === this.log.lastIndex() && requested.term === this.log.lastTerm()
     if (!message.reject && !isForThisLog) return
     // A leader needs every committed entry (§5.4.3). The election restriction ensures that only while no voter has lost
     // entries. Otherwise a candidate with a higher last term could win and contradict what the majority has committed.
@@ -598,14 +598,14 @@ export class Raft {
   private stepFollower(message: Message): StepResult {
     switch (message.kind) {
       case 'MsgApp':
-        this.hear(message.from)
+        this.recordLeader(message.from)
         return this.handleAppend(message)
       case 'MsgHeartbeat':
         return this.handleHeartbeat(message)
       case 'MsgCommit':
         return this.handleCommit(message)
       case 'MsgSnap':
-        this.hear(message.from)
+        this.recordLeader(message.from)
         return this.handleSnapshot(message)
       case 'MsgTimeoutNow':
         // The leader saw that this log is up to date. Campaign immediately, without a pre-vote (thesis §3.10).
@@ -624,7 +624,7 @@ export class Raft {
     }
   }
 
-  private hear(leader: number): void {
+  private recordLeader(leader: number): void {
     this.electionElapsed = 0
     this.leader = leader
   }
@@ -693,14 +693,14 @@ export class Raft {
 
   private handleCommit(message: Message): StepResult {
     if (this.provesLoss(message)) return 'lostEntries'
-    this.hear(message.from)
+    this.recordLeader(message.from)
     this.log.commitTo(message.commit)
     return 'ok'
   }
 
   private handleHeartbeat(message: Message): StepResult {
-    const heard = this.handleCommit(message)
-    if (heard !== 'ok') return heard
+    const result = this.handleCommit(message)
+    if (result !== 'ok') return result
     const response = this.draft('MsgHeartbeatResp', message.from)
     response.context = message.context
     this.messages.push(response)
@@ -839,7 +839,7 @@ export class Raft {
     this.readOnly.recordAck(message.from, message.context)
     const { voters, votersOutgoing } = this.tracker.config
     const confirmed = jointIndex(voters, votersOutgoing, this.readOnly)
-    for (const { request, index } of this.readOnly.advance(confirmed)) this.answerRead(request, index)
+    for (const { request, index } of this.readOnly.advance(confirmed)) this.respondToRead(request, index)
   }
 
   reportSnapshot(id: number, isDelivered: boolean): void {
@@ -872,12 +872,12 @@ export class Raft {
     let appendedKind = kind
     let appended = data
     if (kind === 'confChange') {
-      assert(data.length === 1, 'one change of configuration at a time')
+      assert(data.length === 1, 'only one configuration change per proposal')
       const reason = this.config.disableConfChangeValidation
         ? null
-        : this.confChangeRefusal(decodeConfChange(data[0]!))
+        : this.confChangeRejection(decodeConfChange(data[0]!))
       if (reason !== null) {
-        if (!this.config.emptyEntryForRefusedConfChange) return reason
+        if (!this.config.emptyEntryForRejectedConfChange) return reason
         appendedKind = 'normal'
         appended = [emptyBytes]
       }
@@ -916,7 +916,7 @@ export class Raft {
     return result.kind === 'changed' && result.progress.get(this.id)?.isLearner !== false
   }
 
-  private confChangeRefusal(wanted: ConfChange): DropReason | null {
+  private confChangeRejection(wanted: ConfChange): DropReason | null {
     if (this.pendingConfIndex > this.log.applied) return 'confChangePending'
     if (this.tracker.isJoint() && !leavesJoint(wanted)) return 'alreadyJoint'
     // No change is pending, so every replica will apply this one to the current configuration. Validate it now, because
@@ -1092,7 +1092,7 @@ export class Raft {
     const result = change(this.tracker, this.log.lastIndex(), wanted)
     assert(
       result.kind === 'changed',
-      `a committed change is refused: ${result.kind === 'refused' && result.reason}`,
+      `a committed change was rejected: ${result.kind === 'refused' && result.reason}`,
     )
     this.tracker.switchTo(result.config, result.progress)
     const own = this.tracker.progress.get(this.id)
@@ -1165,7 +1165,7 @@ export class Raft {
 
   private startRead(request: ReadRequest): boolean {
     if (this.config.readOnly === 'leaseBased' || this.tracker.isSoleVoter(this.id)) {
-      this.answerRead(request, this.log.committed)
+      this.respondToRead(request, this.log.committed)
       return true
     }
     if (this.readOnly.count >= readsWaitingMax) return false
@@ -1186,7 +1186,7 @@ export class Raft {
     for (const request of reads) this.startRead(request)
   }
 
-  private answerRead({ from, context }: ReadRequest, index: number): void {
+  private respondToRead({ from, context }: ReadRequest, index: number): void {
     if (from === this.id) {
       this.readStates.push({ index, context })
       return

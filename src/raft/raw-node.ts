@@ -116,7 +116,7 @@ export class RawNode {
 
   /** Proposes all entries or none, at consecutive indexes ending at `lastIndex`. They are replicated as a batch. */
   proposeAll(data: readonly Uint8Array[]): ProposeResult {
-    assert(data.length > 0, 'a proposal of nothing')
+    assert(data.length > 0, 'a proposal needs at least one entry')
     return this.raft.propose('normal', data)
   }
 
@@ -125,7 +125,7 @@ export class RawNode {
   }
 
   decodeConfChange(entry: Entry): ConfChange {
-    assert(entry.kind === 'confChange', 'a normal entry is no change of configuration')
+    assert(entry.kind === 'confChange', 'the entry is not a configuration change')
     return decodeConfChange(entry.data)
   }
 

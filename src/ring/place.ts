@@ -68,18 +68,21 @@ export function votersFor(replicationFactor: number, members: number): number {
 /** Returns the target placement, or the current one if no member is eligible. */
 export function place(input: PlaceInput): Placement {
   const { shardCount, replicationFactor, today } = input
-  assert(isShardCount(shardCount), `shard count ${shardCount} is no power of two from 1 to ${shardCountMax}`)
+  assert(
+    isShardCount(shardCount),
+    `shard count ${shardCount} is not a power of two from 1 to ${shardCountMax}`,
+  )
   assert(
     Number.isInteger(replicationFactor) && replicationFactor >= 1,
     `replication factor ${replicationFactor}`,
   )
-  assert(today.length <= shardCount, `today's placement has ${today.length} shards of ${shardCount}`)
+  assert(today.length <= shardCount, `the current placement has ${today.length} shards of ${shardCount}`)
   assert(input.members.length <= membersMax, `${input.members.length} members, at most ${membersMax}`)
 
   const nodes = input.members.filter(member => member.isEligible).sort(byNodeId)
   assert(
     nodes.every((node, i) => i === 0 || nodes[i - 1]!.nodeId !== node.nodeId),
-    'a node id stands twice among the members',
+    'duplicate node id among the members',
   )
   const voterCount = votersFor(replicationFactor, nodes.length)
   const shardsToday = Array.from({ length: shardCount }, (_, shard) => today[shard] ?? unplaced)

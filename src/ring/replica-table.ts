@@ -121,7 +121,7 @@ export class ReplicaTable {
           outside,
           this.nodesWhere(each => this.load[each]! < this.bounds.upper[each]!),
         )
-        assert(path !== null, `shard ${shard} finds no node within the bounds`)
+        assert(path !== null, `shard ${shard} has no candidate node within the bounds`)
         this.follow(path)
         this.add(shard, path[0]!)
       }
@@ -140,15 +140,22 @@ export class ReplicaTable {
             [node],
             this.nodesWhere(each => this.load[each]! < upper[each]!),
           )
-        assert(found, `node ${node} of ${this.nodeCount} finds nobody to relieve it`)
+        assert(found, `node ${node} of ${this.nodeCount} is overloaded, but no node can take a replica`)
       }
     }
-    const hungry = this.nodesWhere(each => this.load[each]! < lower[each]!)
+    const underloaded = this.nodesWhere(each => this.load[each]! < lower[each]!)
     // Fill round-robin, so that nodes that join together are treated equally.
-    for (let rest = hungry; rest.length > 0; rest = rest.filter(each => this.load[each]! < share[each]!)) {
+    for (
+      let rest = underloaded;
+      rest.length > 0;
+      rest = rest.filter(each => this.load[each]! < share[each]!)
+    ) {
       for (const node of rest) {
         const donors = this.nodesWhere(each => this.load[each]! > share[each]!)
-        assert(this.moveOne(donors, [node]), `node ${node} of ${this.nodeCount} finds nobody to fill it`)
+        assert(
+          this.moveOne(donors, [node]),
+          `node ${node} of ${this.nodeCount} is underloaded, but no node can spare a replica`,
+        )
       }
     }
   }
@@ -158,16 +165,16 @@ export class ReplicaTable {
     const zonesWanted = Math.min(this.replicaCount, this.zoneCount)
     for (let sweep = 0; sweep < spreadSweepsMax; sweep++) {
       /** 1 at node × zoneCount + zone if none of the node's shards can move to that zone without losing a zone. */
-      const isBarren = new Uint8Array(this.nodeCount * this.zoneCount)
-      let mended = false
+      const isExhausted = new Uint8Array(this.nodeCount * this.zoneCount)
+      let changed = false
       for (let shard = 0; shard < this.shardCount; shard++) {
-        while (this.zonesOf(shard) < zonesWanted && this.spreadShard(shard, isBarren)) mended = true
+        while (this.zonesOf(shard) < zonesWanted && this.spreadShard(shard, isExhausted)) changed = true
       }
-      if (!mended) return
+      if (!changed) return
     }
   }
 
-  private spreadShard(shard: number, isBarren: Uint8Array): boolean {
+  private spreadShard(shard: number, isExhausted: Uint8Array): boolean {
     const { lower, upper } = this.bounds
     const walk = this.walkOf(shard)
     const doubled = this.replicas[shard]!.filter(
@@ -184,7 +191,7 @@ export class ReplicaTable {
     }
     for (const from of doubled) {
       for (const to of unused) {
-        const other = this.shardToSwap(shard, from, to, isBarren)
+        const other = this.shardToSwap(shard, from, to, isExhausted)
         if (other === -1) continue
         this.move(shard, from, to)
         this.move(other, to, from)
@@ -195,23 +202,23 @@ export class ReplicaTable {
   }
 
   /** A shard that `to` can hand to `from` without losing a zone, or -1. */
-  private shardToSwap(shard: number, from: number, to: number, isBarren: Uint8Array): number {
+  private shardToSwap(shard: number, from: number, to: number, isExhausted: Uint8Array): number {
     const at = to * this.zoneCount + this.zoneOf[from]!
-    if (isBarren[at]) return -1
+    if (isExhausted[at]) return -1
     let best = -1
     let bestCost = 0
-    let isFruitful = false
+    let hasCandidate = false
     for (let other = 0; other < this.shardCount; other++) {
       if (other === shard || !this.has(other, to) || this.zoneGain(other, to, from) < 0) continue
       if (!this.fitsZones(other, to, from)) continue
-      isFruitful = true
+      hasCandidate = true
       if (this.has(other, from)) continue
       const cost = this.moveCost(other, to, from)
       if (best !== -1 && cost >= bestCost) continue
       best = other
       bestCost = cost
     }
-    if (!isFruitful) isBarren[at] = 1
+    if (!hasCandidate) isExhausted[at] = 1
     return best
   }
 

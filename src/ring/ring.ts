@@ -36,7 +36,7 @@ export class Ring {
   constructor(nodes: readonly RingNode[], vNodeCount: number, hash64: Hash64) {
     assert(
       Number.isInteger(vNodeCount) && vNodeCount >= 1,
-      `v_node_count ${vNodeCount} is no positive integer`,
+      `v_node_count ${vNodeCount} is not a positive integer`,
     )
     this.nodeCount = nodes.length
     this.hash64 = hash64
@@ -105,6 +105,6 @@ export class Ring {
 }
 
 function tokenCount(weight: number, vNodeCount: number): number {
-  assert(Number.isFinite(weight) && weight > 0, `weight ${weight} is no positive number`)
+  assert(Number.isFinite(weight) && weight > 0, `weight ${weight} is not a positive number`)
   return Math.min(tokensPerNodeMax, Math.max(1, Math.round(vNodeCount * weight)))
 }

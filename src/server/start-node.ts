@@ -53,9 +53,9 @@ import { scheduleBackups } from './schedule-backups.ts'
 
 /** How long a shutdown waits for requests in flight. */
 const graceMs = 2_000
-/** The interval between DNS lookups of the cluster name. Startup waits at most `firstLookMsMax` for the first. */
-const clusterNameLookMs = 10_000
-const firstLookMsMax = 2_000
+/** The interval between DNS lookups of the cluster name. Startup waits at most `firstLookupMsMax` for the first. */
+const clusterNameLookupMs = 10_000
+const firstLookupMsMax = 2_000
 
 interface Memory {
   readonly plan: MemoryPlan
@@ -102,14 +102,14 @@ async function start(settings: Settings, log: Logger, memory: Memory): Promise<R
         await each()
       } catch (error) {
         trust.hadErrors = true
-        log.error('not closed cleanly', { error: error as Error })
+        log.error('failed to close cleanly', { error: error as Error })
       }
     }
   }
   try {
     return await bind(settings, log, memory, directory, trust, opened, close)
   } catch (error) {
-    const refusal = isNoSpace(error) ? directory.noRoomToStart(error as Error) : error
+    const refusal = isNoSpace(error) ? directory.noSpaceToStart(error as Error) : error
     await close()
     throw refusal
   }
@@ -129,7 +129,7 @@ async function bind(
   const { plan } = memory
   if (isBtrfs(path))
     log.warn(
-      'the data directory is on btrfs: a damaged block or a full disk can end the node, unless the directory was made with chattr +C',
+      'the data directory is on btrfs: a damaged block or a full disk can crash the node, unless the directory was created with chattr +C',
       { path },
     )
   const dns = splitAddress(settings.clusterDns)
@@ -180,11 +180,14 @@ async function bind(
   )
   journalBytes = () => journal.stats().usedBytes
   if (torn !== null)
-    log.warn('journal: a torn last frame was cut', { path: torn.path, position: torn.position })
+    log.warn('journal: discarded a torn last frame', { path: torn.path, position: torn.position })
   for (const each of damage) log.error('journal: damaged', { ...each })
   const lost = await examineCrash(path)
   for (const { replica, trouble } of lost)
-    log.error('the last process ended while it read a replica whose state is damaged', { replica, trouble })
+    log.error('the previous process crashed while reading a replica whose state is damaged', {
+      replica,
+      trouble,
+    })
   const state = new LmdbStateStore({ directory: path, lost: lost.map(({ replica }) => replica) })
   opened.push(() => state.close())
 
@@ -195,16 +198,16 @@ async function bind(
   })
   let node: Node | null = null
   /** Peers that reject this node. Without the cluster's access rules, it would expose its data to any client. */
-  const refusing = new Set<string>()
-  const outcast = deferred<void>()
+  const rejectingPeers = new Set<string>()
+  const rejectedByMajority = deferred<void>()
   const onRecognized = (address: string, isRecognized: boolean) => {
     if (isRecognized) {
-      refusing.delete(address)
+      rejectingPeers.delete(address)
       return
     }
-    refusing.add(address)
+    rejectingPeers.add(address)
     // Require a majority, so that rules can be rolled out one node at a time.
-    if (2 * refusing.size > (node?.status().nodes.length ?? 1) - 1) outcast.resolve()
+    if (2 * rejectingPeers.size > (node?.status().nodes.length ?? 1) - 1) rejectedByMajority.resolve()
   }
   /** The last TLS problem logged for each peer or seed address. */
   const tlsProblems = new Map<string, string>()
@@ -222,11 +225,11 @@ async function bind(
       const why = await tlsProblem(host, port, tls?.certificates() ?? null)
       // Connections are retried constantly, so log each configuration problem only once.
       if (why !== null && tlsProblems.get(address) !== why)
-        log.warn('TLS keeps nodes apart', { address, why })
+        log.warn('a TLS problem prevents connecting to a peer', { address, why })
       if (why !== null) tlsProblems.set(address, why)
       return why
     },
-    onLost: (peer, address, why) => log.info('no link to a peer', { peer, address, why }),
+    onLost: (peer, address, why) => log.info('lost the connection to a peer', { peer, address, why }),
   })
   opened.push(() => peers.close())
   const quarantine = new QuarantineDirectory(path, disk)
@@ -329,9 +332,9 @@ async function bind(
     },
     ...(tls === null ? {} : { certificates: tls.server }),
     ...(access.control === null ? {} : { access: access.control }),
-    onRefused: refusal => log.warn('a call was refused', { ...refusal }),
+    onRefused: refusal => log.warn('a request was rejected', { ...refusal }),
     onUnexpected: error => {
-      log.error('a call failed with an unexpected error', { error })
+      log.error('a request failed with an unexpected error', { error })
       // Continuing after a broken invariant could lose data, so it stops the process here as it does elsewhere.
       if (error instanceof BrokenInvariant)
         setImmediate(() => {
@@ -342,11 +345,8 @@ async function bind(
   opened.push(() => server.close(graceMs))
   const limits = { connections: server.connectionsMax, open_files: openFiles ?? 'no limit' }
   if (server.connectionsMax < connectionLimits.connectionsMax)
-    log.warn(
-      'fewer connections are accepted than could be: the limit of open files (ulimit -n) is low',
-      limits,
-    )
-  else log.info('connections that are accepted at one time', limits)
+    log.warn('the connection limit is reduced because the open file limit (ulimit -n) is low', limits)
+  else log.info('connection limit', limits)
   await closeStartupPort()
   await server.listen(settings.host, settings.port)
   if (settings.secondPort !== null) await server.listen(settings.host, settings.secondPort)
@@ -373,7 +373,7 @@ async function bind(
       clearInterval(alive)
     }
   }
-  return run(node, log, stop, outcast.promise, () => {
+  return run(node, log, stop, rejectedByMajority.promise, () => {
     log.info('ready', { address: settings.advertiseClientAddr })
     access.open(node.streams)
     scrubber.start()
@@ -391,7 +391,7 @@ function warnOfOpenPorts(settings: Settings, log: Logger): void {
   const open = Object.entries(ports).flatMap(([wire, numbers]) =>
     numbers.filter(Boolean).map(number => `${joinAddress(host, number!)} (${wire})`),
   )
-  const text = 'callers are not authenticated: anyone who reaches these ports can read and write everything'
+  const text = 'clients are not authenticated: anyone who can reach these ports can read and write everything'
   const isLocal = host === 'localhost' || host === '::1' || host.startsWith('127.')
   log[isLocal ? 'info' : 'warn'](text, { ports: open.join(', ') })
 }
@@ -406,7 +406,7 @@ async function openJournal(options: JournalOptions): Promise<OpenedJournal> {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     if (code !== 'EIO') throw error
-    const why = `${message}; look at the disk, or replace this node`
+    const why = `${message}; check the disk, or replace this node`
     throw new RoundhouseError('STORAGE_FAILED', { what: 'the journal', why })
   }
 }
@@ -430,13 +430,13 @@ async function openTls(
     mistakes => new RoundhouseError('CONFIG', { mistakes: mistakes.map(each => `TLS: ${each}`) }),
   )
   opened.push(() => watch.close())
-  if (clusterName !== null) opened.push(await keepLooking(clusterName, log))
+  if (clusterName !== null) opened.push(await keepResolving(clusterName, log))
   const tls = nodeCredentials(watch, host => clusterName?.nameOf(host) ?? null)
   const [own] = watch.current.server.chain
   for (const address of new Set([settings.advertiseAddr, settings.advertiseClientAddr])) {
     const { host } = splitAddress(address)!
     if (own === undefined || namesHost(own, host)) continue
-    log.warn('the certificate does not name the advertised address: other nodes will refuse it', {
+    log.warn('the certificate does not name the advertised address: other nodes will reject it', {
       address,
       certificate: files.server.cert,
       names: own.subjectAltName ?? 'none',
@@ -451,14 +451,17 @@ async function openTls(
 }
 
 /** Resolves the name periodically. Addresses from the latest lookup may authenticate with a certificate for it. */
-async function keepLooking(name: ClusterName, log: Logger): Promise<() => void> {
+async function keepResolving(name: ClusterName, log: Logger): Promise<() => void> {
   const look = () =>
     name.look().then(
       () => {},
-      (error: Error) => log.debug('the name of the cluster is not known', { error: error.message }),
+      (error: Error) => log.debug('the cluster name could not be resolved', { error: error.message }),
     )
-  const timer = setInterval(() => void look(), clusterNameLookMs).unref()
-  await Promise.race([look(), new Promise<void>(resolve => void systemClock.after(firstLookMsMax, resolve))])
+  const timer = setInterval(() => void look(), clusterNameLookupMs).unref()
+  await Promise.race([
+    look(),
+    new Promise<void>(resolve => void systemClock.after(firstLookupMsMax, resolve)),
+  ])
   return () => clearInterval(timer)
 }
 
@@ -476,7 +479,7 @@ function run(
   node: Node,
   log: Logger,
   end: () => Promise<void>,
-  outcast: Promise<void>,
+  rejectedByMajority: Promise<void>,
   onReady: () => void,
 ): RunningNode {
   let isStopping = false
@@ -495,10 +498,10 @@ function run(
         void stop().finally(() => resolve({ code: 1 }))
       },
     )
-    void outcast.then(() => {
+    void rejectedByMajority.then(() => {
       if (isStopping) return
       log.error(
-        'most nodes of this cluster have rules for users, and this one has none: it serves nobody. Start it with the same --users-file, --acl-policy-file and --peer-secret-file',
+        'most nodes of this cluster have access rules, but this node has none and will not serve clients. Start it with the same --users-file, --acl-policy-file and --peer-secret-file',
       )
       void stop().finally(() => resolve({ code: 1 }))
     })

@@ -156,7 +156,7 @@ export class Checkpointer {
    */
   entryLost(replica: Replica, index: number, why: string): void {
     const { id, group } = replica
-    this.options.log.error('an entry of the journal is broken', { group, replica: id, index, why })
+    this.options.log.error('a journal entry is corrupt', { group, replica: id, index, why })
     if (index > replica.appliedIndex) replica.halt(why)
     else this.broken.set(id, Math.max(index, this.broken.get(id) ?? 0))
     this.loop.touch(replica)
@@ -227,7 +227,7 @@ export class Checkpointer {
         this.loop.complete(() => {
           replica.abandonMark()
           this.isRunning = false
-          if (this.nextMs === 0) log.error('no checkpoint', { error: error.message })
+          if (this.nextMs === 0) log.error('checkpoint failed: the disk is full', { error: error.message })
           this.nextMs = clock.now() + noSpaceRetryMs
         })
       return

@@ -165,7 +165,7 @@ function parse(bytes: Bytes, where: string): unknown {
   try {
     return JSON.parse(toUtf8(bytes))
   } catch {
-    throw new RoundhouseError('CORRUPT', { where, what: 'no JSON' })
+    throw new RoundhouseError('CORRUPT', { where, what: 'invalid JSON' })
   }
 }
 

@@ -84,7 +84,7 @@ export class Elections {
     const isFirst = journal.ticks === journal.hungTicks
     if (!isFirst && journal.ticks !== this.options.raft.electionTicks) return
     if (isFirst)
-      this.options.log.warn('the disk hangs: a journal write does not end, leadership goes to others', {
+      this.options.log.warn('the disk is hung: a journal write has stalled, transferring leadership', {
         ticks: journal.ticks,
       })
     for (const replica of this.replicas.all()) {

@@ -12,7 +12,7 @@ import { JournalWriter } from './journal-writer.ts'
 import type { PeerMessage, ReplicaRecovery } from './ports.ts'
 import { ReadyHandler } from './ready.ts'
 import { Recovery } from './recovery.ts'
-import { nodeUncommittedBytesMax, type Replica, type UncommittedRoom } from './replica.ts'
+import { nodeUncommittedBytesMax, type Replica, type UncommittedBudget } from './replica.ts'
 import { type Quarantined, Replicas, type Unreadable } from './replicas.ts'
 import { SnapshotReceiver } from './snapshot-receiver.ts'
 import { Snapshotter } from './snapshotter.ts'
@@ -53,7 +53,7 @@ export class Host implements Loop {
   private endHold: (() => void) | null = null
   private ticks = 0
   /** The remaining budget at the last full count, minus the bytes proposed since. */
-  private readonly uncommitted: UncommittedRoom = { bytesLeft: 0 }
+  private readonly uncommitted: UncommittedBudget = { bytesLeft: 0 }
   private onQuiet: (() => void) | null = null
   readonly counters = {
     turns: 0,
@@ -405,6 +405,10 @@ export class Host implements Loop {
     // Align the heartbeats of all local leaders, or a node with many groups would send a frame to every peer on nearly
     // every tick. This is safe because it never delays the next heartbeat.
     replica.raft.alignHeartbeat(this.ticks % this.options.raft.heartbeatTicks)
-    this.options.log.info('leads', { group: replica.group, replica: replica.id, term: replica.raft.term })
+    this.options.log.info('became leader', {
+      group: replica.group,
+      replica: replica.id,
+      term: replica.raft.term,
+    })
   }
 }

@@ -113,7 +113,8 @@ export class JournalWriter {
   private written(error: Error | null, then: () => void): void {
     this.lastWriteMs = this.options.clock.now() - this.beganMs
     this.loop.complete(() => {
-      if (this.isHung && error === null) this.options.log.warn('the disk is back', { ticks: this.ticks })
+      if (this.isHung && error === null)
+        this.options.log.warn('the disk has recovered', { ticks: this.ticks })
       this.isWriting = false
       this.inFlight = null
       then()

@@ -22,7 +22,7 @@ export interface Write {
 /** Rejects the write if it is withdrawn, and returns whether it was. */
 export function withdraw(write: Write): boolean {
   if (write.isWithdrawn?.() !== true) return false
-  const error = new RoundhouseError('NOT_READY', { why: 'the write before it was refused' })
+  const error = new RoundhouseError('NOT_READY', { why: 'an earlier write was rejected' })
   write.settle({ ok: false, error, isDefinite: true })
   return true
 }

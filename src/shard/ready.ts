@@ -91,7 +91,10 @@ export class ReadyHandler {
     const installed = (error: Error | null) => {
       if (replicas.get(replica.id) !== replica) return
       if (isError(error, 'NO_SPACE')) {
-        host.log.warn('no snapshot installed', { group: replica.group, error: error.message })
+        host.log.warn('snapshot install failed: the disk is full', {
+          group: replica.group,
+          error: error.message,
+        })
         host.clock.after(noSpaceRetryMs, install)
         return
       }

@@ -74,7 +74,7 @@ export class Recovery {
     const { replica: id, configuration } = recovery
     const { log, clock } = this.options
     const isWaiting = () => !this.loop.isStopped && this.replicas.unreadable.has(id)
-    log.error('a replica can not be read: it is retried', { replica: id, why })
+    log.error('a replica cannot be read; retrying', { replica: id, why })
     const group = configuration === null ? null : decodeConfiguration(configuration).group
     this.replicas.unreadable.set(id, { group, recovery })
     const retry = () => {
@@ -136,7 +136,7 @@ function startingPointOf(
   const noted = recovery.configuration === null ? null : decodeConfiguration(recovery.configuration)
   if (noted?.quarantined !== undefined) return noted.quarantined
   const start = startOf(noted, state.open(id).checkpointed)
-  if (start === null) return 'nobody knows its configuration'
+  if (start === null) return 'its configuration is lost'
   // Throws CORRUPT if records are missing.
   state.open(id).openRecords()
   const { configuration, applied } = start
@@ -149,7 +149,7 @@ function startingPointOf(
   if (hardState.commit > Math.max(lastIndex, applied.index))
     return `commit ${hardState.commit} is past its last entry ${lastIndex}`
   if (applied.index < snapshotPoint.index)
-    return `its log begins after ${snapshotPoint.index}, its checkpoint ends at ${applied.index}`
+    return `its log starts after ${snapshotPoint.index}, but its checkpoint ends at ${applied.index}`
   // The checkpoint's term may be newer, for example when startup is retried after an install's reset was written.
   const after = {
     term: Math.max(hardState.term, applied.term),
@@ -168,7 +168,7 @@ function startingPointOf(
     return { start: { id, configuration, applied, hardState: after }, reset: record }
   }
   if (term !== undefined && term !== applied.term)
-    return `its log has another entry ${applied.index} than its checkpoint`
+    return `its log and its checkpoint disagree at entry ${applied.index}`
   if (damaged !== null) {
     // Entries after the damage continue the checkpoint only if the log had committed that far. Otherwise a snapshot may
     // have replaced this log.

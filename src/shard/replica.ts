@@ -97,7 +97,7 @@ export const queuedMax = 50_000
 /** The most senders outside the configuration that a replica remembers. */
 export const sendersMax = 64
 /** Entries applied between two checks of the clock. */
-const entriesBetweenLooks = 64
+const entriesBetweenClockChecks = 64
 /** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
 
@@ -107,7 +107,7 @@ const divergedWhy = 'the leader contradicts entries that were committed here'
 export const nodeUncommittedBytesMax = 256 * 1024 * 1024
 
 /** The unused part of that limit, shared by all groups. */
-export interface UncommittedRoom {
+export interface UncommittedBudget {
   bytesLeft: number
 }
 
@@ -119,12 +119,12 @@ function nodeIsFull(): RoundhouseError {
 }
 
 /** A write and the bytes of its entry. */
-interface Made {
+interface Encoded {
   readonly write: Write
   data: Bytes
 }
 
-const bytesOf = (made: readonly Made[]) => made.reduce((sum, { data }) => sum + data.length, 0)
+const bytesOf = (encoded: readonly Encoded[]) => encoded.reduce((sum, { data }) => sum + data.length, 0)
 
 interface Proposed {
   readonly term: number
@@ -194,9 +194,9 @@ export class Replica {
   private readonly applyQueue: ApplyBatch[] = []
   /** Total size of the entries queued since the apply queue was last empty. */
   private gatheredBytes = 0
-  private askedCount = 0
+  private readIndexCount = 0
   private marking: number | null = null
-  private lastRefusal: ProposeResult = 'ok'
+  private lastProposeResult: ProposeResult = 'ok'
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }
   /** Set when the replica is closed. New requests are rejected with this error. */
@@ -281,7 +281,7 @@ export class Replica {
   }
 
   /** A leader that has applied an entry of its own term has applied everything committed earlier (Raft §8). */
-  private get leadsKnowingly(): boolean {
+  private get isCaughtUpLeader(): boolean {
     return this.isLeader && this.appliedTerm === this.raft.term
   }
 
@@ -290,7 +290,7 @@ export class Replica {
    * older until the replica has applied a commit index received from a leader since.
    */
   get isFresh(): boolean {
-    if (this.leadsKnowingly) return true
+    if (this.isCaughtUpLeader) return true
     // A leader's message may predate the restart. The node served only entries that were in its log then, so also wait
     // until those are applied or replaced.
     const isReplayed = this.appliedIndex >= this.lastAtStart.index || this.appliedTerm > this.lastAtStart.term
@@ -336,23 +336,23 @@ export class Replica {
   // --- Requests -----------------------------------------------------------------------------------------------------
 
   enqueueWrite(write: Write): void {
-    if (this.refuse(write, this.queuedWrites.length)) return
+    if (this.reject(write, this.queuedWrites.length)) return
     this.queuedWrites.push(write)
   }
 
   enqueueRead(read: Read): void {
-    if (this.refuse(read, this.queuedReads.length)) return
+    if (this.reject(read, this.queuedReads.length)) return
     this.queuedReads.push(read)
   }
 
-  private refuse(caller: { settle(result: Settled): void }, queued: number): boolean {
+  private reject(caller: { settle(result: Settled): void }, queued: number): boolean {
     if (this.closed !== null || !this.isLeader) {
       caller.settle({ ok: false, error: this.closed ?? this.notLeader(), isDefinite: true })
       return true
     }
     if (queued >= queuedMax) {
       const error = new RoundhouseError('OVERLOADED', {
-        what: `callers waiting at shard ${this.group}`,
+        what: `requests waiting at shard ${this.group}`,
         max: queuedMax,
       })
       caller.settle({ ok: false, error, isDefinite: true })
@@ -379,7 +379,7 @@ export class Replica {
       })
     const clusterMs = this.clusterMs()
     if (Number.isNaN(clusterMs)) throw this.clockUnknown()
-    let lagMs = this.leadsKnowingly
+    let lagMs = this.isCaughtUpLeader
       ? 0
       : Math.max(0, Math.round(this.options.clock.now() - this.caughtUpAtMs))
     // The log clock stops while a shard is idle, so expiry uses the cluster time as of this state, minus the maximum
@@ -390,7 +390,7 @@ export class Replica {
       result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: null })
       lagMs += clocksApartMsMax
     }
-    assert(result.kind !== 'clock-wanted', 'a stale read asked for the clock')
+    assert(result.kind !== 'clock-wanted', 'a stale read requested a clock entry')
     if (result.kind === 'refused') {
       if (result.error.code === 'CORRUPT') this.halt(result.error.message)
       throw result.error
@@ -428,14 +428,14 @@ export class Replica {
    */
   private noteLeaderCommit({ kind, term, commit, leaderCommit }: Message): void {
     if (leaderCommit > 0) this.freshTerm = term
-    const told = kind === 'MsgApp' ? commit : leaderCommit
-    if (told === 0 || term !== this.freshTerm) return
+    const reported = kind === 'MsgApp' ? commit : leaderCommit
+    if (reported === 0 || term !== this.freshTerm) return
     // A delayed message that is behind the applied index proves nothing about freshness.
-    if (told < this.appliedIndex) return
-    this.freshFrom ??= told
+    if (reported < this.appliedIndex) return
+    this.freshFrom ??= reported
     // Keep the oldest target. Under load, a target that followed every message would never be reached.
     if (this.awaited === null || this.appliedIndex >= this.awaited.index)
-      this.awaited = { index: told, atMs: this.options.clock.now() }
+      this.awaited = { index: reported, atMs: this.options.clock.now() }
     this.noteCaughtUp()
   }
 
@@ -447,21 +447,21 @@ export class Replica {
 
   /**
    * Passes queued requests to Raft. Each write becomes an entry, and all reads share one ReadIndex (thesis §6.4).
-   * Proposed bytes are subtracted from `room`, the node's remaining budget for uncommitted data.
+   * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
-  proposeQueued(room: UncommittedRoom): void {
+  proposeQueued(budget: UncommittedBudget): void {
     if (this.queuedWrites.length > 0) {
       const writes = this.queuedWrites
       this.queuedWrites = []
-      const isOutOfRoom = this.isLeader && !this.hasRoomAtQuorum()
+      const isOutOfSpace = this.isLeader && !this.hasSpaceAtQuorum()
       // The turn is short and nothing is applied meanwhile, so all writes share one timestamp.
       const stampMs = this.stampMs()
-      const made: Made[] = []
+      const encoded: Encoded[] = []
       const entries = new EntryWriter(this.entryArena)
-      let { bytesLeft } = room
+      let { bytesLeft } = budget
       for (const write of writes) {
         if (withdraw(write)) continue
-        if (isOutOfRoom && !this.frees(write)) {
+        if (isOutOfSpace && !this.frees(write)) {
           const error = new RoundhouseError('DISK_FULL', { shard: this.group })
           write.settle({ ok: false, error, isDefinite: true })
         } else if (bytesLeft <= 0) write.settle({ ok: false, error: nodeIsFull(), isDefinite: true })
@@ -469,20 +469,20 @@ export class Replica {
           const bytes = this.writeEntry(entries, write, stampMs)
           if (bytes === null) continue
           bytesLeft -= bytes
-          made.push({ write, data: emptyBytes })
+          encoded.push({ write, data: emptyBytes })
         }
       }
       const written = entries.finish()
-      for (let i = 0; i < made.length; i++) made[i]!.data = written[i]!
+      for (let i = 0; i < encoded.length; i++) encoded[i]!.data = written[i]!
       const before = this.raft.uncommittedBytes
-      if (made.length > 0) this.proposeMade(made)
-      room.bytesLeft -= this.raft.uncommittedBytes - before
+      if (encoded.length > 0) this.proposeEncoded(encoded)
+      budget.bytesLeft -= this.raft.uncommittedBytes - before
     }
     if (this.queuedReads.length > 0) {
       const reads = this.queuedReads
       this.queuedReads = []
-      this.askedCount++
-      const context = `${this.id}:${this.askedCount}`
+      this.readIndexCount++
+      const context = `${this.id}:${this.readIndexCount}`
       this.asked.set(context, reads)
       if (this.raft.readIndex(fromLatin1(context)) === 'dropped') this.failReads()
     }
@@ -492,14 +492,14 @@ export class Replica {
    * Whether the voters with free disk space form a quorum. This is checked before an entry is created, so a rejection
    * is definite. Entries that were already accepted fit in the nodes' reserves.
    */
-  private hasRoomAtQuorum(): boolean {
+  private hasSpaceAtQuorum(): boolean {
     const { isNearlyFull } = this.options
     if (isNearlyFull === undefined || !this.configuration.members.some(({ node }) => isNearlyFull(node)))
       return true
     const { voters, votersOutgoing } = this.configuration.confState
     return [voters, votersOutgoing].every(half => {
-      const roomy = half.filter(id => !isNearlyFull(this.nodeOf(id) ?? ''))
-      return half.length === 0 || roomy.length > half.length / 2
+      const withSpace = half.filter(id => !isNearlyFull(this.nodeOf(id) ?? ''))
+      return half.length === 0 || withSpace.length > half.length / 2
     })
   }
 
@@ -521,7 +521,8 @@ export class Replica {
       }
       const operations = write.operations.map(operation => {
         const command = table.get(operation.command)
-        if (command === undefined) throw new BrokenInvariant(`${operation.command} proposed and unknown`)
+        if (command === undefined)
+          throw new BrokenInvariant(`${operation.command} was proposed but is not a known command`)
         return prepareOperation(command, operation.args, { wallMs: timestampMs, random })
       })
       const { session, level = 1, isIndependent = false } = write
@@ -534,23 +535,23 @@ export class Replica {
   }
 
   /** Proposes the entries as one batch. If they do not all fit, proposes as many as fit, in order. */
-  private proposeMade(made: readonly Made[]): void {
+  private proposeEncoded(encoded: readonly Encoded[]): void {
     // Raft accepts a first proposal of any size, to ensure progress. Allow that only for a single entry.
-    const isOne = made.length === 1
-    this.lastRefusal =
-      isOne || this.raft.uncommittedBytes + bytesOf(made) <= this.uncommittedBytesMax
-        ? this.raft.proposeAll(made.map(({ data }) => data))
+    const isOne = encoded.length === 1
+    this.lastProposeResult =
+      isOne || this.raft.uncommittedBytes + bytesOf(encoded) <= this.uncommittedBytesMax
+        ? this.raft.proposeAll(encoded.map(({ data }) => data))
         : 'uncommittedFull'
-    if (this.lastRefusal === 'ok') {
-      const first = this.raft.lastIndex - made.length + 1
-      for (let i = 0; i < made.length; i++) this.noteProposed(first + i, made[i]!.write)
-    } else if (this.lastRefusal === 'uncommittedFull' && !isOne) {
-      const half = made.length >> 1
-      this.proposeMade(made.slice(0, half))
-      const rest = made.slice(half).filter(({ write }) => !withdraw(write))
-      if (rest.length > 0) this.proposeMade(rest)
+    if (this.lastProposeResult === 'ok') {
+      const first = this.raft.lastIndex - encoded.length + 1
+      for (let i = 0; i < encoded.length; i++) this.noteProposed(first + i, encoded[i]!.write)
+    } else if (this.lastProposeResult === 'uncommittedFull' && !isOne) {
+      const half = encoded.length >> 1
+      this.proposeEncoded(encoded.slice(0, half))
+      const rest = encoded.slice(half).filter(({ write }) => !withdraw(write))
+      if (rest.length > 0) this.proposeEncoded(rest)
     } else {
-      for (const { write } of made) write.settle({ ok: false, error: this.refusal(), isDefinite: true })
+      for (const { write } of encoded) write.settle({ ok: false, error: this.rejection(), isDefinite: true })
     }
   }
 
@@ -560,8 +561,8 @@ export class Replica {
 
   /** Proposes an internal entry, such as a clock entry or a sweep. */
   private proposeOwn(envelope: Envelope): number | null {
-    this.lastRefusal = this.raft.propose(encodeEnvelope(envelope))
-    if (this.lastRefusal !== 'ok') return null
+    this.lastProposeResult = this.raft.propose(encodeEnvelope(envelope))
+    if (this.lastProposeResult !== 'ok') return null
     const index = this.raft.lastIndex
     this.noteProposed(index, null)
     return index
@@ -577,14 +578,14 @@ export class Replica {
     this.proposed.set(index, { term: this.raft.term, write })
   }
 
-  private refusal(): RoundhouseError {
-    if (!this.isLeader || this.lastRefusal !== 'uncommittedFull') return this.notLeader()
+  private rejection(): RoundhouseError {
+    if (!this.isLeader || this.lastProposeResult !== 'uncommittedFull') return this.notLeader()
     const max = this.uncommittedBytesMax
     return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at shard ${this.group}`, max })
   }
 
   private clockUnknown(): RoundhouseError {
-    const why = `it has not heard the clocks of the voters of shard ${this.group} yet`
+    const why = `it has not yet received the clocks of the voters of shard ${this.group}`
     return new RoundhouseError('NOT_READY', { why })
   }
 
@@ -722,7 +723,7 @@ export class Replica {
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
-        if (++applied % entriesBetweenLooks === 0 && this.options.clock.now() > untilMs) return false
+        if (++applied % entriesBetweenClockChecks === 0 && this.options.clock.now() > untilMs) return false
         const entry = batch.entries[batch.next]!
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
@@ -776,7 +777,7 @@ export class Replica {
       this.lastSweep.rows = reply?.kind === 'count' ? Number(reply.count) : 0
       this.sweepEntryIndex = null
     }
-    if (isNewTerm) this.refuseOvertaken(entry)
+    if (isNewTerm) this.rejectOvertaken(entry)
     if (waiting === undefined) return
     this.proposed.delete(entry.index)
     if (waiting.write === null) return
@@ -787,7 +788,7 @@ export class Replica {
   }
 
   /** Terms never decrease along a log, so no entry of an earlier term can commit after this one (Raft §5.3). */
-  private refuseOvertaken(committed: Entry): void {
+  private rejectOvertaken(committed: Entry): void {
     for (const [index, { term, write }] of this.proposed.entries()) {
       if (index <= committed.index || term >= committed.term) continue
       this.proposed.delete(index)
@@ -927,7 +928,7 @@ export class Replica {
       if (index > meta.index) continue
       this.proposed.delete(index)
       // The snapshot covers this index but does not reveal the write's outcome.
-      const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot passed over the entry' })
+      const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot replaced the entry' })
       write?.settle({ ok: false, error, isDefinite: false })
     }
   }

@@ -118,7 +118,11 @@ export class SnapshotReceiver {
       return replica.state.stage(manifest)
     } catch (error) {
       const why = (error as Error).message
-      this.options.log.warn('snapshot not taken', { group: replica.group, replica: replica.id, why })
+      this.options.log.warn('snapshot could not be staged', {
+        group: replica.group,
+        replica: replica.id,
+        why,
+      })
       return null
     }
   }

@@ -56,7 +56,7 @@ const ageMsMax = 600_000
 /** The most journal bytes that a replica may pin. */
 export const pinnedBytesMax = 1024 * 1024 * 1024
 /** Interval between checks of pinned copies. */
-const pinLookMs = 1_000
+const pinCheckMs = 1_000
 export class Snapshotter {
   private readonly options: SnapshotterOptions
   /** Hands work back to the loop. */
@@ -69,7 +69,7 @@ export class Snapshotter {
   private readonly gone = new WeakSet<Replica>()
   /** Copies being made, by replica. */
   private readonly taking = new Map<number, Pin>()
-  private nextPinLookMs = 0
+  private nextPinCheckMs = 0
   readonly counters = { sent: 0, bytesSent: 0 }
 
   constructor(options: SnapshotterOptions, complete: (work: () => void) => void) {
@@ -209,8 +209,8 @@ export class Snapshotter {
   private liftPins(): void {
     const { clock, journal, log, nodeId, room } = this.options
     const now = clock.now()
-    if (now < this.nextPinLookMs) return
-    this.nextPinLookMs = now + pinLookMs
+    if (now < this.nextPinCheckMs) return
+    this.nextPinCheckMs = now + pinCheckMs
     for (const replica of new Set([...this.taking.keys(), ...this.outgoing.keys()])) {
       for (const pin of this.pinsOf(replica)) {
         if (pin.isLifted) continue
@@ -218,7 +218,7 @@ export class Snapshotter {
         const isTooMuch = bytes > pinnedBytesMax || now - pin.usedAtMs > ageMsMax
         if (!isTooMuch && room?.isNearlyFull(nodeId) !== true) continue
         pin.isLifted = true
-        log.warn('the journal behind a snapshot is kept no longer', {
+        log.warn('the journal no longer retains the entries after a snapshot', {
           ...{ replica, index: pin.index, bytes, ms: Math.round(now - pin.sinceMs) },
         })
       }

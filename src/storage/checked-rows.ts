@@ -50,7 +50,7 @@ export function readCheckpoint(
       visit(key, value, checksum)
     }
     if (!digest.equals(record)) {
-      const what = `${digest.count} rows are there, ${record.count} were written${digest.count === record.count ? ', other ones' : ''}`
+      const what = `found ${digest.count} rows, expected ${record.count}${digest.count === record.count ? ', but their digest differs' : ''}`
       throw new RoundhouseError('CORRUPT', { where, what })
     }
     return record

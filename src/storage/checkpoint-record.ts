@@ -44,9 +44,11 @@ export function decodeRecord(replica: number, bytes: Bytes): CheckpointRecord {
   const buffer = bufferOf(bytes)
   if (buffer.length < fixedBytes + 4) throw fail(`${buffer.length} bytes`)
   const end = buffer.length - 4
-  if (buffer.readUInt32LE(end) !== crc32(buffer.subarray(0, end), replica >>> 0)) throw fail('its checksum')
-  if (buffer.readUInt32LE(0) !== format) throw fail(`format ${buffer.readUInt32LE(0)}, known is ${format}`)
-  if (buffer.readUInt32LE(40) !== end - fixedBytes) throw fail('its length')
+  if (buffer.readUInt32LE(end) !== crc32(buffer.subarray(0, end), replica >>> 0))
+    throw fail('checksum mismatch')
+  if (buffer.readUInt32LE(0) !== format)
+    throw fail(`unsupported format ${buffer.readUInt32LE(0)}, expected ${format}`)
+  if (buffer.readUInt32LE(40) !== end - fixedBytes) throw fail('invalid length')
   return {
     generation: buffer.readUInt32LE(4),
     index: Number(buffer.readBigUInt64LE(8)),

@@ -18,7 +18,7 @@ const bootIdPath = '/proc/sys/kernel/random/boot_id'
 const noiseMs = 2_000
 const writePauseMs = 10_000
 
-interface Kept {
+interface Saved {
   readonly boot: string
   readonly originMs: number
   readonly sleptMs: number
@@ -41,38 +41,42 @@ export const machineClock = (): MachineClock => ({
 export class ClockFile implements ClockMemory {
   private readonly path: string
   private readonly machine: MachineClock
-  private kept: Kept | null
-  private written: Kept | null
+  private saved: Saved | null
+  private written: Saved | null
   private writtenAtMs = Number.NEGATIVE_INFINITY
 
   constructor(directory: string, machine: MachineClock = machineClock()) {
     this.path = join(directory, fileName)
     this.machine = machine
     const found = parse(readText(this.path))
-    this.kept = found !== null && found.boot === machine.boot ? found : null
-    this.written = this.kept
+    this.saved = found !== null && found.boot === machine.boot ? found : null
+    this.written = this.saved
   }
 
   recall(): number | null {
-    if (this.kept === null) return null
+    if (this.saved === null) return null
     // The difference is negative if a container with its own uptime has restarted.
-    const sleptMs = this.sleptMs - this.kept.sleptMs
-    return this.machine.awakeMs() + this.kept.originMs + (sleptMs > noiseMs ? sleptMs : 0)
+    const sleptMs = this.sleptMs - this.saved.sleptMs
+    return this.machine.awakeMs() + this.saved.originMs + (sleptMs > noiseMs ? sleptMs : 0)
   }
 
   keep(clusterMs: number): void {
     const awakeMs = this.machine.awakeMs()
-    this.kept = { boot: this.machine.boot ?? '', originMs: clusterMs - awakeMs, sleptMs: this.sleptMs }
+    this.saved = { boot: this.machine.boot ?? '', originMs: clusterMs - awakeMs, sleptMs: this.sleptMs }
     if (this.machine.boot === null || awakeMs < this.writtenAtMs + writePauseMs) return
-    const { written, kept } = this
+    const { written, saved } = this
     const isNear = (a: number, b: number) => Math.abs(a - b) < noiseMs
-    if (written !== null && isNear(written.originMs, kept.originMs) && isNear(written.sleptMs, kept.sleptMs))
+    if (
+      written !== null &&
+      isNear(written.originMs, saved.originMs) &&
+      isNear(written.sleptMs, saved.sleptMs)
+    )
       return
     this.writtenAtMs = awakeMs
     try {
-      writeFileSync(`${this.path}.tmp`, JSON.stringify(kept))
+      writeFileSync(`${this.path}.tmp`, JSON.stringify(saved))
       renameSync(`${this.path}.tmp`, this.path)
-      this.written = kept
+      this.written = saved
     } catch {
       // The disk is probably full. A later call retries.
     }
@@ -91,9 +95,9 @@ function readText(path: string): string | null {
   }
 }
 
-function parse(text: string | null): Kept | null {
+function parse(text: string | null): Saved | null {
   try {
-    const { boot, originMs, sleptMs } = JSON.parse(text ?? '') as Partial<Kept>
+    const { boot, originMs, sleptMs } = JSON.parse(text ?? '') as Partial<Saved>
     const isWhole = typeof boot === 'string' && Number.isFinite(originMs) && Number.isFinite(sleptMs)
     return isWhole ? { boot, originMs: originMs!, sleptMs: sleptMs! } : null
   } catch {

@@ -17,7 +17,7 @@ export async function examineCrash(directory: string): Promise<ScrubFinding[]> {
   try {
     return (await scrubState({ directory, replicas })).filter(({ trouble }) => trouble !== null)
   } catch (error) {
-    const why = `its state can't be read (${(error as Error).message}): look at the disk, or replace this node`
+    const why = `its state can't be read (${(error as Error).message}): check the disk, or replace this node`
     throw new RoundhouseError('DATA_DIR', { path: directory, why })
   }
 }

@@ -86,8 +86,8 @@ export async function openDataDirectory({
   // Check before locking, so that no lock is created in a foreign directory. The read under the lock is authoritative.
   readIdentity(path, nodeId)
   let lock = await lockDirectory(path, random)
-  if (lock.kind === 'no_space' && giveUpReserve(path)) lock = await lockDirectory(path, random)
-  if (lock.kind !== 'locked') throw refusal(path, lock.why)
+  if (lock.kind === 'no_space' && releaseReserve(path)) lock = await lockDirectory(path, random)
+  if (lock.kind !== 'locked') throw dataDirError(path, lock.why)
   try {
     const found = readIdentity(path, nodeId)
     const identity: NodeIdentity =
@@ -103,7 +103,7 @@ export async function openDataDirectory({
     try {
       writeWithReserve(path, identity)
     } catch (error) {
-      throw refusal(path, `${fileName} can't be written: ${systemReason(error)}`)
+      throw dataDirError(path, `${fileName} can't be written: ${systemReason(error)}`)
     }
     return new DataDirectory(path, identity, found === null, takeClean(path), lock)
   } catch (error) {
@@ -151,7 +151,7 @@ export class DataDirectory {
     }
     const { clusterId } = this.current
     if (clusterId === id) return
-    if (clusterId !== null) throw refusal(this.path, `it belongs to cluster ${clusterId}, not to ${id}`)
+    if (clusterId !== null) throw dataDirError(this.path, `it belongs to cluster ${clusterId}, not to ${id}`)
     const next = { ...this.current, clusterId: id }
     try {
       writeIdentity(this.path, next)
@@ -164,9 +164,11 @@ export class DataDirectory {
   }
 
   /** Builds the DATA_DIR error for a full disk at startup, and releases the reserve for the next start. */
-  noRoomToStart(error: Error): RoundhouseError {
-    const advice = giveUpReserve(this.path) ? 'its reserve was given up: start again' : 'free some space'
-    return refusal(this.path, `no room to start (${systemReason(error)}); ${advice}`)
+  noSpaceToStart(error: Error): RoundhouseError {
+    const advice = releaseReserve(this.path)
+      ? 'its reserve was released, so start the node again'
+      : 'free some space'
+    return dataDirError(this.path, `not enough disk space to start (${systemReason(error)}); ${advice}`)
   }
 
   /** Releases the lock. All files must be closed first; `isClean` means that they closed without errors. */
@@ -195,7 +197,7 @@ function noteClean(path: string): void {
   }
 }
 
-function refusal(path: string, why: string): RoundhouseError {
+function dataDirError(path: string, why: string): RoundhouseError {
   return new RoundhouseError('DATA_DIR', { path, why })
 }
 
@@ -204,16 +206,16 @@ function makeDirectory(path: string, nodeId: string | null): void {
   try {
     const found = statSync(path, { throwIfNoEntry: false })
     if (found === undefined) {
-      if (nodeId === null) throw refusal(path, 'it does not exist')
+      if (nodeId === null) throw dataDirError(path, 'it does not exist')
       const first = mkdirSync(path, { recursive: true, mode: 0o700 })
       // A new directory is durable once its parent is synced.
       if (first !== undefined) {
         for (let made = path; made.length >= first.length; made = dirname(made)) syncDirectory(dirname(made))
       }
-    } else if (!found.isDirectory()) throw refusal(path, 'it is not a directory')
+    } else if (!found.isDirectory()) throw dataDirError(path, 'it is not a directory')
   } catch (error) {
     if (error instanceof RoundhouseError) throw error
-    throw refusal(path, `it can't be reached or made: ${systemReason(error)}`)
+    throw dataDirError(path, `it can't be accessed or created: ${systemReason(error)}`)
   }
   for (const [mode, what] of [
     [constants.R_OK | constants.X_OK, 'read'],
@@ -222,7 +224,7 @@ function makeDirectory(path: string, nodeId: string | null): void {
     try {
       accessSync(path, mode)
     } catch (error) {
-      throw refusal(path, `it can't be ${what}: ${systemReason(error)}`)
+      throw dataDirError(path, `it can't be ${what}: ${systemReason(error)}`)
     }
   }
 }
@@ -236,20 +238,20 @@ function readIdentity(path: string, nodeId: string | null): NodeIdentity | null 
     foreign = readdirSync(path).filter(name => !harmlessNames.includes(name) && !isLockName(name))
     bytes = readSmallFile(join(path, fileName))
   } catch (error) {
-    throw refusal(path, `${fileName} can't be read: ${systemReason(error)}`)
+    throw dataDirError(path, `${fileName} can't be read: ${systemReason(error)}`)
   }
   if (bytes === null) {
     if (foreign.length > 0) {
       const some = foreign.slice(0, 3).join(', ') + (foreign.length > 3 ? ', …' : '')
-      throw refusal(path, `it is not a node's: it has no ${fileName}, and is not empty (${some})`)
+      throw dataDirError(path, `it is not a data directory: it has no ${fileName} and is not empty (${some})`)
     }
-    if (nodeId === null) throw refusal(path, `it is empty: no node lives there`)
+    if (nodeId === null) throw dataDirError(path, `it is empty and holds no node`)
     return null
   }
   const parsed = parseIdentity(bytes)
-  if (typeof parsed === 'string') throw refusal(path, parsed)
+  if (typeof parsed === 'string') throw dataDirError(path, parsed)
   if (nodeId !== null && parsed.nodeId !== nodeId) {
-    throw refusal(path, `it belongs to node ${parsed.nodeId}, not to ${nodeId}`)
+    throw dataDirError(path, `it belongs to node ${parsed.nodeId}, not to ${nodeId}`)
   }
   return parsed
 }
@@ -272,22 +274,22 @@ export function parseIdentity(bytes: Uint8Array): NodeIdentity | string {
   try {
     value = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(bytes))
   } catch {
-    return damaged('it is no JSON text')
+    return damaged('it is not valid JSON')
   }
   if (typeof value !== 'object' || value === null || Array.isArray(value))
-    return damaged('it is no JSON object')
+    return damaged('it is not a JSON object')
   const fields = value as Record<string, unknown>
   // Check the format first, since a newer one may have other fields.
-  if (!isCount(fields.format)) return damaged('"format" is no version number')
+  if (!isCount(fields.format)) return damaged('"format" is not a version number')
   if (fields.format > format) {
-    return `${fileName} has format ${fields.format}, this program knows ${format}: use a newer one`
+    return `${fileName} has format ${fields.format}, but this release supports format ${format}: use a newer release`
   }
   for (const [name, isValid] of Object.entries(checks)) {
     if (!Object.hasOwn(fields, name)) return damaged(`"${name}" is missing`)
     if (!isValid(fields[name])) return damaged(`"${name}" is not valid`)
   }
   const unknown = Object.keys(fields).find(name => !Object.hasOwn(checks, name))
-  if (unknown !== undefined) return damaged(`${JSON.stringify(unknown)} is not known`)
+  if (unknown !== undefined) return damaged(`${JSON.stringify(unknown)} is an unknown field`)
   const { crc32: checksum, ...facts } = fields
   const identity = facts as unknown as NodeIdentity
   if (checksum !== checksumOf(identity)) return damaged('its checksum is wrong')
@@ -321,7 +323,7 @@ function checksumOf(identity: NodeIdentity): string {
 }
 
 /** Deletes the reserve, for a disk that filled up while the node was down. Returns false if there is none. */
-function giveUpReserve(path: string): boolean {
+function releaseReserve(path: string): boolean {
   const reserve = join(path, reserveName)
   if (!existsSync(reserve)) return false
   rmSync(reserve)
@@ -332,7 +334,7 @@ function writeWithReserve(path: string, identity: NodeIdentity): void {
   try {
     writeIdentity(path, identity)
   } catch (error) {
-    if (!isNoSpace(error) || !giveUpReserve(path)) throw error
+    if (!isNoSpace(error) || !releaseReserve(path)) throw error
     writeIdentity(path, identity)
   }
 }

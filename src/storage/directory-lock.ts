@@ -56,19 +56,19 @@ export async function lockDirectory(
   { waitMsMax = 5_000 }: { readonly waitMsMax?: number } = {},
 ): Promise<LockResult> {
   const flag = `${lockName}.${Buffer.from(random.bytes(16)).toString('hex')}`
-  let place: SocketPlace
+  let sockets: SocketDirectory
   try {
-    place = socketPlace(directory, flag)
+    sockets = socketDirectory(directory, flag)
   } catch (error) {
     return {
       kind: 'refused',
-      why: `its path is too long for a socket, and no link can be made: ${systemReason(error)}`,
+      why: `its path is too long for a socket, and a shorter link can't be created: ${systemReason(error)}`,
     }
   }
   try {
-    return await lockThrough(directory, place.prefix, flag, waitMsMax)
+    return await lockThrough(directory, sockets.prefix, flag, waitMsMax)
   } finally {
-    place.remove()
+    sockets.remove()
   }
 }
 
@@ -102,7 +102,7 @@ async function lockThrough(
   try {
     await listen(server, join(prefix, flag))
   } catch (error) {
-    const why = `the socket of its lock can't be made: ${systemReason(error)}`
+    const why = `its lock socket can't be created: ${systemReason(error)}`
     if (!isNoSpace(error)) return { kind: 'refused', why }
     const holder = await connect(join(prefix, lockName))
     if (holder.kind === 'alive') holder.socket.destroy()
@@ -113,15 +113,15 @@ async function lockThrough(
     end()
   }
   try {
-    const look = await checkContenders(directory, prefix, flag, waitMsMax)
-    if (look.kind === 'refused') {
+    const outcome = await checkContenders(directory, prefix, flag, waitMsMax)
+    if (outcome.kind === 'refused') {
       withdraw()
-      return look
+      return outcome
     }
     renameSync(join(directory, flag), join(directory, lockName))
     isHeld = true
     dismissWaiters()
-    for (const name of look.dead) rmSync(join(directory, name), { force: true })
+    for (const name of outcome.dead) rmSync(join(directory, name), { force: true })
     const own = lstatSync(join(directory, lockName))
     return {
       kind: 'locked',
@@ -156,7 +156,7 @@ async function checkContenders(
       const found = statOf(path)
       if (found !== null && !found.isSocket()) {
         return refused(
-          `${name} in it is no socket, so it is not this program's; move it away if it is not needed`,
+          `${name} in it is not a socket, so Roundhouse did not create it; move it away if it is not needed`,
         )
       }
       const probe = await connect(join(prefix, name))
@@ -165,7 +165,7 @@ async function checkContenders(
         continue
       }
       if (probe.kind === 'unknown')
-        return refused(`whether ${name} in it is held can't be told: ${probe.why}`)
+        return refused(`the state of ${name} in it can't be determined: ${probe.why}`)
       waited = true
       if (probe.kind === 'leaving') continue
       if (name === lockName || name < own) {
@@ -174,20 +174,20 @@ async function checkContenders(
       }
       const isGone =
         probe.kind === 'alive' && (await isClosedWithin(probe.socket, deadline - performance.now()))
-      if (!isGone) return refused('another process is opening it and does not go on')
+      if (!isGone) return refused('another process is opening it and has stalled')
     }
     if (!waited) return { kind: 'alone', dead }
-    if (performance.now() > deadline) return refused('other processes open and leave it without end')
+    if (performance.now() > deadline) return refused('other processes keep competing for its lock')
   }
 }
 
-interface SocketPlace {
+interface SocketDirectory {
   readonly prefix: string
   remove(): void
 }
 
 /** Returns the directory, or a short symlink to it if its path is too long for a socket address. */
-function socketPlace(directory: string, longestName: string): SocketPlace {
+function socketDirectory(directory: string, longestName: string): SocketDirectory {
   const isFit = (prefix: string) => Buffer.byteLength(join(prefix, longestName)) <= addressBytesMax
   if (isFit(directory)) return { prefix: directory, remove() {} }
   const draft = (parent: string) => join(parent, 'lock-')
@@ -216,7 +216,7 @@ async function listen(server: Server, path: string): Promise<void> {
 type Probe =
   | { readonly kind: 'alive'; readonly socket: Socket }
   /** The listen backlog is full, which indicates a stopped process. */
-  | { readonly kind: 'deaf' }
+  | { readonly kind: 'unresponsive' }
   /** The socket closed during the connect. Check again. */
   | { readonly kind: 'leaving' }
   | { readonly kind: 'dead' }
@@ -231,7 +231,7 @@ function connect(path: string): Promise<Probe> {
       const { code } = error
       if (code === 'ECONNREFUSED' || code === 'ENOENT') settle({ kind: 'dead' })
       else if (code === 'ECONNRESET') settle({ kind: 'leaving' })
-      else if (code === 'EAGAIN') settle({ kind: 'deaf' })
+      else if (code === 'EAGAIN') settle({ kind: 'unresponsive' })
       else settle({ kind: 'unknown', why: systemReason(error) })
     })
   })

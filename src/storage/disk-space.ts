@@ -31,9 +31,9 @@ export interface DiskSpaceOptions {
 export type SpaceState = 'ok' | 'nearly_full' | 'full'
 
 export const reserveName = 'reserve'
-const lookIntervalMs = 250
+const checkIntervalMs = 250
 /** How long the disk counts as full after a write fails for lack of space. */
-const refusedMs = 2_000
+const noSpaceHoldMs = 2_000
 /** The reserve is filled in steps and only after startup, so that no sync waits behind all of it. */
 const fillBytes = 1024 * 1024
 const fillPauseMs = 50
@@ -51,7 +51,7 @@ export class DiskSpace {
   private isFileBusy = false
   private isClosed = false
   private fullUntilMs = Number.NEGATIVE_INFINITY
-  private cancelLook: () => void = () => {}
+  private cancelCheck: () => void = () => {}
   private free = 0
   private fillAfterMs: number
 
@@ -65,7 +65,7 @@ export class DiskSpace {
       this.heldBytes = file.size()
       file.close()
     }
-    this.look()
+    this.check()
   }
 
   get state(): SpaceState {
@@ -84,34 +84,37 @@ export class DiskSpace {
 
   /** Reports that a write failed for lack of space. */
   refused(): void {
-    this.fullUntilMs = this.options.clock.now() + refusedMs
-    this.judge()
+    this.fullUntilMs = this.options.clock.now() + noSpaceHoldMs
+    this.updateState()
   }
 
   /** Stops checking. The reserve file remains. */
   close(): void {
     this.isClosed = true
-    this.cancelLook()
+    this.cancelCheck()
     if (!this.isFileBusy) this.closeFile()
   }
 
-  private look(): void {
+  private check(): void {
     this.free = this.options.disk.freeBytes()
-    this.judge()
-    this.cancelLook = this.options.clock.after(lookIntervalMs, () => {
-      if (!this.isClosed) this.look()
+    this.updateState()
+    this.cancelCheck = this.options.clock.after(checkIntervalMs, () => {
+      if (!this.isClosed) this.check()
     })
   }
 
-  private judge(): void {
-    const next = this.judged()
+  private updateState(): void {
+    const next = this.nextState()
     const { log } = this.options
     if (next !== this.current) {
       const facts = { free: this.free, reserve: this.heldBytes }
-      if (next === 'ok') log.info('the disk has room again', facts)
+      if (next === 'ok') log.info('the disk has free space again', facts)
       else if (next === 'nearly_full')
-        log.warn('the disk is nearly full: writes are refused while a quorum of their shard is', facts)
-      else log.error('the disk is full: this node takes no more entries until there is room', facts)
+        log.warn(
+          'the disk is nearly full: writes are rejected for shards without a quorum that has space',
+          facts,
+        )
+      else log.error('the disk is full: this node accepts no more entries until space is freed', facts)
       this.current = next
     }
     if (next === 'full') this.release()
@@ -129,7 +132,7 @@ export class DiskSpace {
     return this.heldBytes < this.wantedBytes && !this.isFilling && clock.now() >= this.fillAfterMs
   }
 
-  private judged(): SpaceState {
+  private nextState(): SpaceState {
     const { clock, reserveBytes } = this.options
     if (clock.now() < this.fullUntilMs) return 'full'
     const headroom = this.free + this.heldBytes
@@ -144,10 +147,10 @@ export class DiskSpace {
     this.closeFile()
     try {
       this.options.disk.unlink(reserveName)
-      this.options.log.warn('the reserve is given up', { bytes: this.heldBytes })
+      this.options.log.warn('the reserve was released', { bytes: this.heldBytes })
     } catch (error) {
       // The next check retries.
-      this.options.log.warn('the reserve could not be given up', { error: (error as Error).message })
+      this.options.log.warn('the reserve could not be released', { error: (error as Error).message })
       return
     }
     this.free += this.heldBytes

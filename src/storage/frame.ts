@@ -50,7 +50,7 @@ const entryKinds: readonly Entry['kind'][] = ['normal', 'confChange']
 const hasReset = 1
 const hasConfiguration = 2
 
-export interface FramePlace {
+export interface FrameLocation {
   readonly journalId: number
   readonly incarnation: number
   readonly segment: number
@@ -58,7 +58,7 @@ export interface FramePlace {
   readonly sequence: number
 }
 
-export interface FrameHeader extends FramePlace {
+export interface FrameHeader extends FrameLocation {
   readonly flags: number
   /** As of this frame, segments before this one are no longer needed. */
   readonly oldestSegment: number
@@ -212,7 +212,11 @@ const metaSeed = (at: { incarnation: number; sequence: number }) =>
 
 /** Entry data over 4 KiB is not copied: the chunks refer to it. */
 export function encodeFrame(
-  at: FramePlace & { readonly flags: number; readonly oldestSegment: number; readonly previousCrc: number },
+  at: FrameLocation & {
+    readonly flags: number
+    readonly oldestSegment: number
+    readonly previousCrc: number
+  },
   records: readonly FrameRecord<Entry>[],
 ): EncodedFrame {
   let metaLength = frameHeaderBytes

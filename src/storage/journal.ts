@@ -391,13 +391,13 @@ export class Journal {
       () => `journal: replica ${replica} appends ${first} to a log of [${begins.index + 1}, ${lastIndex}]`,
     )
     for (let i = 1; i < entries.length; i++) {
-      assert(entries[i]!.index === first + i, () => `journal: replica ${replica} leaves out ${first + i}`)
+      assert(entries[i]!.index === first + i, () => `journal: replica ${replica} skips entry ${first + i}`)
     }
     const previousTerm = first - 1 === begins.index ? begins.term : log!.term(first - 1)
     // A record without entries, such as a quarantine, does not depend on earlier entries and may follow damage.
     assert(
       previousTerm !== undefined || entries.length === 0,
-      () => `journal: replica ${replica} appends behind damage at ${first - 1}`,
+      () => `journal: replica ${replica} appends after damage at ${first - 1}`,
     )
     return {
       kind: 'append',
@@ -430,18 +430,18 @@ export class Journal {
     } catch (error) {
       // The file for the next segment could not be created. Nothing has changed yet, so a retry is safe.
       const again = () => {
-        if (this.isClosing) this.giveUp(error as Error, done)
+        if (this.isClosing) this.abort(error as Error, done)
         else this.issue(appends, wantsSeal, done, isBatch)
       }
       if (this.isToBeTriedAgain(error, again)) return
       if (!isFromTheDisk(error)) throw error
-      this.giveUp(error as Error, done)
+      this.abort(error as Error, done)
       return
     }
     this.pump()
   }
 
-  private giveUp(error: Error, done: readonly Done[]): void {
+  private abort(error: Error, done: readonly Done[]): void {
     this.die(error)
     for (const call of done) this.fail(call)
     this.failQueue()
@@ -561,7 +561,7 @@ export class Journal {
     frame.segment.file.commit(frame.position, frame.chunks, error => {
       if (error !== null && this.isToBeTriedAgain(error, () => this.commit(frame))) return
       this.inFlight = null
-      if (error === null) this.landed(frame, this.clock.now() - startedAt)
+      if (error === null) this.committed(frame, this.clock.now() - startedAt)
       else {
         this.die(error)
         this.queue.unshift(frame)
@@ -570,7 +570,7 @@ export class Journal {
     })
   }
 
-  private landed(frame: Frame, syncMs: number): void {
+  private committed(frame: Frame, syncMs: number): void {
     const { counts } = this
     counts.frames++
     counts.bytesWritten += frame.bytes
@@ -725,7 +725,7 @@ export class Journal {
       const at = index.positionAt(i) - start
       const data = bytes.subarray(at, at + index.lengthAt(i))
       if (entryChecksum(data, segment.incarnation, log.replica, i) !== index.crcAt(i)) {
-        throw this.corrupt(log, i, `a wrong checksum in ${segment.file.path} at ${index.positionAt(i)}`)
+        throw this.corrupt(log, i, `checksum mismatch in ${segment.file.path} at ${index.positionAt(i)}`)
       }
       entries.push({ term: index.termAt(i), index: i, kind: kindOfNumber(index.kindAt(i)), data })
     }

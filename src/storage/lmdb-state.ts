@@ -157,7 +157,7 @@ class LmdbBase implements StateBase {
     this.writer = new StateWorker(place, false, onFatal)
     this.bulk = new StateWorker(place, true, onFatal)
     // A temporary store needs no throttle, because its caller paces the downloads.
-    if (isTemporary) this.bulk.hasten()
+    if (isTemporary) this.bulk.stopThrottling()
     this.root = openEnvironment(path, replicasMax, false, isTemporary)
     this.directory = openRows(this.root, directoryName)
     const leftovers = this.openAll()
@@ -312,7 +312,7 @@ class LmdbBase implements StateBase {
   /** A page that crashed an earlier process would crash this one too. */
   private assertReadable(replica: number): void {
     if (!this.lost.has(replica)) return
-    const what = 'a page of it ended the process that read it'
+    const what = 'reading one of its pages crashed the process'
     throw new RoundhouseError('CORRUPT', { where: `replica ${replica}'s state`, what })
   }
 
@@ -354,7 +354,7 @@ class LmdbBase implements StateBase {
     // Drop the handle first, because LMDB may reuse a closed slot for another database.
     this.handles.delete(replica)
     await this.quiet(replica)
-    await this.whenThereIsRoom(() =>
+    await this.retryWhileFull(() =>
       this.writer.request({ kind: 'drop', replica, broken: this.broken.has(replica) }),
     )
     for (const staged of this.stages) if (staged.replica === replica) await this.leave(staged)
@@ -425,7 +425,10 @@ class LmdbBase implements StateBase {
         )
         if (broken !== null) {
           await files.forget()
-          throw new RoundhouseError('CORRUPT', { where: `snapshot part ${broken}`, what: 'its checksum' })
+          throw new RoundhouseError('CORRUPT', {
+            where: `snapshot part ${broken}`,
+            what: 'checksum mismatch',
+          })
         }
         verified = true
       },
@@ -489,7 +492,7 @@ class LmdbBase implements StateBase {
   }
 
   /** Retries while the disk is full. Even a drop needs a free page, and its caller has no alternative. */
-  private async whenThereIsRoom<T>(work: () => Promise<T>): Promise<T> {
+  private async retryWhileFull<T>(work: () => Promise<T>): Promise<T> {
     for (;;) {
       try {
         return await work()
@@ -502,7 +505,7 @@ class LmdbBase implements StateBase {
 
   async close(): Promise<void> {
     this.isClosing = true
-    this.bulk.hasten()
+    this.bulk.stopThrottling()
     await this.swept
     for (const replica of [...this.busy.keys()]) await this.quiet(replica)
     await Promise.all([...this.tasks])

@@ -182,7 +182,7 @@ export class RecordLogs implements RecordStore {
 
   seek(log: string, timestampMs: number): number {
     const found = this.logs.get(log)
-    assert(found !== undefined, `${this.directory}/${log}: searched, and never made`)
+    assert(found !== undefined, `${this.directory}/${log}: seek in a log that does not exist`)
     const { segments, unwritten, start } = found
     // Buffered records are the newest. The result can be in the files only if the first buffered record matches.
     const waiting = firstIn(unwritten, data => timestampOf(data) >= timestampMs)
@@ -215,7 +215,7 @@ export class RecordLogs implements RecordStore {
 
   trim(log: string, start: number): void {
     const found = this.logs.get(log)
-    assert(found !== undefined, `${this.directory}/${log}: trimmed, and never made`)
+    assert(found !== undefined, `${this.directory}/${log}: trim of a log that does not exist`)
     found.start = start
     this.cut(found)
   }
@@ -318,7 +318,7 @@ export class RecordLogs implements RecordStore {
       for (const [name, log] of left) {
         if (!this.write(name, log)) {
           const what = `${this.directory}/${name}`
-          throw new RoundhouseError('NO_SPACE', { what, why: 'its records find no room' })
+          throw new RoundhouseError('NO_SPACE', { what, why: 'no disk space for its records' })
         }
         await settled(done => log.segments!.sync(done, directories))
       }
@@ -336,7 +336,7 @@ export class RecordLogs implements RecordStore {
     this.isFrozen = false
     if (this.pins > 0) return
     for (const [name, start] of frozen.starts)
-      for (const path of this.logs.get(name)?.segments?.giveUpBefore(start) ?? [])
+      for (const path of this.logs.get(name)?.segments?.releaseBefore(start) ?? [])
         this.home.disk.removeAside(path, ignoreUntilNextStart)
     for (const name of frozen.dropped) {
       const log = this.dropped.get(name)
@@ -555,7 +555,9 @@ export function recordPartName({ log, baseOffset }: RecordFile): string {
 const partName = /^log\.(\d+)\.(\d+-\d+)\.(\d+)$/
 
 /** Parses a part name into its log and base offset. Returns null for other kinds of parts. */
-export function recordPartPlace(name: string): { readonly log: string; readonly baseOffset: number } | null {
+export function parseRecordPartName(
+  name: string,
+): { readonly log: string; readonly baseOffset: number } | null {
   const match = partName.exec(name)
   return match === null ? null : { log: `${match[1]}/${match[2]}`, baseOffset: Number(match[3]) }
 }

@@ -44,7 +44,7 @@ export function scrubRecords(
     next = Math.max(next, found.offset)
     if (next < limit) return gone(partition, next, current, path, found.what)
   }
-  return next < end ? gone(partition, next, current, directory, 'there is no file with it') : bytes
+  return next < end ? gone(partition, next, current, directory, 'the segment file is missing') : bytes
 }
 
 function read(disk: Disk, path: string, base: number): { offset: number; bytes: number; what: string } {
@@ -52,7 +52,7 @@ function read(disk: Disk, path: string, base: number): { offset: number; bytes: 
     const store = Store.open(disk, path)
     try {
       const { offset, position } = store.scan({ offset: base, position: storeHeaderBytes })
-      return { offset, bytes: position, what: 'a wrong length or checksum' }
+      return { offset, bytes: position, what: 'invalid length or checksum' }
     } finally {
       store.close()
     }

@@ -69,7 +69,7 @@ export function* unpackRows(packed: Bytes, fail: (what: string) => Error): Gener
   const buffer = bufferOf(packed) as LatinBuffer
   let position = 0
   while (position < buffer.length) {
-    if (position + headBytes > buffer.length) throw fail('a row is cut')
+    if (position + headBytes > buffer.length) throw fail('truncated row')
     const keyLength = buffer.readUInt32LE(position)
     const valueLength = buffer.readUInt32LE(position + 4)
     const keyEnd = position + headBytes + keyLength

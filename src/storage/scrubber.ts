@@ -93,7 +93,7 @@ export class Scrubber {
 
   private begin(bytesPerSecond: number | null): void {
     this.running = this.round(bytesPerSecond)
-      .catch((error: Error) => this.options.log.warn('scrub ended early', { error: error.message }))
+      .catch((error: Error) => this.options.log.warn('scrub aborted', { error: error.message }))
       .finally(() => this.wait())
   }
 

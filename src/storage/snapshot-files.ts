@@ -35,7 +35,10 @@ export class FileSnapshot implements Snapshot {
     while (filled < bytes.length) {
       const got = readSync(file, bytes, filled, bytes.length - filled, position + filled)
       if (got === 0)
-        throw new RoundhouseError('CORRUPT', { where: `snapshot part ${part}`, what: 'it is cut' })
+        throw new RoundhouseError('CORRUPT', {
+          where: `snapshot part ${part}`,
+          what: 'the file is truncated',
+        })
       filled += got
     }
     // Parts are read sequentially, so close each one at its end.

@@ -116,9 +116,10 @@ function corrupt(name: string, what: string): RoundhouseError {
 export function readPartTotals(name: string, read: PartReader): RowTotals {
   const header = bufferOf(read(0, headerBytes))
   if (header.length < headerBytes || !header.subarray(0, 8).equals(magic))
-    throw corrupt(name, 'not a part of rows')
-  if (header.readUInt32LE(28) !== crc32(header.subarray(0, 28))) throw corrupt(name, "its header's checksum")
-  if (rowsPartName(header.readUInt32LE(8)) !== name) throw corrupt(name, 'it belongs to another part')
+    throw corrupt(name, 'not a rows part')
+  if (header.readUInt32LE(28) !== crc32(header.subarray(0, 28)))
+    throw corrupt(name, 'header checksum mismatch')
+  if (rowsPartName(header.readUInt32LE(8)) !== name) throw corrupt(name, 'the header has another part number')
   return {
     count: Number(header.readBigUInt64LE(12)),
     sum: header.readUInt32LE(20),
@@ -132,13 +133,14 @@ export function* readPartBlocks(name: string, read: PartReader): Generator<Bytes
   for (;;) {
     const head = bufferOf(read(position, blockHeadBytes))
     if (head.length === 0) return
-    if (head.length < blockHeadBytes) throw corrupt(name, `a block is cut at ${position}`)
+    if (head.length < blockHeadBytes) throw corrupt(name, `truncated block at ${position}`)
     const length = head.readUInt32LE(0)
     if (length === 0 || length > blockBytesMax)
       throw corrupt(name, `a block of ${length} bytes at ${position}`)
     const payload = read(position + blockHeadBytes, length)
-    if (payload.length < length) throw corrupt(name, `a block is cut at ${position}`)
-    if (crc32(payload) !== head.readUInt32LE(4)) throw corrupt(name, `the block at ${position}`)
+    if (payload.length < length) throw corrupt(name, `truncated block at ${position}`)
+    if (crc32(payload) !== head.readUInt32LE(4))
+      throw corrupt(name, `checksum mismatch in the block at ${position}`)
     yield payload
     position += blockHeadBytes + length
   }

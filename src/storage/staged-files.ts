@@ -60,7 +60,7 @@ export class StagedFiles {
     if (!safeId.test(manifest.id) || bad !== undefined || named.size < manifest.parts.length)
       throw new RoundhouseError('CORRUPT', {
         where: 'a snapshot manifest',
-        what: 'its id or a name of a part',
+        what: 'invalid snapshot id or part name',
       })
     const parent = join(staging, String(replica))
     this.replica = replica

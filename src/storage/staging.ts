@@ -34,7 +34,7 @@ export class StagingProgress {
     const part = this.manifest.parts[i]!
     assert(
       position === this.lengths[i] && length <= chunkBytesMax && position + length <= part.bytes,
-      `${length} bytes at ${position} of ${name}: ${this.lengths[i]} of ${part.bytes} are here`,
+      `${length} bytes at ${position} of ${name}: ${this.lengths[i]} of ${part.bytes} are staged`,
     )
     return i
   }

@@ -95,7 +95,7 @@ async function runChild(
   yieldToOthers(child.pid)
   const ended = new Promise<string | null>(resolve => {
     child.once('error', error => resolve(`did not start (${error.message})`))
-    child.once('close', (code, signal) => resolve(code === 0 ? null : `ended with ${signal ?? code}`))
+    child.once('close', (code, signal) => resolve(code === 0 ? null : `exited with ${signal ?? code}`))
   })
   const kill = () => void child.kill('SIGKILL')
   options.signal?.addEventListener('abort', kill, { once: true })

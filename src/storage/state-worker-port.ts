@@ -86,21 +86,21 @@ export class StateWorker {
   request<T>(request: WorkerRequest, transfer: readonly ArrayBuffer[] = []): Promise<T> {
     this.worker ??= this.start()
     const id = this.nextId++
-    const answer = deferred<unknown>()
-    this.waiting.set(id, answer)
+    const response = deferred<unknown>()
+    this.waiting.set(id, response)
     this.worker.ref()
     this.worker.postMessage({ id, request }, [...transfer])
-    return answer.promise as Promise<T>
+    return response.promise as Promise<T>
   }
 
   /** Turns off throttling. */
-  hasten(): void {
+  stopThrottling(): void {
     Atomics.store(this.hurry, 0, 1)
     Atomics.notify(this.hurry, 0)
   }
 
   async close(): Promise<void> {
-    this.hasten()
+    this.stopThrottling()
     if (this.worker === null) return
     const worker = this.worker
     const exited = new Promise(resolve => worker.once('exit', resolve))
@@ -117,27 +117,27 @@ export class StateWorker {
     worker.unref()
     worker.on('message', (reply: WorkerReply) => this.settle(reply))
     worker.on('error', error => this.died(error.message))
-    worker.on('exit', code => this.died(`its thread ended with ${code}`))
+    worker.on('exit', code => this.died(`its worker thread exited with ${code}`))
     return worker
   }
 
   private settle(reply: WorkerReply): void {
-    const answer = this.waiting.get(reply.id)!
+    const response = this.waiting.get(reply.id)!
     this.waiting.delete(reply.id)
     if (this.waiting.size === 0) this.worker?.unref()
-    if (!('failure' in reply)) answer.resolve(reply.result)
-    else if (reply.failure.fatal) answer.reject(this.onFatal(reply.failure.text))
+    if (!('failure' in reply)) response.resolve(reply.result)
+    else if (reply.failure.fatal) response.reject(this.onFatal(reply.failure.text))
     else if (reply.failure.noSpace)
-      answer.reject(new RoundhouseError('NO_SPACE', { what: 'state', why: reply.failure.text }))
+      response.reject(new RoundhouseError('NO_SPACE', { what: 'state', why: reply.failure.text }))
     else if (reply.failure.corrupt !== null)
-      answer.reject(new RoundhouseError('CORRUPT', reply.failure.corrupt))
-    else answer.reject(new RoundhouseError('STORAGE_FAILED', { what: 'snapshot', why: reply.failure.text }))
+      response.reject(new RoundhouseError('CORRUPT', reply.failure.corrupt))
+    else response.reject(new RoundhouseError('STORAGE_FAILED', { what: 'snapshot', why: reply.failure.text }))
   }
 
   private died(why: string): void {
     if (this.closed && this.waiting.size === 0) return
     const error = this.onFatal(why)
-    for (const answer of this.waiting.values()) answer.reject(error)
+    for (const response of this.waiting.values()) response.reject(error)
     this.waiting.clear()
   }
 }

@@ -42,7 +42,7 @@ import {
 } from './lmdb-env.ts'
 import { isNoSpace } from './no-space.ts'
 import { reading, workerMarks } from './read-marks.ts'
-import { openLogs, recordPartPlace } from './record-logs.ts'
+import { openLogs, parseRecordPartName } from './record-logs.ts'
 import { type PackedRow, RowDigest, rowChecksum, unpackRows } from './row-codec.ts'
 import {
   isRowsPart,
@@ -201,7 +201,7 @@ class Writer {
         for (const block of blocks) {
           for (const row of unpackRows(block, fail)) {
             if (row.deleted || rowChecksum(row.key, row.value) !== row.checksum)
-              throw fail('the checksum of a row')
+              throw fail('row checksum mismatch')
             this.put(rows, row, row.checksum, salt, digest)
           }
         }
@@ -278,7 +278,7 @@ function placeRecords(
   // Remove what an earlier attempt left under the same generation.
   disk.removeTree(records)
   const places = files.flatMap(({ name, path }) => {
-    const place = recordPartPlace(name)
+    const place = parseRecordPartName(name)
     return place === null ? [] : [{ ...place, path }]
   })
   if (places.length === 0 && partitions.length === 0) return
@@ -458,7 +458,7 @@ function markOf(request: WorkerRequest): number {
 /** A failed read affects one replica, but a failed write means that the disk cannot be trusted. */
 function isFatal(request: WorkerRequest, error: unknown): boolean {
   const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
-  return !isRead && !isError(error, 'CORRUPT') && !lackedRoom(request, error)
+  return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
 }
 
 /**
@@ -467,7 +467,7 @@ function isFatal(request: WorkerRequest, error: unknown): boolean {
  * may have been lost, so this is the one failed sync that is safe to retry. `verify` is excluded, because its failed
  * sync of staged parts is indistinguishable from a lost write.
  */
-function lackedRoom(request: WorkerRequest, error: unknown): boolean {
+function isOutOfSpace(request: WorkerRequest, error: unknown): boolean {
   if (request.kind === 'verify' || request.kind === 'close' || !(error instanceof Error)) return false
   const { code } = error as { code?: unknown }
   if (isNoSpace(error) || code === mapFull) return true
@@ -497,7 +497,7 @@ if (parentPort !== null) {
       } catch (error) {
         const text = error instanceof Error ? error.message : String(error)
         const facts = isError(error, 'CORRUPT') ? error.facts : null
-        const noSpace = facts === null && lackedRoom(request, error)
+        const noSpace = facts === null && isOutOfSpace(request, error)
         // Add the file name, which LMDB's errors omit.
         const named = facts === null ? `${join(path, 'data.mdb')}: ${text}` : text
         reply = { id, failure: { text: named, corrupt: facts, noSpace, fatal: isFatal(request, error) } }

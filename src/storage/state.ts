@@ -179,7 +179,7 @@ class LayeredState implements ReplicaState {
   }
 
   checkpoint(meta: CheckpointMeta): Promise<void> {
-    assert(this.running === null, `replica ${this.replica}: a checkpoint or an install is under way`)
+    assert(this.running === null, `replica ${this.replica}: a checkpoint or an install is in progress`)
     assert(!this.destroyed, `replica ${this.replica} is checkpointed after it was destroyed`)
     assert(
       this.record === null || meta.index >= this.record.index,

@@ -70,7 +70,7 @@ describe('a sick disk', () => {
       assert.deepEqual(outcome, { code: 1, signal: null })
       assert.match(
         node.output.trimEnd().split('\n').at(-1)!,
-        /"code":"DATA_DIR".*no room to start \(ENOSPC: no space left on device\); its reserve was given up/,
+        /"code":"DATA_DIR".*not enough disk space to start \(ENOSPC: no space left on device\); its reserve was released/,
       )
       assert.equal(existsSync(join(node.dataDir, 'reserve')), false)
 

@@ -52,7 +52,7 @@ import { WarmSegments } from '../../src/log/warm-segments.ts'
 import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
 import { parsePeerRequest } from '../../src/node/peer-methods.ts'
 import { encodeBatch, produceLimits } from '../../src/node/streams/batch.ts'
-import { openLogs, recordPartPlace } from '../../src/storage/record-logs.ts'
+import { openLogs, parseRecordPartName } from '../../src/storage/record-logs.ts'
 import { scrubRecords } from '../../src/storage/record-scrub.ts'
 import { ClusterNodeHandlers, clusterNodeMethods } from '../../src/wire/grpc/cluster-node.ts'
 import { LogHandlers, logMethods } from '../../src/wire/grpc/log.ts'
@@ -724,7 +724,7 @@ const recordParts: Family = {
     })
     return {
       run: each => {
-        const place = recordPartPlace(Buffer.from(mutator.next(each)).toString('latin1'))
+        const place = parseRecordPartName(Buffer.from(mutator.next(each)).toString('latin1'))
         if (place === null) return 'refused'
         if (!/^\d+\/\d+-\d+$/.test(place.log) || !(place.baseOffset >= 0))
           throw new Error(`a place that is none: ${textOf(place)}`)

@@ -373,7 +373,7 @@ class SimFile implements File {
 
   commit(position: number, chunks: readonly Bytes[], done: (error: Error | null) => void): void {
     this.assertOpen()
-    assert(!this.isCommitting, `${this.path}: a commit is under way`)
+    assert(!this.isCommitting, `${this.path}: a commit is in progress`)
     this.isCommitting = true
     const { node, disk } = this
     let trouble: Error | null = null
@@ -413,7 +413,7 @@ class SimFile implements File {
 
   close(): void {
     this.assertOpen()
-    assert(!this.isCommitting, `${this.path}: closed while a commit is under way`)
+    assert(!this.isCommitting, `${this.path}: closed while a commit is in progress`)
     this.isClosed = true
   }
 

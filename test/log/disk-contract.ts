@@ -92,8 +92,8 @@ export function diskContract(makeDisk: () => Disk): void {
   it('allows one commit at a time, and no close meanwhile', async () => {
     const file = makeDisk().open('a', { create: true })
     const first = commit(file, 0, [fromUtf8('x')])
-    assert.throws(() => file.commit(0, [fromUtf8('y')], () => {}), /under way/)
-    assert.throws(() => file.close(), /under way/)
+    assert.throws(() => file.commit(0, [fromUtf8('y')], () => {}), /in progress/)
+    assert.throws(() => file.close(), /in progress/)
     await first
     file.close()
     assert.throws(() => file.read(0, 1), /after close/)

@@ -102,7 +102,7 @@ class Run {
   }
 
   unlink(): void {
-    for (const path of this.log.giveUpBefore(this.noted.start))
+    for (const path of this.log.releaseBefore(this.noted.start))
       if (this.disk.exists(path)) this.disk.unlink(path)
   }
 

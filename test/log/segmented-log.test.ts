@@ -204,9 +204,9 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(log.truncateBefore(11), { kind: 'done' })
       assert.deepEqual(texts(log), textsOf(11, 17))
       assert.deepEqual(place.disk.list('streams/1'), before)
-      assert.deepEqual(log.giveUpBefore(9), [fileOf(0, 'index'), fileOf(0, 'store')])
-      assert.deepEqual(log.giveUpBefore(17), [fileOf(5, 'index'), fileOf(5, 'store')])
-      assert.deepEqual(log.giveUpBefore(17), [])
+      assert.deepEqual(log.releaseBefore(9), [fileOf(0, 'index'), fileOf(0, 'store')])
+      assert.deepEqual(log.releaseBefore(17), [fileOf(5, 'index'), fileOf(5, 'store')])
+      assert.deepEqual(log.releaseBefore(17), [])
       assert.deepEqual(place.disk.list('streams/1'), before)
       assert.deepEqual(texts(log), textsOf(11, 17))
     })
@@ -216,7 +216,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       const log = filled(place, 13)
       log.truncateBefore(13)
       assert.deepEqual([log.lowestOffset, log.nextOffset, texts(log)], [13, 13, []])
-      assert.equal(log.giveUpBefore(13).length, 6)
+      assert.equal(log.releaseBefore(13).length, 6)
       assert.equal(log.append(dataOf(13)), 13)
       log.close()
       assert.deepEqual(texts(openLog(place, { noted: { start: 13, end: 14 } })), textsOf(13, 14))
@@ -238,7 +238,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       filled(place, 13).close()
       const log = openLog(place, { noted: { start: 7, end: 13 } })
       assert.deepEqual([log.lowestOffset, texts(log)], [7, textsOf(7, 13)])
-      assert.deepEqual(log.giveUpBefore(7), [fileOf(0, 'index'), fileOf(0, 'store')])
+      assert.deepEqual(log.releaseBefore(7), [fileOf(0, 'index'), fileOf(0, 'store')])
     })
 
     it('calls it data loss when it ends before the noted end, and leaves the files alone', () => {
@@ -646,9 +646,9 @@ describe('a segmented log on a failing disk', () => {
     const log = filled(place, 7)
     const first = synced(log)
     log.truncateBefore(7)
-    assert.equal(log.giveUpBefore(7).length, 0)
+    assert.equal(log.releaseBefore(7).length, 0)
     await first
-    assert.equal(log.giveUpBefore(7).length, 4)
+    assert.equal(log.releaseBefore(7).length, 4)
   })
 })
 

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { RecordBlock, recordHeaderBytes } from '../../src/log/record-block.ts'
-import { Store, type StorePlace, storeHeaderBytes } from '../../src/log/store.ts'
+import { Store, type StoreLocation, storeHeaderBytes } from '../../src/log/store.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 
 const makeDisk = () => new SimDisk({ schedule: setImmediate })
@@ -12,7 +12,7 @@ const salt = 0xdeadbeef
 
 function recovered(disk: SimDisk, durablePosition = 0): { store: Store; records: string[]; cut: number } {
   const store = Store.open(disk, 's')
-  const places: StorePlace[] = []
+  const places: StoreLocation[] = []
   const cut = store.recover({ durablePosition, visit: place => places.push(place) })
   return { store, records: places.map(at => toUtf8(store.read(at.position, at.offset))), cut }
 }
@@ -23,10 +23,10 @@ describe('a store', () => {
     const first = store.append(fromUtf8('a'))
     const rest = appendAll(store, [fromUtf8(''), fromUtf8('c'.repeat(5000)), fromUtf8('d')])
     assert.equal(first, storeHeaderBytes)
-    assert.equal(store.endPlace.offset, 11)
+    assert.equal(store.endLocation.offset, 11)
     const texts = [first, ...rest].map((position, i) => toUtf8(store.read(position, 7 + i)))
     assert.deepEqual(texts, ['a', '', 'c'.repeat(5000), 'd'])
-    const range = store.readRange({ position: first, offset: 7 }, store.endPlace.position)
+    const range = store.readRange({ position: first, offset: 7 }, store.endLocation.position)
     assert.deepEqual(range.map(toUtf8), texts)
     assert.equal(toUtf8(store.read(rest[1]!, 9, 5000 + recordHeaderBytes)), 'c'.repeat(5000))
   })
@@ -37,7 +37,7 @@ describe('a store', () => {
     appendAll(before, [fromUtf8('x'), fromUtf8('y'.repeat(3_000_000)), fromUtf8('z')])
     before.close()
     const { store, records, cut } = recovered(disk)
-    assert.deepEqual([store.baseOffset, store.endPlace.offset, cut], [3, 6, 0])
+    assert.deepEqual([store.baseOffset, store.endLocation.offset, cut], [3, 6, 0])
     assert.deepEqual(records, ['x', 'y'.repeat(3_000_000), 'z'])
     store.append(fromUtf8('more'))
     assert.equal(recovered(disk).records[3], 'more')
@@ -47,17 +47,17 @@ describe('a store', () => {
     const disk = makeDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     store.append(fromUtf8('a'))
-    const from = store.endPlace
+    const from = store.endLocation
     store.append(fromUtf8('b'))
     const again = Store.open(disk, 's')
-    const seen: StorePlace[] = []
+    const seen: StoreLocation[] = []
     again.recover({ from, visit: place => seen.push(place) })
     assert.deepEqual(seen, [from])
   })
 
   it('needs recover or resume before an append', () => {
     const disk = makeDisk()
-    const end = Store.create(disk, 's', { salt, baseOffset: 0 }).endPlace
+    const end = Store.create(disk, 's', { salt, baseOffset: 0 }).endLocation
     const store = Store.open(disk, 's')
     assert.throws(() => store.append(fromUtf8('a')), /neither recovered nor resumed/)
     store.resume(end)
@@ -71,10 +71,10 @@ describe('a store', () => {
     assert.throws(() => store.read(a!, 1), { code: 'CORRUPT' })
     assert.throws(() => store.read(b!, 0), { code: 'CORRUPT' })
     assert.throws(() => store.read(a! + 1, 0), { code: 'CORRUPT' })
-    assert.throws(() => store.read(store.endPlace.position, 2), { code: 'CORRUPT' })
+    assert.throws(() => store.read(store.endLocation.position, 2), { code: 'CORRUPT' })
     disk.flipBit('s', b! + recordHeaderBytes)
     assert.throws(() => store.read(b!, 1), { code: 'CORRUPT' })
-    assert.throws(() => store.readRange({ position: a!, offset: 0 }, store.endPlace.position), {
+    assert.throws(() => store.readRange({ position: a!, offset: 0 }, store.endLocation.position), {
       code: 'CORRUPT',
     })
     assert.equal(toUtf8(store.read(a!, 0)), 'same')
@@ -108,11 +108,11 @@ describe('a store', () => {
     store.sync()
     const size = disk.open('s').size()
     disk.flipBit('s', positions[1]! + recordHeaderBytes, 3)
-    assert.throws(() => recovered(disk, store.endPlace.position), {
+    assert.throws(() => recovered(disk, store.endLocation.position), {
       code: 'CORRUPT',
       facts: {
         where: `s at ${positions[1]}, record 1`,
-        what: `an invalid record, though everything before ${store.endPlace.position} was synced`,
+        what: `invalid record before the synced position ${store.endLocation.position}`,
       },
     })
     assert.equal(disk.open('s').size(), size)
@@ -180,7 +180,8 @@ for (const preallocateBytes of [0, 16 * 1024]) {
               positions = positions.slice(0, keep)
               synced = keep
             } else {
-              const durablePosition = synced === model.length ? store.endPlace.position : positions[synced]!
+              const durablePosition =
+                synced === model.length ? store.endLocation.position : positions[synced]!
               disk.crash(new Prng(step.seed))
               store = Store.open(disk, 's')
               const found: string[] = []

@@ -531,7 +531,7 @@ export const mutations: readonly Mutation[] = [
     name: 'passed-over-is-refused',
     why: 'A write whose entry a snapshot passed over is called refused, though it may be in the snapshot.',
     file: 'src/shard/replica.ts',
-    find: "const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot passed over the entry' })\n      write?.settle({ ok: false, error, isDefinite: false })",
+    find: "const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot replaced the entry' })\n      write?.settle({ ok: false, error, isDefinite: false })",
     replace: 'const error = this.notLeader()\n      write?.settle({ ok: false, error, isDefinite: true })',
   },
 

@@ -301,7 +301,7 @@ describe('place', () => {
     const cluster = { members: members(3), shardCount: 64, replicationFactor: 3 }
     assert.throws(() => placed({ ...cluster, shardCount: 60 }), /power of two/)
     assert.throws(() => placed({ ...cluster, replicationFactor: 0 }), /replication factor/)
-    assert.throws(() => placed({ ...cluster, members: [member('a'), member('a')] }), /stands twice/)
+    assert.throws(() => placed({ ...cluster, members: [member('a'), member('a')] }), /duplicate node id/)
     assert.throws(() => placed({ ...cluster, members: [member('a', { weight: 0 })] }), /weight/)
   })
 })

@@ -108,15 +108,15 @@ describe('a replica that starts again', () => {
     const meta = { index: 12, term: 1, configuration: configuration() }
     await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
     await lone.restart()
-    assert.equal(whyUnfit(lone), 'its log begins after 30, its checkpoint ends at 12')
+    assert.equal(whyUnfit(lone), 'its log starts after 30, but its checkpoint ends at 12')
   })
 
-  it('is quarantined when nobody knows its configuration', async () => {
+  it('is quarantined when its configuration is lost', async () => {
     const lone = new LoneHost()
     lone.open()
     await lone.write({ replica: 7, hardState: hardState(1, 0), entries: entries(1, 1, 3) })
     await lone.restart()
-    assert.equal(whyUnfit(lone), 'nobody knows its configuration')
+    assert.equal(whyUnfit(lone), 'its configuration is lost')
   })
 
   it('is quarantined when its configuration can not be read', async () => {
@@ -131,7 +131,7 @@ describe('a replica that starts again', () => {
     const meta = { index: 4, term: 9, configuration: configuration() }
     await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
     await lone.restart()
-    assert.equal(whyUnfit(lone), 'its log has another entry 4 than its checkpoint')
+    assert.equal(whyUnfit(lone), 'its log and its checkpoint disagree at entry 4')
   })
 })
 
@@ -533,7 +533,7 @@ describe('a committed entry that rots between the start and its apply', () => {
     lone.start()
     lone.disk.flipBit(firstSegment, Buffer.from(lone.journalBytes()).indexOf(marked))
     await lone.found(4, 17)
-    assert.match(whyUnfit(lone) ?? '', /index 11: a wrong checksum/)
+    assert.match(whyUnfit(lone) ?? '', /index 11: checksum mismatch/)
     assert.equal((await lone.put(17, 'k', 'v')).ok, true)
     assert.deepEqual([lone.life.fatal, lone.life.sent], [[], []])
   })

@@ -52,7 +52,7 @@ export async function leaveBehind(
   const next = () => others.find(each => leads(each) && of(each)!.appliedTerm > term)
   await world.run(world.nowMs + electMs, () => next() !== undefined)
   const leader = next()
-  const undo = others.map(hasten)
+  const undo = others.map(stopThrottling)
   if (leader !== undefined) writeTail(leader, of(leader)!, random)
   const isCompacted = (machine: SimMachine) =>
     (of(machine)?.raft.firstIndex ?? 0) > replica.raft.lastIndex + 1
@@ -79,7 +79,7 @@ export async function leaveBehind(
 }
 
 /** It checkpoints at once, and keeps no entry that is in a checkpoint. */
-function hasten({ node }: SimMachine): () => void {
+function stopThrottling({ node }: SimMachine): () => void {
   if (node === null) return () => {}
   const { limits } = node.host as unknown as { readonly limits: HostLimits }
   const { entriesBetweenCheckpointsMax, busySharesMax, entriesKept } = limits

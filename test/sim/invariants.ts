@@ -122,7 +122,7 @@ export class Invariants extends Books {
       if (ledger === undefined || ledger.isQuarantined) continue
       ledger.isQuarantined = true
       this.sightings.see('quarantined')
-      if (/state: the checksum of a row/.test(why)) this.sightings.see('rowRotMet')
+      if (/state: row checksum mismatch/.test(why)) this.sightings.see('rowRotMet')
       if (!this.isDamaged(node.nodeId))
         this.violated(`${node.nodeId}: replica ${id} is quarantined, and nothing was damaged: ${why}`)
     }

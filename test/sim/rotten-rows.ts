@@ -24,7 +24,7 @@ class CheckedTables extends Map<number, Table> {
       if (value !== undefined && !this.isLooking && this.rotten.has(value))
         throw new RoundhouseError('CORRUPT', {
           where: `replica ${replica}'s state`,
-          what: 'the checksum of a row',
+          what: 'row checksum mismatch',
         })
       return value
     }

@@ -152,7 +152,7 @@ describe('a data directory', () => {
     const directory = await open(path, null)
     assert.equal(directory.identity.nodeId, 'node1')
     directory.close()
-    await refused(newDirectory(), /empty: no node lives there/, null)
+    await refused(newDirectory(), /empty and holds no node/, null)
     const absent = newPath()
     await refused(absent, /does not exist/, null)
     assert.equal(existsSync(absent), false)
@@ -193,7 +193,7 @@ describe('a data directory', () => {
     const path = newDirectory()
     const text = '{"format":7,"somethingNew":true}'
     writeFileSync(nodeFile(path), text)
-    await refused(path, /format 7, this program knows 1/)
+    await refused(path, /format 7, but this release supports format 1/)
     assert.equal(readFileSync(nodeFile(path), 'utf8'), text)
   })
 
@@ -288,22 +288,22 @@ describe('node.json', () => {
     const text = readFileSync(nodeFile(path), 'utf8')
     const cases: readonly (readonly [string | Uint8Array, RegExp])[] = [
       ['', /is empty/],
-      ['garbage', /no JSON text/],
-      [text.slice(0, -3), /no JSON text/],
-      [new Uint8Array(300), /no JSON text/],
-      [Uint8Array.of(0x22, 0xff, 0x22), /no JSON text/],
-      ['null', /no JSON object/],
-      ['[1]', /no JSON object/],
-      ['{}', /"format" is no version number/],
-      [text.replace('"format": 1', '"format": "1"'), /"format" is no version number/],
-      [text.replace('"format": 1', '"format": 0'), /"format" is no version number/],
+      ['garbage', /not valid JSON/],
+      [text.slice(0, -3), /not valid JSON/],
+      [new Uint8Array(300), /not valid JSON/],
+      [Uint8Array.of(0x22, 0xff, 0x22), /not valid JSON/],
+      ['null', /not a JSON object/],
+      ['[1]', /not a JSON object/],
+      ['{}', /"format" is not a version number/],
+      [text.replace('"format": 1', '"format": "1"'), /"format" is not a version number/],
+      [text.replace('"format": 1', '"format": 0'), /"format" is not a version number/],
       [text.replace('"nodeId": "node1"', '"node": "node1"'), /"nodeId" is missing/],
       [text.replace('node1', 'no/de'), /"nodeId" is not valid/],
       [text.replace(/"storeId": "./, '"storeId": "x'), /"storeId" is not valid/],
       [text.replace('"startCount": 1', '"startCount": 1.5'), /"startCount" is not valid/],
       [text.replace('"startCount": 1', '"startCount": 2'), /checksum is wrong/],
       [text.replace('"cluster-a"', 'null'), /checksum is wrong/],
-      [text.replace('{', '{ "toString": 1,'), /"toString" is not known/],
+      [text.replace('{', '{ "toString": 1,'), /"toString" is an unknown field/],
       [text.padEnd(5000), /longer than 4096 bytes/],
     ]
     for (const [content, why] of cases) {
@@ -430,7 +430,7 @@ describe('the lock of a data directory', () => {
     const higher = await listening(join(path, `LOCK.${'f'.repeat(32)}`))
     assert.deepEqual(await lockDirectory(path, random, { waitMsMax: 50 }), {
       kind: 'refused',
-      why: 'another process is opening it and does not go on',
+      why: 'another process is opening it and has stalled',
     })
     higher.close()
   })
@@ -465,7 +465,7 @@ describe('the lock of a data directory', () => {
   it('that is not a socket is refused and kept', async () => {
     const path = await usedDirectory()
     writeFileSync(join(path, 'LOCK'), 'somebody’s')
-    await refused(path, /LOCK in it is no socket/)
+    await refused(path, /LOCK in it is not a socket/)
     assert.equal(readFileSync(join(path, 'LOCK'), 'utf8'), 'somebody’s')
     assert.deepEqual(readdirSync(path).sort(), ['LOCK', 'node.json'])
   })

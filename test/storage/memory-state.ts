@@ -12,10 +12,10 @@ import { compareKeys, type Memtable } from '../../src/storage/memtable.ts'
 import {
   directoryOf,
   generationDirectory,
+  parseRecordPartName,
   type RecordFile,
   type RecordHome,
   recordPartName,
-  recordPartPlace,
 } from '../../src/storage/record-logs.ts'
 import { RowDigest, rowChecksum, unpackRows } from '../../src/storage/row-codec.ts'
 import {
@@ -179,7 +179,7 @@ class MemoryBase implements StateBase {
     const { disk } = this.recordHome
     disk.removeTree(directory)
     for (const [i, { name }] of manifest.parts.entries()) {
-      const place = recordPartPlace(name)
+      const place = parseRecordPartName(name)
       if (place === null) continue
       const home = `${directory}/${place.log}`
       disk.makeDirectory(home)
@@ -237,7 +237,7 @@ class MemoryBase implements StateBase {
             forget()
             throw new RoundhouseError('CORRUPT', {
               where: `snapshot part ${part.name}`,
-              what: 'its checksum',
+              what: 'checksum mismatch',
             })
           }
           for (const [i, part] of manifest.parts.entries()) synced[i] = part.bytes
@@ -375,7 +375,7 @@ function loadTable(manifest: SnapshotManifest, parts: readonly Uint8Array[], gen
     totals = readPartTotals(part.name, read)
     for (const block of readPartBlocks(part.name, read)) {
       for (const row of unpackRows(block, fail)) {
-        if (rowChecksum(row.key, row.value) !== row.checksum) throw fail('the checksum of a row')
+        if (rowChecksum(row.key, row.value) !== row.checksum) throw fail('row checksum mismatch')
         rows.set(row.key, new Uint8Array(row.value))
         digest.add(row.checksum)
       }

@@ -334,7 +334,7 @@ describe('files of records that were damaged', () => {
         [2, true],
       ],
     )
-    assert.match(findings[0]!.trouble!, new RegExp(`${files[1]!}: a wrong length or checksum`))
+    assert.match(findings[0]!.trouble!, new RegExp(`${files[1]!}: invalid length or checksum`))
     const again = new LmdbStateStore({ directory, replicasMax: 8, streamSegmentBytes: 2_000 })
     const partitions = partitionsOf(again.open(1))
     let corrupt = 0

@@ -35,7 +35,10 @@ describe('a node without TLS whose seed speaks it', () => {
     try {
       await until('it has asked three times', () => heard >= 3, 20_000)
       const [warning, ...more] = lines.filter(({ level, fields }) => level === 'warn' && 'why' in fields)
-      assert.deepEqual([warning?.message, warning?.fields.address], ['TLS keeps nodes apart', address])
+      assert.deepEqual(
+        [warning?.message, warning?.fields.address],
+        ['a TLS problem prevents connecting to a peer', address],
+      )
       assert.match(
         String(warning?.fields.why),
         /^the node uses TLS, but no certificates are configured; set TLS_CA_PATH/,

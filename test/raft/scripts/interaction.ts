@@ -229,7 +229,7 @@ export class InteractionScript {
         preVote: isOn('prevote'),
         disableProposalForwarding: false,
         disableConfChangeValidation: isOn('disable-conf-change-validation'),
-        emptyEntryForRefusedConfChange: true,
+        emptyEntryForRejectedConfChange: true,
         stepDownOnRemoval: isOn('step-down-on-removal'),
       }
       this.nodes.push(new Node(config, start, isOn('async-storage-writes')))

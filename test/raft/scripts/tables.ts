@@ -1,6 +1,6 @@
 /** The table scripts: quorums, and configuration changes one by one. */
 import {
-  type ChangeRefusal,
+  type ChangeRejection,
   type ChangeResult,
   enterJoint,
   leaveJoint,
@@ -49,7 +49,7 @@ function bars(all: readonly number[], known: ReadonlyMap<number, number>): strin
   return [`${' '.repeat(all.length)}    idx`, ...lines]
 }
 
-const refusals: Record<ChangeRefusal, string> = {
+const refusals: Record<ChangeRejection, string> = {
   alreadyJoint: 'config is already joint',
   notJoint: "can't leave a non-joint config",
   simpleInJoint: "can't apply simple config change in joint config",
