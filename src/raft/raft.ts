@@ -355,8 +355,8 @@ export class Raft {
         // The ABA problem: while an entry (term, index) is being written, another leader replaces it, and then it is
         // restored. The acknowledgment of the first write could be mistaken for that of the third, although the second
         // may still overwrite it on disk. An acknowledgment from an earlier term therefore marks no entry as stable.
-        // Each new term writes its hard state and gets its own acknowledgment. Snapshots are not affected: they hold
-        // only committed entries, which cannot be replaced.
+        // Each new term writes its hard state and gets its own acknowledgment.
+        // Snapshots are not affected: they hold only committed entries, which cannot be replaced.
         if (message.snapshot !== null) this.appliedSnapshot(message.snapshot)
         return 'ok'
       default:

@@ -376,6 +376,7 @@ async function bind(
   return run(node, log, stop, rejectedByMajority.promise, () => {
     log.info('ready', { address: settings.advertiseClientAddr })
     access.open(node.streams)
+    // Start scrubbing only now, so that it does not compete with startup.
     scrubber.start()
     backups?.start()
   })

@@ -297,7 +297,7 @@ export const mutations: readonly Mutation[] = [
     name: 'storage-ack-of-any-term',
     why: 'The acknowledgement of a replaced write counts for its replacement.',
     file: 'src/raft/raft.ts',
-    find: '// A snapshot has no such twin: an installed one is below everything that could replace it.',
+    find: '// Snapshots are not affected: they hold only committed entries, which cannot be replaced.',
     replace: 'this.log.unstable.stableTo(message.index, this.log.term(message.index) ?? 0)',
   },
   {
