@@ -200,7 +200,7 @@ describe('a data directory', () => {
   it('that is not empty and has no node.json is refused and left as it is', async () => {
     const path = newDirectory()
     for (const name of ['d', 'c', 'b', 'a']) writeFileSync(join(path, name), name)
-    await refused(path, /no node\.json, and is not empty \(a, b, c, …\)/)
+    await refused(path, /no node\.json and is not empty \(a, b, c, …\)/)
     assert.deepEqual(readdirSync(path), ['a', 'b', 'c', 'd'])
   })
 
