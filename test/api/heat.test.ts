@@ -11,8 +11,8 @@ const rates = fc
     return all
   })
 
-describe('the heat of slots as a text', () => {
-  it('gives each rate back within a sixth of a doubling', () => {
+describe('encoded slot heat', () => {
+  it('preserves each rate to within a sixth of a doubling', () => {
     fc.assert(
       fc.property(rates, given => {
         const found = new Float32Array(given.length)
@@ -26,7 +26,7 @@ describe('the heat of slots as a text', () => {
     )
   })
 
-  it('makes rates of whatever another node says', () => {
+  it('decodes any input to finite, non-negative rates', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), text => {
         const found = new Float32Array(64)
@@ -37,13 +37,13 @@ describe('the heat of slots as a text', () => {
     )
   })
 
-  it('is one character of a cluster at rest, and is the same in JSON', () => {
+  it('is one character for an idle cluster, and needs no escaping in JSON', () => {
     assert.equal(packHeat(new Float32Array(16_384)).length, 1)
     const busy = packHeat(Float32Array.from({ length: 16_384 }, (_, slot) => (slot % 56 === 0 ? 0 : slot)))
     assert.equal(JSON.stringify(busy), `"${busy}"`)
   })
 
-  it('knows levels from idle to the busiest that there are', () => {
+  it('has levels from idle up to a maximum', () => {
     assert.equal(heatLevel(0), 0)
     assert.equal(rateOfLevel(0), 0)
     assert.equal(heatLevel(1e9), heatLevel(1e12))

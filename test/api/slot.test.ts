@@ -7,7 +7,7 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 const slot = (key: string) => slotOf(fromUtf8(key))
 const tag = (key: string) => toUtf8(hashTag(fromUtf8(key)))
 
-/** CRC16/XMODEM bit by bit, as its definition reads. */
+/** Computes CRC16/XMODEM bit by bit, following its definition. */
 function crcByDefinition(bytes: Uint8Array): number {
   let crc = 0
   for (const byte of bytes) {
@@ -20,7 +20,7 @@ function crcByDefinition(bytes: Uint8Array): number {
 }
 
 describe('slot', () => {
-  it("is Redis Cluster's", () => {
+  it('matches Redis Cluster', () => {
     // The check value of CRC16/XMODEM, and CLUSTER KEYSLOT of two keys.
     assert.equal(slot('123456789'), 0x31c3)
     assert.equal(slot('foo'), 12182)
@@ -28,7 +28,7 @@ describe('slot', () => {
     assert.equal(slot(''), 0)
   })
 
-  it('hashes what stands between the first { and the first } after it', () => {
+  it('hashes the text between the first { and the first } after it', () => {
     assert.equal(tag('{user1000}.following'), 'user1000')
     assert.equal(tag('foo{{bar}}zap'), '{bar')
     assert.equal(tag('foo{bar}{zap}'), 'bar')
@@ -36,11 +36,11 @@ describe('slot', () => {
     assert.equal(slot('{user1000}.following'), slot('user1000'))
   })
 
-  it('hashes the whole key where the first braces hold nothing or do not close', () => {
+  it('hashes the whole key if the first braces are empty or unclosed', () => {
     for (const key of ['foo{}{bar}', '{}', '{', '}', 'a{b', 'a}b{', 'plain']) assert.equal(tag(key), key)
   })
 
-  it('is the CRC of the tag, whatever the bytes', () => {
+  it('is the CRC of the tag for any bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), key => {
         assert.equal(slotOf(key), crcByDefinition(hashTag(key)) % slotCount)
@@ -48,7 +48,7 @@ describe('slot', () => {
     )
   })
 
-  it('gives keys of one tag one slot', () => {
+  it('is the same for keys with the same tag', () => {
     const text = fc.string({ unit: fc.constantFrom('a', 'b', '}', 'é') })
     fc.assert(
       fc.property(fc.stringMatching(/^[^{}]+$/), text, text, (name, before, after) => {
@@ -74,7 +74,7 @@ describe('shard', () => {
     }
   })
 
-  it('counts in powers of two from 1 to 4096', () => {
+  it('counts are powers of two from 1 to 4096', () => {
     assert.deepEqual([1, 2, 64, 4096].filter(isShardCount), [1, 2, 64, 4096])
     assert.deepEqual([0, -1, 3, 6, 1.5, 8192, Number.NaN].filter(isShardCount), [])
     assert.throws(() => shardOfSlot(0, 3), /power of two/)

@@ -9,7 +9,7 @@ import { Prng } from '../../src/lib/prng.ts'
 import type { Batch, StreamService } from '../../src/node/ports.ts'
 import { until } from '../wire/grpc/harness.ts'
 
-/** Waiting takes no time. */
+/** A clock on which waits return immediately. */
 const clock: Clock = {
   now: () => 0,
   wall: () => Date.UTC(2026, 0, 1),
@@ -19,7 +19,7 @@ const clock: Clock = {
   },
 }
 
-/** A stream that is missing at first, and takes nothing while `failure` is set. */
+/** A stream that does not exist at first, and rejects appends while `failure` is set. */
 class Target {
   failure: Error | null = null
   isMade = false
@@ -43,7 +43,7 @@ const trail = () =>
 const event = (what: string) => ({ event: 'administration', who: 'ops', what }) as const
 
 describe('the audit trail', () => {
-  it('keeps what happens before the node is there, makes the stream, and writes in order', async () => {
+  it('buffers events until the node is ready, creates the stream, and writes in order', async () => {
     const target = new Target()
     const audit = trail()
     audit.note(event('one'))
@@ -55,7 +55,7 @@ describe('the audit trail', () => {
     assert.equal(target.records[1]!.what, 'two')
   })
 
-  it('writes once what it tries again, and says how many events a full queue has lost', async () => {
+  it('writes a retried event once, and reports how many events a full queue dropped', async () => {
     const target = new Target()
     const audit = trail()
     target.isMade = true
@@ -73,8 +73,8 @@ describe('the audit trail', () => {
   })
 })
 
-describe('what happens at the doors', () => {
-  it('is told of a flood of one caller in a few lines, and of others all the same', async () => {
+describe('auditing of access events', () => {
+  it('summarizes a flood from one caller in a few lines, and still records other callers', async () => {
     const target = new Target()
     const audit = trail()
     audit.open(target.streams)

@@ -1,4 +1,4 @@
-/** Users and rules as people have them: files that a node reads, clients with passwords, and changes while all goes on. */
+/** Users and rules end to end: a node reads the files, clients send passwords, and the files change while it runs. */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { Agent, type ClientRequest, request } from 'node:http'
@@ -24,7 +24,7 @@ p, rita, channel:__key*, read
 const rita = 'p, rita, key:a*, read\n'
 const password = 'correct horse'
 const names = ['ops', 'alice', 'bob', 'auditor', 'rita']
-/** "Within seconds": two looks at the files, and a busy machine. */
+/** Allows for two polls of the files on a busy machine. */
 const changeMsMax = 15_000
 
 describe('a real node with users and rules', () => {
@@ -36,7 +36,7 @@ describe('a real node with users and rules', () => {
   const change = (text: string) => writeFileSync(file('policy.csv'), text)
 
   before(async () => {
-    // One hash for all: each takes a while, as it should.
+    // All users share one hash, because hashing is deliberately slow.
     const hash = lineFor('', password)
     writeFileSync(file('users'), names.map(name => `${name}${hash}`).join('\n'))
     writeFileSync(file('secret'), 'a secret that only nodes know')
@@ -68,7 +68,7 @@ describe('a real node with users and rules', () => {
     await assert.rejects(first(as('bob').consume('orders')), isDenied)
   })
 
-  it('notifies rita of keys that she may read, and of no other', async () => {
+  it('notifies rita only of keys that she may read', async () => {
     const [host, port] = cluster.addresses[0]!.split(':')
     const listener = new Redis({ host: host!, port: Number(port), username: 'rita', password })
     const heard: string[] = []
@@ -81,7 +81,7 @@ describe('a real node with users and rules', () => {
     listener.disconnect()
   })
 
-  it('takes a changed file within seconds, and connections stay', async () => {
+  it('reloads a changed file within seconds and keeps connections open', async () => {
     const open = cluster.addresses.map(address => new Connection(address, 'rita'))
     const areAll = async (status: number) =>
       (await Promise.all(open.map(each => each.get('/kv/a1')))).every(found => found === status)
@@ -98,7 +98,7 @@ describe('a real node with users and rules', () => {
     for (const each of open) each.close()
   })
 
-  it('ends what is watched or followed when the right to it goes, and only that', async () => {
+  it('closes only the watches and consumers whose right is revoked', async () => {
     const watcher = as('rita').watch({ key: 'a1' })[Symbol.asyncIterator]()
     const consumer = as('alice').consume('orders', { follow: true })[Symbol.asyncIterator]()
     assert.equal((await consumer.next()).done, false)
@@ -125,7 +125,7 @@ describe('a real node with users and rules', () => {
     )
   })
 
-  it('writes to the audit stream who did what, and nobody else writes there', async () => {
+  it('records who did what in the audit stream, which clients cannot write to', async () => {
     await assert.rejects(as('ops').produce('audit', 'a lie'), isDenied)
     const found: Record<string, string>[] = []
     const has = (event: string, who: string, what: RegExp) =>
@@ -145,7 +145,7 @@ describe('a real node with users and rules', () => {
 
 const first = (from: AsyncIterable<unknown>) => from[Symbol.asyncIterator]().next()
 
-/** One connection, kept. */
+/** A single persistent connection. */
 class Connection {
   connections = 0
   private readonly agent = new Agent({ keepAlive: true, maxSockets: 1 })

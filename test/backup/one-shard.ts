@@ -1,18 +1,18 @@
-/** Backups of one shard, and shards that are made of them, without a cluster. */
+/** Backs up and restores a single shard without a cluster. */
 import { dump } from '../../src/backup/dump/dump.ts'
 import { type TimedRecord, WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
 import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
 import { encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { Shard } from '../commands/shard.ts'
 
-/** As the catalogue would have it. */
+/** Stream names by ID, as in the catalog. */
 const streams = new Map([[1, 's']])
 
-/** A partition that was compacted may have no gap, and is then as good as one that was not. */
+/** Normalizes lines for comparison: a compacted partition without gaps is equivalent to an uncompacted one. */
 export const comparable = (lines: readonly string[]) =>
   lines.map(line => line.replace(',"compacted":true', ''))
 
-/** Of keys and records; what a cluster gives out anew is none of it. */
+/** Returns the backup lines of keys and records, without the values that a cluster reassigns on restore. */
 export function linesOf(rows: RowStore): string[] {
   const counts = { keys: 0, places: 0, records: 0, groups: 0 }
   return [...dump(rows, streams, counts)].filter(line => !/^\{"(group|namespace|fence)"/.test(line))

@@ -12,7 +12,7 @@ import { comparable, linesOf, restored } from './one-shard.ts'
 
 const place = ['s/0', '1', '0'] as const
 
-/** What clients do, by chance; what is refused changes nothing. */
+/** Runs a random client command. A rejected command changes nothing. */
 function attempt(shard: Shard, name: string, ...args: (string | Bytes)[]): void {
   try {
     shard.call(name, ...args)
@@ -44,8 +44,8 @@ function compact(shard: Shard): void {
   shard.call('STREAM.COMPACT', ...place, from!, to!, '0', ...kept)
 }
 
-describe('a shard that was restored', () => {
-  it('gives the same backup again, whatever was done to it, and goes on', async () => {
+describe('a restored shard', () => {
+  it('produces the same backup after any history, and keeps working', async () => {
     for (let seed = 1; seed <= 25; seed++) {
       const random = new Prng(seed)
       const shard = new Shard()
@@ -59,7 +59,7 @@ describe('a shard that was restored', () => {
           attempt(shard, 'HSET', 'h', `f${random.below(3)}`, 'v', String(1 + random.below(60)))
         else attempt(shard, ...(randomCall(random, name => commands.has(name)) as [string, ...string[]]))
       }
-      // Restored, a compacted partition has no superseded record any more.
+      // A restored compacted partition has no superseded records, so compact the original too.
       compact(shard)
       shard.nowMs = clockOf(shard.rows)
       const lines = linesOf(shard.rows)

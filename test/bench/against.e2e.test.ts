@@ -21,18 +21,18 @@ const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
 const text = (value: string) => new TextEncoder().encode(value)
 
 describe("etcd's messages", () => {
-  it('are fields 1 and 2 of bytes', () => {
+  it('encode bytes in fields 1 and 2', () => {
     assert.equal(hex(putRequest(text('key'), text('v'))), '0a036b657912' + '0176')
     assert.equal(hex(rangeRequest(text('key'))), '0a036b6579')
   })
 
-  it('carry lengths of more than a byte', () => {
+  it('support multi-byte lengths', () => {
     const request = putRequest(text('k'), new Uint8Array(300))
     assert.equal(hex(request.subarray(0, 6)), '0a016b12ac02')
     assert.equal(request.length, 306)
   })
 
-  it('hold the value of the first key, or none', () => {
+  it('hold the value of the first key, if there is one', () => {
     const header = new BinaryWriter().uint32(16).uint64(7n).finish()
     const pair = new BinaryWriter().uint32(10).bytes(text('k')).uint32(16).uint64(3n)
     const found = pair.uint32(42).bytes(text('value')).finish()
@@ -41,7 +41,7 @@ describe("etcd's messages", () => {
     assert.equal(rangeValue(new BinaryWriter().uint32(10).bytes(header).finish()), null)
   })
 
-  it('name the member that answers, its version and its leader', () => {
+  it('identify the responding member, its version and its leader', () => {
     const member = 0xf000_0000_0000_0001n
     const header = new BinaryWriter().uint32(8).uint64(1n).uint32(16).uint64(member).finish()
     const response = new BinaryWriter().uint32(10).bytes(header).uint32(18).string('3.4.23')
@@ -77,7 +77,7 @@ time for request:      242us     69.45ms      1.28ms      2.87ms    94.98%
 req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
 `
 
-  it('is understood', () => {
+  it('prints output that the bench can parse', () => {
     assert.deepEqual(parseH2loadOutput(printed), {
       requestsPerSecond: 3_089.5,
       succeeded: 3_087,
@@ -88,7 +88,7 @@ req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
     assert.equal(parseH2loadOutput('--warm-up-time: value error'), null)
   })
 
-  it('is given a gRPC frame and a time for the window', () => {
+  it('is given a gRPC frame and the duration of the window', () => {
     assert.equal(hex(grpcFrame(text('abc'))), '0000000003616263')
     const args = h2loadArguments(
       {
@@ -103,7 +103,7 @@ req/s           :    3087.41     3087.41     3087.41        0.00   100.00%
 })
 
 describe('the ratio of two sides', () => {
-  it('is that of the medians, within those of neighbours', () => {
+  it('is the ratio of the medians, bounded by the ratios of adjacent runs', () => {
     const readings = [100, 50, 120, 80, 90, 30].map((value, place) => ({
       side: place % 2 === 0 ? ('roundhouse' as const) : ('etcd' as const),
       value,
@@ -111,7 +111,7 @@ describe('the ratio of two sides', () => {
     assert.deepEqual(ratioOf(readings), { ours: 100, theirs: 50, ratio: 2, min: 1.5, max: 3 })
   })
 
-  it('is none where a side has no figure', () => {
+  it('is null if one side has no result', () => {
     assert.equal(ratioOf([{ side: 'etcd', value: 1 }]), null)
     assert.equal(
       ratioOf([
@@ -122,13 +122,13 @@ describe('the ratio of two sides', () => {
     )
   })
 
-  it('has medians of odd and even numbers', () => {
+  it('uses medians of odd and even sample counts', () => {
     assert.equal(median([3, 1, 2]), 2)
     assert.equal(median([4, 1, 2, 3]), 2.5)
     assert.equal(median([]), null)
   })
 
-  it('is taken in turn', () => {
+  it('is measured in alternating runs', () => {
     assert.deepEqual(
       inTurn(2).map(({ side, round }) => `${side} ${round}`),
       ['roundhouse 0', 'etcd 0', 'roundhouse 1', 'etcd 1'],
@@ -136,18 +136,18 @@ describe('the ratio of two sides', () => {
   })
 })
 
-describe('a process of the bench', () => {
-  it('has its processor time read where its name holds brackets', () => {
+describe('a child process of the bench', () => {
+  it('has its CPU time parsed even if its name contains parentheses', () => {
     const fields = ['S', ...Array.from({ length: 10 }, () => '0'), '150', '50', '7', '7']
     assert.equal(cpuIn(`12 (a) b (c) ${fields.join(' ')}`), 2)
   })
 
-  it('is not found in PATH, and says what to install', () => {
+  it('fails with installation advice if it is not in PATH', () => {
     assert.equal(inPath('no-such-program'), null)
     assert.throws(() => etcdBinary('/nowhere'), /etcd-server etcd-client/)
   })
 
-  it('tells its time while it runs, and ends when it is asked', {
+  it('reports its CPU time while it runs, and exits on request', {
     skip: existsSync('/proc/self/stat') ? false : 'there is no /proc',
   }, async () => {
     const load = new OwnProcess({
@@ -173,13 +173,13 @@ describe('bench --against', () => {
   const plan = (options: Record<string, unknown>, positionals: string[] = []) =>
     againstPlanOf({ positionals, options, mistakes: [] })
 
-  it('is SET and GET at 1, 64 and 256 in flight, twice each; kills when asked', () => {
+  it('runs SET and GET twice each at 1, 64 and 256 in flight, and kills leaders on request', () => {
     const { calls, inFlight, rounds, kills, shardCount } = plan({})
     assert.deepEqual([calls, inFlight, rounds, kills, shardCount], [['set', 'get'], [1, 64, 256], 2, 0, 64])
     assert.deepEqual([plan({}, ['failover']).calls, plan({}, ['failover']).kills], [[], 10])
   })
 
-  it('names all that is wrong with it', () => {
+  it('reports all invalid options', () => {
     const wrong = { rate: '5', calls: 'unary', rounds: '0', 'shard-count': '63', verify: true }
     assert.throws(
       () => plan(wrong, ['mixed']),
@@ -237,7 +237,7 @@ describe('bench --against', () => {
     assert.deepEqual(failover.kills[0].without_writes_ms, [1_500, 1_600])
   })
 
-  it('measures both for real, kills a leader of each, and leaves nothing behind', {
+  it('measures both real systems, kills a leader of each, and cleans up', {
     skip: !isFull ? 'npm run test:full' : inPath('etcd') === null ? 'there is no etcd in PATH' : false,
     timeout: 180_000,
   }, async () => {

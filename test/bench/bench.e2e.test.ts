@@ -19,10 +19,12 @@ const subcommand = benchSubcommand(
   async () => runVerify,
 )
 
-/** Who leads the shards of `withCluster`, as it tells. */
+/** The shard leaders that the fake cluster of `withCluster` reports. */
 let leaders = ['n0', 'n1', 'n0', 'n1']
 
-/** Two nodes that lead the even and the odd shards; every operation costs 100 µs, and a sync at the second. */
+/**
+ * Runs two nodes that lead the even and the odd shards. Every operation costs 100 µs, plus a sync on the second node.
+ */
 async function withCluster(use: (nodes: [FakeNode, FakeNode]) => Promise<void>): Promise<void> {
   const nodes: FakeNode[] = []
   const map = () =>
@@ -58,10 +60,10 @@ async function withCluster(use: (nodes: [FakeNode, FakeNode]) => Promise<void>):
   }
 }
 
-/** Called with each command that a fake node gets. */
+/** Called with each command that a fake node receives. */
 let measured: (request: { command: string }) => void = () => {}
 
-/** Runs it until so many commands of its load have come, however long that takes on a busy machine; then it is Ctrl-C. */
+/** Runs the bench until the nodes have received enough commands, however long that takes, and then sends Ctrl-C. */
 async function bench(
   node: { readonly address: string },
   args: readonly string[],
@@ -78,7 +80,7 @@ async function bench(
   return { code, out: shell.stdout.text() }
 }
 
-/** A call that was cut off. */
+/** The error of an interrupted call. */
 const broken = Object.assign(new Error(), {
   code: status.CANCELLED,
   details: 'Call cancelled',
@@ -109,13 +111,13 @@ describe('the bench', () => {
     })
   }
 
-  it('asks each node what an operation cost it', async () => {
+  it('queries each node for its cost per operation', async () => {
     await withCluster(async nodes => {
       const { cases } = JSON.parse((await bench(nodes[0], ['set', '-o', 'json'], 2_000)).out)
       const [first, second] = cases[0].nodes
       assert.deepEqual([first.node_id, second.node_id], ['n0', 'n1'])
       const cost = first.cpu_us_per_operation + second.cpu_us_per_operation
-      // Calls just before and after the window count for one and not for the other.
+      // Calls just outside the window are counted on one side only.
       assert.ok(cost > 50 && cost < 200, `${cost} µs`)
       assert.equal(first.fsyncs_per_operation, null)
       assert.ok(second.fsyncs_per_operation > 0.1 && second.fsyncs_per_operation < 1)
@@ -124,12 +126,12 @@ describe('the bench', () => {
     })
   })
 
-  it('writes the keys before it reads them, and takes them away at the end unless told to keep them', async () => {
+  it('writes the keys before reading them, and deletes them afterward unless told to keep them', async () => {
     await withCluster(async nodes => {
       await bench(nodes[0], ['get'])
       const all = nodes.flatMap(node => node.requests)
       const named = (command: string) => all.filter(each => each.command === command)
-      // A request a shard: one over many would be an entry in each.
+      // One request per shard, because a multi-shard request would create an entry in each.
       for (const command of ['MSET', 'DEL']) {
         const shards = named(command).map(({ key, args }) => {
           const keys = [key, ...args.filter((_, place) => command === 'DEL' || place % 2 === 1).map(String)]
@@ -148,7 +150,7 @@ describe('the bench', () => {
     })
   })
 
-  it('gives writes sessions where asked: one a slot, sequences without gaps', async () => {
+  it('uses sessions for writes on request: one per slot, with gapless sequences', async () => {
     await withCluster(async nodes => {
       await bench(nodes[0], ['set', '--sessions'])
       const sets = nodes.flatMap(node => node.requests).filter(({ command }) => command === 'SET')
@@ -191,14 +193,14 @@ describe('the bench', () => {
     })
   })
 
-  it('sends to any node where asked', async () => {
+  it('sends to any node on request', async () => {
     await withCluster(async nodes => {
       await bench(nodes[0], ['set', '--route', 'any'])
       assert.ok(nodes[0].requests.some(({ key, command }) => command === 'SET' && leaderOf(key) === 1))
     })
   })
 
-  it('counts refusals and streams that break as failures, and ends with 1 when nothing worked', async () => {
+  it('counts errors and broken streams as failures, and exits with 1 if nothing succeeded', async () => {
     const full = await fakeNode({
       map: () =>
         MapResponse.fromPartial({
@@ -224,7 +226,7 @@ describe('the bench', () => {
     }
   })
 
-  it('tells what it measured where its keys could not be deleted, and ends as a signal ends it', async () => {
+  it('reports its results if the cleanup fails, and exits with the status of the signal', async () => {
     for (const isSignalled of [true, false]) {
       const shell = fakeShell()
       let left = 100
@@ -237,7 +239,7 @@ describe('the bench', () => {
           }),
         command: ({ command }) => {
           if (isSignalled && --left === 0) shell.controller.abort(new Interrupted(15))
-          // As when the Ctrl-C is the nodes', too.
+          // Simulates a Ctrl-C that also stops the nodes.
           return command === 'DEL' ? broken : success(true)
         },
       })
@@ -258,7 +260,7 @@ describe('the bench', () => {
     }
   })
 
-  it('ends without a word more where it is interrupted while it fills keys in', async () => {
+  it('exits quietly if it is interrupted while loading keys', async () => {
     const shell = fakeShell()
     const node = await fakeNode({
       map: () =>
@@ -281,7 +283,7 @@ describe('the bench', () => {
     }
   })
 
-  it('prints tables for people', async () => {
+  it('prints human-readable tables', async () => {
     await withCluster(async nodes => {
       const { out } = await bench(nodes[0], ['set'])
       assert.match(
@@ -334,7 +336,7 @@ describe("the bench's plan", () => {
   const plan = (options: Record<string, unknown>, positionals: string[] = []) =>
     planOf({ positionals, options, mistakes: [] })
 
-  it('is SET and GET, unary, 64 in flight, keys of 16 and values of 128 bytes', () => {
+  it('defaults to unary SET and GET, 64 in flight, 16-byte keys and 128-byte values', () => {
     const { workloads, calls, inFlight, keyBytes, valueBytes, rate } = plan({})
     assert.deepEqual(
       [workloads, calls, inFlight, keyBytes, valueBytes, rate],
@@ -342,7 +344,7 @@ describe("the bench's plan", () => {
     )
   })
 
-  it('takes lists, sizes and durations', () => {
+  it('accepts lists, sizes and durations', () => {
     const options = {
       calls: 'unary, pipelined',
       'in-flight': '1,64,64',
@@ -357,7 +359,7 @@ describe("the bench's plan", () => {
     )
   })
 
-  it('names all that is wrong with it', () => {
+  it('reports all invalid options', () => {
     const wrong = {
       calls: 'both',
       'in-flight': '0',

@@ -18,7 +18,7 @@ function run(begin: Begin, more: Partial<DriveOptions> = {}): Promise<Driven> {
   })
 }
 
-/** A cluster of one that answers after `ms`, but nothing between `from` and `to` of its life. */
+/** A server that responds after `ms`, but stalls between `from` and `to` after its start. */
 function server(ms: number, from = 0, to = 0): Begin {
   const born = performance.now()
   return (_slot, done) => {
@@ -29,7 +29,7 @@ function server(ms: number, from = 0, to = 0): Begin {
 }
 
 describe('a closed loop', () => {
-  it('keeps as many operations under way as asked, never more', async () => {
+  it('keeps the requested number of operations in flight, and never more', async () => {
     let underWay = 0
     let most = 0
     const { operations, bytes, durationMs } = await run((slot, done) => {
@@ -47,7 +47,7 @@ describe('a closed loop', () => {
     assert.ok(durationMs >= 295)
   })
 
-  it('measures what was begun in the window, and waits for its last answers', async () => {
+  it('measures the operations started in the window, and waits for their responses', async () => {
     const { operations, latency } = await run(server(200), { warmUpMs: 0, durationMs: 100 })
     assert.equal(operations, 0)
     assert.ok(latency.p50 >= 190, `${latency.p50}`)
@@ -59,7 +59,7 @@ describe('a closed loop', () => {
     assert.ok(latency.p50 < 100, `p50 ${latency.p50}`)
   })
 
-  it('counts failures by what they were, apart from operations, and rests after them', async () => {
+  it('counts failures by kind, separately from operations, and backs off after them', async () => {
     let asked = 0
     const driven = await run(
       (_slot, done) => {
@@ -73,7 +73,7 @@ describe('a closed loop', () => {
     assert.ok(asked <= 4 * 21, `${asked} in 200 ms`)
   })
 
-  it('ends early when it is told to, with what it has', async () => {
+  it('stops early on request and returns partial results', async () => {
     const controller = new AbortController()
     let answered = 0
     const driven = await run(
@@ -89,7 +89,7 @@ describe('a closed loop', () => {
 })
 
 describe('a fixed rate', () => {
-  it('begins so many a second', async () => {
+  it('starts the given number of operations per second', async () => {
     let begun = 0
     const answer = server(1)
     const begin: Begin = (slot, done) => {
@@ -100,14 +100,14 @@ describe('a fixed rate', () => {
     assert.ok(begun >= 50 && begun <= durationMs / 5 + 1, `${begun} in ${durationMs} ms`)
   })
 
-  it('lets everybody who would have asked during a stall wait', async () => {
+  it('counts the wait of every operation that was due during a stall', async () => {
     const stalled = { rate: 200, inFlight: 1, warmUpMs: 0, durationMs: 400 }
     const { latency } = await run(server(1, 100, 300), stalled)
-    // Half of the time nothing was answered: a quarter of those that were due waited for more than 100 ms.
+    // The server stalled for half of the time, so a quarter of the scheduled operations waited more than 100 ms.
     assert.ok(latency.p90 >= 100, `p90 ${latency.p90}`)
   })
 
-  it('counts those that never got their turn with what they had waited', async () => {
+  it('records the time waited by operations that never started', async () => {
     const { operations, latency } = await run(server(300), {
       rate: 100,
       inFlight: 1,
@@ -133,7 +133,7 @@ describe('latencies', () => {
     near(max, 1_000)
   })
 
-  it('are zeros where there are none, and have a floor and a ceiling', () => {
+  it('are zero without samples, and are clamped to a range', () => {
     assert.equal(new Latencies().summary().max, 0)
     const latencies = new Latencies()
     latencies.add(0)
@@ -142,7 +142,7 @@ describe('latencies', () => {
     assert.ok(Math.abs(latencies.summary().max - 120_000) < 120)
   })
 
-  it('have no percentile beyond the greatest', () => {
+  it('have no percentile above the maximum', () => {
     const latencies = new Latencies()
     latencies.add(18.169)
     const { p50, p99_9, max } = latencies.summary()

@@ -1,4 +1,4 @@
-/** Nodes that share one log in memory and speak the real contracts of streams over real sockets. */
+/** Fake nodes that share one in-memory log and serve the real stream API over real sockets. */
 import {
   Server,
   ServerCredentials,
@@ -32,25 +32,25 @@ export const shardCount = 4
 
 export interface FakeStreams {
   readonly addresses: readonly string[]
-  /** By node. */
+  /** Produce requests by node. */
   readonly produced: readonly ProduceRequest[][]
   readonly consumed: readonly ConsumeRequest[][]
   readonly created: { readonly name: string; readonly partitions: number }[]
   readonly deleted: string[]
-  /** By `stream/partition`. */
+  /** Records by `stream/partition`. */
   readonly records: ReadonlyMap<string, readonly Record[]>
 }
 
 export interface FakeBehaviour {
-  /** Called with each request to produce, before it is appended; an error refuses it. */
+  /** Called with each produce request before the append. A returned error rejects the request. */
   onProduce?: (request: ProduceRequest) => ServiceError | 'no answer' | undefined
-  /** Sends a follower what it should get, or something else. */
+  /** Overrides what is delivered to a consumer. */
   deliver?: (records: readonly Record[], send: (records: readonly Record[]) => void) => void
-  /** Records of one response. */
+  /** Number of records per response. */
   responseRecords?: number
 }
 
-/** Two nodes: they lead the even and the odd shards. */
+/** Runs two nodes that lead the even and the odd shards. */
 export async function withStreams(
   behaviour: FakeBehaviour,
   use: (streams: FakeStreams) => Promise<void>,

@@ -14,7 +14,7 @@ describe('the ledger of a recorded workload', () => {
   }
   const expiry = { earliestMs: 1_000, latestMs: 1_200 }
 
-  it('tell a key that is lost, that came back, and that nobody wrote, and let pass what may be', () => {
+  it('detects lost, resurrected and never-written keys, and accepts valid outcomes', () => {
     assert.deepEqual(judged({}, 'v'), [])
     assert.deepEqual(judged({}, null), ['lost'])
     assert.deepEqual(judged({}, 'other'), ['strange'])
@@ -30,7 +30,7 @@ describe('the ledger of a recorded workload', () => {
     assert.deepEqual(judged({ expiry }, 'v', 1_300), ['resurrected'])
   })
 
-  it('tell increments and elements that are missing, and those that were applied twice', () => {
+  it('detects missing and duplicated increments and elements', () => {
     const verdicts = (kind: 'counter' | 'list', text: string | null) => {
       const ledger = new Ledger('')
       const series = ledger.newSeries(kind)

@@ -20,7 +20,7 @@ const subcommand = benchSubcommand(
 )
 const leaderOf = (key: string) => shardOfSlot(slotOf(Buffer.from(key)), shardCount) % 2
 
-/** Runs the bench against two fake nodes until `enough` says so, however long that takes on a busy machine. */
+/** Runs the bench against two fake nodes until `enough` holds, however long that takes on a busy machine. */
 async function bench(
   args: readonly string[],
   enough: (streams: FakeStreams) => boolean,
@@ -48,7 +48,7 @@ const requests = (count: number) => (streams: FakeStreams) => streams.produced.f
 
 describe('produce', () => {
   for (const calls of ['unary', 'pipelined']) {
-    it(`sends batches in turn to the leaders of the partitions, ${calls}`, async () => {
+    it(`sends batches round-robin to the partition leaders, ${calls}`, async () => {
       const args = ['produce', '--calls', calls, '--batch', '7', '--partitions', '8', '-c', '4', '-o', 'json']
       const { code, out, created, deleted, produced } = await bench(args, requests(200))
       assert.equal(code, 0)
@@ -83,14 +83,14 @@ describe('produce', () => {
     })
   }
 
-  it('gives requests sessions where asked, and leaves the stream where told to keep it', async () => {
+  it('uses sessions and keeps the stream on request', async () => {
     const { deleted, produced } = await bench(['produce', '--sessions', '--keep', '-c', '4'], requests(50))
     assert.deepEqual(deleted, [])
     assert.equal(new Set(produced.flat().map(({ session }) => session.toString('hex'))).size, 4)
     assert.ok(produced.flat().every(({ sequence, ackedBelow }) => sequence > 0n && ackedBelow === sequence))
   })
 
-  it('counts refusals as failures, also those that end a pipelined call', async () => {
+  it('counts errors as failures, including those that end a pipelined call', async () => {
     const onProduce = () => refusal(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED slow down')
     for (const calls of ['unary', 'pipelined']) {
       const { code, out, deleted } = await bench(['produce', '--calls', calls, '-c', '4'], requests(8), {
@@ -102,7 +102,7 @@ describe('produce', () => {
     }
   })
 
-  it('prints records a second for people', async () => {
+  it('prints records per second in its human-readable output', async () => {
     const { out } = await bench(['produce', 'end-to-end', '--batch', '2'], requests(100))
     assert.match(
       out,
@@ -115,7 +115,7 @@ describe('produce', () => {
 describe('consume', () => {
   const passes = (count: number) => (streams: FakeStreams) => streams.consumed.flat().length >= count
 
-  it('fills a stream, then reads its partitions from the start with a follower each, again and again', async () => {
+  it('fills a stream, then repeatedly reads each partition from the start with its own consumer', async () => {
     const args = ['consume', '--partitions', '3', '--calls', 'unary,pipelined', '-o', 'json']
     const { code, out, records, consumed, produced } = await bench(args, passes(30), { responseRecords: 40 })
     assert.equal(code, 0)
@@ -131,14 +131,14 @@ describe('consume', () => {
     assert.equal(cases.length, 1)
     const [{ calls, in_flight: followers, failures, operations, records: read }] = cases
     assert.deepEqual([calls, followers, failures], ['stream', 3, []])
-    // 100 records a pass: 40, 40 and 20.
+    // Each pass reads 100 records: 40, 40 and 20.
     assert.ok(
       operations > 30 && read > 20 * operations && read <= 40 * operations,
       `${read} of ${operations}`,
     )
   })
 
-  it('has a failure for an offset that is left out, and for a partition that is empty', async () => {
+  it('counts a skipped offset and an empty partition as failures', async () => {
     const deliver: FakeBehaviour['deliver'] = (some, send) =>
       send(some.filter(({ offset }) => offset !== 120n))
     const gap = await bench(['consume'], passes(10), { deliver, responseRecords: 40 })
@@ -148,7 +148,7 @@ describe('consume', () => {
     assert.match(empty.out, /failed \d+ × the partition has no records/)
   })
 
-  it('reads at the rate that was asked for, over the ends of partitions too', async () => {
+  it('reads at the requested rate, even across the end of a partition', async () => {
     const args = ['consume', '-c', '1', '--rate', '100', '--partitions', '3', '-o', 'json']
     const { out } = await bench(args, passes(12), { responseRecords: 50 })
     const [{ operations, records, duration_s: seconds, failures }] = JSON.parse(out).cases
@@ -158,7 +158,7 @@ describe('consume', () => {
 })
 
 describe('end-to-end', () => {
-  it('is the time to the arrival of the last record at a follower, at 1,000 records a second', async () => {
+  it('measures the time until the last record reaches a consumer, at 1,000 records per second', async () => {
     const delayMs = 60
     const deliver: FakeBehaviour['deliver'] = (some, send) => void setTimeout(send, delayMs, some)
     const args = [
@@ -189,14 +189,14 @@ describe('end-to-end', () => {
     assert.equal(consumed.flat().length, 3)
   })
 
-  it('does not wait for the answer to the producer', async () => {
+  it('does not wait for the response to the producer', async () => {
     const { out } = await bench(['end-to-end', '-o', 'json'], requests(300), { onProduce: () => 'no answer' })
     const [{ operations, failures }] = JSON.parse(out).cases
     assert.ok(operations >= 150, `${operations}`)
     assert.deepEqual(failures, [])
   })
 
-  it('goes on where it was when a follower breaks, and counts what was under way as failed', async () => {
+  it('resumes after a consumer fails, and counts the records in flight as failed', async () => {
     let isBroken = false
     const deliver: FakeBehaviour['deliver'] = (some, send) => {
       const isLate = some.some(({ offset }) => offset === 20n) && !isBroken
@@ -217,7 +217,7 @@ describe('end-to-end', () => {
     )
   })
 
-  it('counts what the cluster refuses', async () => {
+  it('counts rejected requests', async () => {
     const onProduce = () => refusal(status.UNAVAILABLE, 'NO_LEADER', 'NO_LEADER nobody')
     const { code, out } = await bench(['end-to-end'], requests(20), { onProduce })
     assert.equal(code, 1)
@@ -234,7 +234,7 @@ const outOfPlace: Record = {
   timestampMs: 1n,
 }
 
-describe('a response as a follower reads it', () => {
+describe('a response parsed by a consumer', () => {
   const response = (offsets: readonly number[]) =>
     ConsumeResponse.encode(
       ConsumeResponse.fromPartial({
@@ -252,14 +252,14 @@ describe('a response as a follower reads it', () => {
       }),
     ).finish()
 
-  it('has its records, offsets, types and the length of their values', () => {
+  it('has its records, offsets, types and total value length', () => {
     assert.deepEqual(readArrived(response([128, 129, 130])), {
       ...{ records: 3, valueBytes: 128 + 129 + 130, from: 128, to: 131, types: [129] },
     })
     assert.deepEqual(readArrived(response([])), { records: 0, valueBytes: 0, from: 0, to: 0, types: [] })
   })
 
-  it('is refused where an offset is left out, or bytes are', () => {
+  it('is rejected if an offset is skipped or bytes are missing', () => {
     assert.throws(() => readArrived(response([5, 7])), /expected offset 6 but received 7/)
     const whole = response([299, 300])
     for (let bytes = 1; bytes < 300; bytes++) assert.throws(() => readArrived(whole.subarray(0, bytes)))
@@ -270,7 +270,7 @@ describe("the bench's plan for streams", () => {
   const plan = (options: { [name: string]: unknown }, ...positionals: string[]) =>
     planOf({ positionals, options, mistakes: [] })
 
-  it('is a record a request and one partition; end-to-end has a rate, consume a follower a partition', () => {
+  it('defaults to one record per request, one partition, a fixed end-to-end rate and one consumer per partition', () => {
     const { records, batch, partitions, rate, endToEndRate, followers } = plan({}, 'produce')
     assert.deepEqual(
       [records, batch, partitions, rate, endToEndRate, followers],
@@ -280,13 +280,13 @@ describe("the bench's plan for streams", () => {
     assert.deepEqual(plan({ partitions: '8', 'in-flight': '2,4' }, 'consume').followers, [2, 4])
   })
 
-  it('has one batch for keys and records', () => {
+  it('uses the same batch size for keys and records', () => {
     const { records, batch, endToEndRate } = plan({ batch: '100' }, 'mset', 'end-to-end')
     assert.deepEqual([records, batch, endToEndRate], [100, 100, 10])
     assert.equal(plan({ batch: '100', rate: '5' }, 'end-to-end').endToEndRate, 5)
   })
 
-  it('refuses batches that no node would take', () => {
+  it('rejects batches that are too large for a node', () => {
     assert.throws(
       () => plan({ batch: '100', 'value-bytes': '1MiB' }, 'produce'),
       /--batch, --value-bytes: 100 × 1/,
@@ -298,7 +298,7 @@ describe("the bench's plan for streams", () => {
 })
 
 describe('a real node', () => {
-  it('is measured with records, and has no stream afterwards', async () => {
+  it('is measured with stream workloads, and the stream is deleted afterward', async () => {
     await Cluster.with({ nodes: 1 }, async cluster => {
       const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.node(1).address })
       const small = [

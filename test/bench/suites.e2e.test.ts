@@ -14,26 +14,26 @@ import { shortage, sparedBytes } from './suites/room.ts'
 import { type Context, eachOf, sizeText, telling } from './suites/suite.ts'
 
 describe('an axis', () => {
-  it('has few round ticks from 0 that hold all values', () => {
+  it('has a few round ticks that start at 0 and cover all values', () => {
     const { ticks, part } = axisOf([3, 47], false)
     assert.deepEqual(ticks, [0, 10, 20, 30, 40, 50])
     assert.deepEqual([part(0), part(25), part(50)], [0, 0.5, 1])
     assert.deepEqual(axisOf([0.3], false).ticks, [0, 0.05, 0.1, 0.15, 0.2, 0.25, 0.3])
   })
 
-  it('has powers of ten where it is logarithmic', () => {
+  it('has powers of ten if it is logarithmic', () => {
     const { ticks, part } = axisOf([20, 1_000], true)
     assert.deepEqual(ticks, [10, 100, 1_000])
     assert.deepEqual([part(10), part(100), part(1_000), part(0)], [0, 0.5, 1, 0])
     assert.deepEqual(axisOf([100], true).ticks, [100, 1_000])
   })
 
-  it('is there without values', () => {
+  it('exists even without values', () => {
     assert.deepEqual(axisOf([], false).ticks.at(0), 0)
     assert.ok(axisOf([0], true).ticks.length >= 2)
   })
 
-  it('writes large numbers short', () => {
+  it('abbreviates large numbers', () => {
     assert.deepEqual([0, 0.25, 999, 1_500, 2e6, 3e9].map(countText), ['0', '0.25', '999', '1.5k', '2M', '3G'])
   })
 })
@@ -56,14 +56,14 @@ describe('a plot', () => {
     ],
   }
 
-  it('has its points where their values are, in the order of x', () => {
+  it('positions its points by value, ordered by x', () => {
     const svg = svgOf(lines)
-    // Of the plot area 72 … 616 × 48 … 262, 24 free at either side; 0 … 100 upwards.
+    // The plot area is 72 … 616 × 48 … 262, with a margin of 24 on each side. The y axis runs from 0 up to 100.
     assert.match(svg, /d="M96 48L344 262L592 155"/)
     assert.match(svg, /class="fill s1" cx="344" cy="101.5"/)
   })
 
-  it('is well-formed, escapes what it is told, and knows light and dark', () => {
+  it('is well-formed, escapes text, and has a light and a dark theme', () => {
     const svg = svgOf(lines)
     assert.match(svg, /A &#60; B &#38; &#34;C&#34;/)
     assert.match(svg, /@media \(prefers-color-scheme:dark\)/)
@@ -73,7 +73,7 @@ describe('a plot', () => {
     for (const label of ['SET', 'GET', 'shards', 'ops/s', '100']) assert.ok(svg.includes(`>${label}<`), label)
   })
 
-  it('has bars of groups with their names', () => {
+  it('draws labeled groups of bars', () => {
     const point = (x: number, y: number) => ({ x, y, name: `set ${x}` })
     const svg = svgOf({
       ...lines,
@@ -94,13 +94,13 @@ describe('a plot', () => {
   })
 })
 
-describe('the section', () => {
+describe('the Markdown section', () => {
   const facts: Facts = {
     ...{ date: '21 November 2026', cpu: 'AMD EPYC', cores: 2, memoryGib: 8, kernel: 'Linux 6.18' },
     ...{ node: '20.20.2', commit: 'abc1234', isClean: true, load: 0.33, command: 'npm run bench -- etcd' },
   }
 
-  it('says when, where and of what, shows tables and plots, and what was not measured', () => {
+  it('shows the date, machine, commit, tables, plots and missing measurements', () => {
     const chart = { title: 'Calls', x: { label: '' }, y: { label: '' }, series: [] }
     const table = { caption: 'Medians', head: ['call', 'ops/s'], rows: [['set', 16_712.4]] }
     const section = sectionOf(
@@ -126,7 +126,7 @@ describe('the section', () => {
     assert.ok(sectionOf({ ...facts, isClean: false }, [], '.').includes('abc1234 with changes.'))
   })
 
-  it('writes three digits that count, and keeps a table whole', () => {
+  it('prints three significant digits and keeps tables intact', () => {
     assert.deepEqual([0, 1_234.5, 99.95, 12.34, 0.126, null, 'a|b'].map(cellText), [
       ...['0', '1,235', '100.0', '12.3', '0.13', '–', 'a\\|b'],
     ])
@@ -158,31 +158,31 @@ describe('the section', () => {
     assert.equal(kneeOf([{ x: 1, y: 1 }]), null)
   })
 
-  it('knows the machine it runs on', () => {
+  it('describes the machine that it runs on', () => {
     const now = factsNow(resolve(import.meta.dirname, '../..'), ['quick'])
     assert.match(now.date, /^\d{1,2} [A-Z][a-z]+ \d{4}$/)
     assert.ok(now.cores > 0 && now.commit.length > 0)
     assert.equal(now.command, 'npm run bench -- quick')
   })
 
-  it('reads the memory of a process apart from pages of files', () => {
+  it('separates the private memory of a process from file-backed pages', () => {
     const status = 'VmHWM:\t  204800 kB\nVmRSS:\t  153600 kB\nRssAnon:\t  102400 kB\nRssFile:\t   51200 kB\n'
     assert.deepEqual(memoryIn(status), { privateMib: 100, filesMib: 50, mostMib: 200 })
     assert.equal(memoryIn('State: Z'), null)
   })
 
-  it('writes sizes as people do', () => {
+  it('prints human-readable sizes', () => {
     assert.deepEqual([16, 1_024, 65_536, 2 ** 20, 3.5 * 2 ** 30].map(sizeText), [
       ...['16 B', '1 KiB', '64 KiB', '1 MiB', '3.5 GiB'],
     ])
   })
 })
 
-describe('a run that takes long', () => {
+describe('a long run', () => {
   const contextOf = (signal: AbortSignal) =>
     ({ signal, say: () => {} }) satisfies Partial<Context> as unknown as Context
 
-  it('keeps what was measured beside what could not be, and names that', async () => {
+  it('keeps its successful measurements and lists the failed ones', async () => {
     const done: number[] = []
     const work = async (size: number) => {
       if (size === 2) throw new Error('node1 has ended:\nno room')
@@ -194,7 +194,7 @@ describe('a run that takes long', () => {
     await assert.rejects(eachOf(context, [2], String, work), /no room/)
   })
 
-  it('begins nothing more when it shall end', async () => {
+  it('starts nothing new after an abort', async () => {
     const controller = new AbortController()
     const made = await eachOf(contextOf(controller.signal), [1, 2, 3], String, async () =>
       controller.abort(new Error('stopped')),
@@ -202,13 +202,13 @@ describe('a run that takes long', () => {
     assert.deepEqual(made, ['2: stopped', '3: stopped'])
   })
 
-  it('is refused where the disk is too small, with what may be done', () => {
+  it('is rejected with advice if the disk is too small', () => {
     const gib = 2 ** 30
     assert.equal(shortage(3 * gib, 3 * gib + sparedBytes), null)
     assert.match(shortage(3 * gib, 2.5 * gib + sparedBytes)!, /need 3\.0 GiB .* 2\.5 GiB .*TMPDIR/)
   })
 
-  it('tells what changes at once, and not every step of it', () => {
+  it('reports a new phase immediately and throttles progress updates', () => {
     const said: string[] = []
     const tell = telling(line => said.push(line))
     tell('fill of keys', 0.1, 5)
@@ -224,7 +224,7 @@ describe('npm run bench', () => {
   const bench = (...args: string[]) =>
     spawnSync(process.execPath, [...programArguments(main), ...args], { cwd: root, encoding: 'utf8' })
 
-  it('names its suites, and what it does not understand', () => {
+  it('lists its suites and reports unknown arguments', () => {
     const help = bench('--help')
     assert.equal(help.status, 0)
     for (const name of ['quick', 'etcd', 'growth', 'idle', 'move', 'all'])
@@ -234,14 +234,14 @@ describe('npm run bench', () => {
     assert.match(wrong.stderr, /--keys: "many" is not understood\nno suite is called speed/)
   })
 
-  it('refuses sizes for which there is no room before it starts anything', () => {
+  it('rejects sizes that do not fit on disk before it starts anything', () => {
     const none = bench('idle', 'restart', '--restart-streams', '1000000GiB')
     assert.equal(none.status, 2, none.stderr)
     assert.match(none.stderr, /^restart: it may need [\d.]+ GiB of disk in .*$/m)
     assert.ok(!none.stderr.includes('idle:'))
   })
 
-  it('measures a cluster that it starts, and writes figures, a section and plots', {
+  it('starts and measures a cluster, and writes results, a Markdown section and plots', {
     timeout: 120_000,
   }, () => {
     const out = mkdtempSync(join(tmpdir(), 'roundhouse-figures-'))

@@ -21,7 +21,7 @@ import { Cluster } from '../lib/cluster-harness.ts'
 const directory = mkdtempSync(join(tmpdir(), 'bench-verify-'))
 after(() => rmSync(directory, { recursive: true }))
 
-/** A client's way to the nodes that is not true to them. `send` is the true one, `lied` is called with the command of each lie. */
+/** A transport that falsifies calls. `send` is the real transport, and `lied` is called with each falsified command. */
 type Lie = (
   request: CommandRequest,
   send: () => Promise<CommandResponse>,
@@ -32,8 +32,8 @@ type Liar = (run: VerifyCluster['run']) => Lie
 const honest: Liar = () => (_request, send) => send()
 
 /**
- * Tells one lie of each kind, now and then: registers answer what they answered first, keys that were to be written or
- * deleted are left alone, increments are sent twice.
+ * Occasionally injects each kind of fault: a register read returns its first value, a write or delete is dropped, or an
+ * increment is sent twice.
  */
 const liar: Liar = run => {
   const first = new Map<string, CommandResponse>()
@@ -47,13 +47,13 @@ const liar: Liar = run => {
   return async (request, send, lied) => {
     const { command, key, args } = request
     const [, , kind] = key.split(':')
-    // Not the deletes of many keys at the end.
+    // Skip the multi-key deletes of the cleanup.
     if (
       kind === 'put' &&
       ((command === 'SET' && args.length === 1) || (command === 'DEL' && args.length === 0))
     ) {
       const like = last.get(command)
-      // What was never written can't come back.
+      // A key that was never written cannot be resurrected.
       if (like !== undefined && !dropped.has(key) && isDue(command, 2)) {
         if (command === 'SET') dropped.add(key)
         lied(command)
@@ -81,7 +81,9 @@ const liar: Liar = run => {
 }
 
 let address = ''
-/** The load goes on until there were so many calls, and of a liar's so many lies of each kind, however long that takes. */
+/**
+ * The load runs until it reaches these numbers of calls and of injected faults of each kind, however long that takes.
+ */
 const callsMin = 300
 const liesMin = 3
 const lieKinds = ['SET', 'DEL', 'GET', 'INCR']
@@ -128,7 +130,7 @@ interface VerifyJson {
 }
 
 describe('bench --verify', () => {
-  it('finds a real cluster linearizable and every kind of lie, keeps histories that matter, and leaves no key', async () => {
+  it('passes a real cluster, detects every injected fault, keeps the relevant histories, and leaves no keys', async () => {
     await Cluster.with({ shardCount: 4 }, async cluster => {
       address = cluster.node(1).address
       const kept = join(directory, 'kept.jsonl')
@@ -157,7 +159,7 @@ describe('bench --verify', () => {
     })
   })
 
-  it('says so at once where no node answers', async () => {
+  it('fails immediately if no node responds', async () => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: '127.0.0.1:1' })
     const subcommand = benchSubcommand(
       async () => runBench,
@@ -172,7 +174,7 @@ describe('bench --verify', () => {
     ['not-linearizable', 1, /^NOT linearizable: 10 operations on 2 keys$/m],
     ['unknown', 75, /^unknown: 10 operations on 2 keys$/m],
   ] as const) {
-    it(`ends with ${expected} where the verdict is ${verdict}`, async () => {
+    it(`exits with ${expected} if the verdict is ${verdict}`, async () => {
       const shell = fakeShell()
       const subcommand = benchSubcommand(
         async () => runBench,
@@ -203,19 +205,19 @@ describe('the verdict', () => {
     writeFileSync(path, lines.join(''))
   }
 
-  it('is unknown where something could not be read again, whatever the history says', async () => {
+  it('is unknown if a key could not be read back, whatever the history shows', async () => {
     record(recorder => recorder.invoke('c1', 'set', 'k', ['v']).ok())
     const { verdict, doubts } = await judge(path, new Ledger(''), { keys: 1, unreadable: ['k: no'] }, options)
     assert.deepEqual([verdict, doubts], ['unknown', ['k: no']])
     assert.equal((await judge(path, new Ledger(''), noKeys, options)).verdict, 'linearizable')
   })
 
-  it('is unknown where nothing was answered', async () => {
+  it('is unknown if no call got a response', async () => {
     record(recorder => recorder.invoke('c1', 'set', 'k', ['v']).unknown('DEADLINE'))
     assert.equal((await judge(path, new Ledger(''), noKeys, options)).verdict, 'unknown')
   })
 
-  it('is not where the ledger or the history have proof, whatever is unknown besides', async () => {
+  it('is not linearizable if the ledger or the history proves a violation, even with other unknowns', async () => {
     record(recorder => {
       recorder.invoke('c1', 'set', 'k', ['v']).ok()
       recorder.invoke('c1', 'get', 'k').ok(null)
@@ -236,7 +238,7 @@ describe("bench --verify's plan", () => {
   const plan = (options: Record<string, unknown>, positionals: string[] = []) =>
     verifyPlanOf({ positionals, options, mistakes: [] }, 100)
 
-  it('is 16 clients on 24 keys for ten seconds, each call when the one before has ended', () => {
+  it('defaults to 16 closed-loop clients on 24 keys for ten seconds', () => {
     const { clients, keys, durationMs, rate, historyPath, keepsKeys } = plan({})
     assert.deepEqual(
       [clients, keys, durationMs, rate, historyPath, keepsKeys],
@@ -244,7 +246,7 @@ describe("bench --verify's plan", () => {
     )
   })
 
-  it('names all that is wrong with it, flags of the measuring bench among it', () => {
+  it('reports all invalid options, including flags that apply only to measurements', () => {
     const wrong = { clients: '0', keys: '3', duration: 'long', rate: 'x', calls: 'unary', sessions: true }
     assert.throws(
       () => plan(wrong, ['set']),
@@ -256,7 +258,7 @@ describe("bench --verify's plan", () => {
   })
 })
 
-/** What `npm run check-history` says of it. */
+/** Returns the output of `npm run check-history` for this file. */
 async function checked(path: string): Promise<string> {
   const { operations, model } = await readHistory(createReadStream(path), { format: null, model: null })
   return check(operations, model).kind

@@ -13,7 +13,7 @@ const operations = (name: KeyWorkload, count = 500) => {
 }
 
 describe('a workload', () => {
-  it('has keys and values of the lengths that were asked for', () => {
+  it('has keys and values of the requested lengths', () => {
     for (const { request, bytes } of operations('set')) {
       assert.equal(request.command, 'SET')
       assert.match(request.key, /^bench:0{7}\d{3}$/)
@@ -30,17 +30,17 @@ describe('a workload', () => {
     assert.equal(drawn.size, space.keys)
   })
 
-  it('reads stale only where that is its name', () => {
+  it('uses stale reads only if its name says so', () => {
     assert.ok(operations('get').every(({ request }) => request.read === Read.LINEARIZABLE))
     assert.ok(operations('stale-get').every(({ request }) => request.read === Read.STALE))
   })
 
-  it('mixed is nine reads to a write', () => {
+  it('named mixed has nine reads per write', () => {
     const writes = operations('mixed', 20_000).filter(({ isWrite }) => isWrite).length
     assert.ok(writes > 1_800 && writes < 2_200, `${writes} of 20,000`)
   })
 
-  it('mset has its batch of keys, each with a value', () => {
+  it('named mset writes a batch of keys, each with a value', () => {
     for (const { request, bytes } of operations('mset')) {
       assert.equal(request.args.length, 19)
       assert.ok(request.args.every((each, place) => each.length === (place % 2 === 0 ? 128 : 16)))
@@ -57,7 +57,7 @@ describe('a workload', () => {
     assert.deepEqual([cleared.command, cleared.key, ...cleared.args.map(String)], ['DEL', ...names])
   })
 
-  it('refuses keys that are too short to be told apart', () => {
+  it('rejects a key length that is too short for distinct keys', () => {
     assert.equal(keyBytesMin(100_000), 11)
     assert.equal(keyBytesMin(100_001), 12)
     assert.throws(() => new Workload('set', { ...space, keyBytes: 8 }, 1, new Prng(1)), /too short/)

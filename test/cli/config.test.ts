@@ -29,7 +29,7 @@ const good = write('good.yaml', 'node_id: n1\nport: 9000\nmessage_timeout: 2s\n'
 const bad = write('bad.toml', 'port = "http"\ngosip_peer_count = 3\n')
 
 describe('config check', () => {
-  it('ends with 0 where a file is right, and says how much it says', async () => {
+  it('exits with 0 for a valid file and prints the number of settings', async () => {
     assert.deepEqual(await run(['config', 'check', good]), {
       code: 0,
       out: `${good}: ok, 3 settings\n`,
@@ -37,7 +37,7 @@ describe('config check', () => {
     })
   })
 
-  it('ends with 78 and every mistake where it is not, and with 2 where the command line is wrong', async () => {
+  it('exits with 78 and lists every error for an invalid file, and with 2 for a usage error', async () => {
     assert.deepEqual(await run(['config', 'check', bad]), {
       code: 78,
       out:
@@ -49,7 +49,7 @@ describe('config check', () => {
     assert.equal((await run(['config', 'check'])).code, 2)
   })
 
-  it('checks every file that a node would load, unless only the settings are wanted', async () => {
+  it('checks every file that a node would load, unless it is limited to the settings', async () => {
     const settings = {
       acl_policy_file: write('policy.csv', 'p, ada, key:a, read\np, ada, keys, read\n'),
       users_file: join(directory, 'no-users'),
@@ -65,7 +65,7 @@ describe('config check', () => {
     assert.equal((await run(['config', 'check', file, '--settings-only'])).code, 0)
   })
 
-  it('answers tools with -o json', async () => {
+  it('prints JSON with -o json', async () => {
     const answer = JSON.parse((await run(['config', 'check', bad, '-o', 'json'])).out)
     assert.deepEqual([answer.file, answer.ok, answer.mistakes.length], [bad, false, 2])
   })
@@ -86,7 +86,7 @@ describe('config show', () => {
     assert.deepEqual(line('seed'), ['-', 'default'])
   })
 
-  it('says how many connections a node here takes, and why', async () => {
+  it('shows the connection limit on this machine and its reason', async () => {
     const { out } = await run(['config', 'show'], {})
     assert.match(out, /accepts up to [1-9]\d* connections\.\n$/)
     assert.match(
@@ -96,7 +96,7 @@ describe('config show', () => {
     assert.match(connectionsNote(null), /with no limit on open files, accepts up to 10000 connections/)
   })
 
-  it('answers tools with -o json', async () => {
+  it('prints JSON with -o json', async () => {
     const { out } = await run(['config', 'show', '-o', 'json', '--port', '9001', '--seed', 'a:1,b'], {
       CONFIG_FILE: 'good.yaml',
     })
@@ -118,7 +118,7 @@ describe('config show', () => {
     assert.deepEqual(rows.node_id, { value: null, source: 'default' })
   })
 
-  it('ends with 2 and every mistake of flags, variables and files', async () => {
+  it('exits with 2 and lists every error in flags, variables and files', async () => {
     const args = ['config', 'show', '--config-file', bad, '--prot', '1', '-o', 'xml']
     const { code, err } = await run(args, { RAFT_TICK: 'fast' })
     assert.equal(code, 2)
@@ -134,7 +134,7 @@ describe('config show', () => {
 })
 
 describe('config --help', () => {
-  it('tells where settings come from, how they are written, and examples', async () => {
+  it('explains the sources and the syntax of settings, with examples', async () => {
     const { code, out } = await run(['config', '--help'])
     assert.equal(code, 0)
     for (const said of ['config check', 'config show', 'flags', 'variables', '.env', '.toml', '10s', '64KiB'])
@@ -143,7 +143,7 @@ describe('config --help', () => {
 })
 
 describe('serve', () => {
-  it('takes .env and a file, and warns of what looks like a slip in .env', async () => {
+  it('reads .env and a settings file, and warns about likely typos in .env', async () => {
     const path = write('.env', 'CONFIG_FILE=good.yaml\nGOSIP_PEER_COUNT=3\n')
     const warnings: string[] = []
     const logger: RootLogger = {

@@ -18,7 +18,7 @@ import { type FakeShell, fakeNode, fakeShell } from './fake-cluster.ts'
 
 const program = [process.execPath, ...programArguments(resolve(import.meta.dirname, 'fake-node-program.ts'))]
 const root = mkdtempSync(join(tmpdir(), 'roundhouse-dev-'))
-/** For one step. A node starts within 2 s; a busy machine may need many times that. */
+/** Deadline for one step. A node starts within 2 s, but a busy machine may need many times that. */
 const deadlineMs = 30_000
 /** A test that failed half-way must not leave a process running. */
 const running: { shell: FakeShell; ended: Promise<number> }[] = []
@@ -53,7 +53,7 @@ async function until(what: string, isTrue: () => boolean): Promise<void> {
   }
 }
 
-/** The exit code; a subcommand that does not end fails its test and is told to by `afterEach`. */
+/** Returns the exit code. A subcommand that does not exit fails its test, and `afterEach` stops it. */
 async function endOf({ ended }: { readonly ended: Promise<number> }): Promise<number> {
   const abort = new AbortController()
   const late = pause(deadlineMs, abort.signal).then(() => assert.fail(`no end within ${deadlineMs} ms`))
@@ -65,7 +65,7 @@ async function endOf({ ended }: { readonly ended: Promise<number> }): Promise<nu
   }
 }
 
-/** A run of free ports, far from those that a cluster of the person at this machine would use. */
+/** Finds consecutive free ports, far from those of a development cluster on this machine. */
 async function basePort(): Promise<number> {
   const taken = (port: number) =>
     new Promise<Server | null>(done => {
@@ -73,7 +73,7 @@ async function basePort(): Promise<number> {
       server.once('error', () => done(null))
       server.listen(port, '127.0.0.1', () => done(server))
     })
-  // Below the ports that the system gives to connections.
+  // Stay below the ephemeral port range.
   for (let base = 10_000 + (process.pid % 2_000) * 10; ; base += 10) {
     const servers = await Promise.all([0, 1, 2, 3, 4].map(place => taken(base + place)))
     for (const server of servers)
@@ -98,13 +98,13 @@ describe('a development cluster', () => {
       text,
       /npx roundhouse set greeting hello --node 127\.0\.0\.1:\d+\n.*get greeting.*\n.*dev add-node --data/,
     )
-    // A pipe may be slower than the call that told the cluster's state.
+    // The piped output may arrive after the response to the status call.
     await until('the warning', () => first.shell.stdout.text().includes('node1 warn slow sync\n'))
     assert.doesNotMatch(first.shell.stdout.text(), /quiet event/)
     assert.match(readFileSync(join(data, 'node1.log'), 'utf8'), /quiet event/)
     assert.ok(argumentsOf(data, 'node1').includes('--bootstrap'))
     assert.ok(!argumentsOf(data, 'node1').includes('--seed'))
-    // There and empty: what is each node's own does not come from .env or a file either.
+    // These variables are set but empty, so that per-node settings cannot come from .env or a file.
     const env = JSON.parse(readFileSync(join(data, 'node2', 'environment'), 'utf8'))
     assert.deepEqual([env.BOOTSTRAP, env.CONFIG_FILE, env.CLUSTER_DNS, env.SEED], ['', '', '', ''])
     assert.deepEqual(argumentsOf(data, 'node2').slice(-2), ['--seed', `127.0.0.1:${port(0)}`])
@@ -163,7 +163,7 @@ describe('a development cluster', () => {
     assert.equal(await endOf(again), 0)
   })
 
-  it('starts nothing where .env turns TLS on and it can not be', async () => {
+  it('starts nothing if .env has an incomplete TLS configuration', async () => {
     const directory = folder()
     writeFileSync(join(directory, '.env'), 'TLS_CERT_PATH=app.crt\nTLS_KEY_PATH=app.key\n')
     const shell = { ...fakeShell(), directory }
@@ -171,7 +171,7 @@ describe('a development cluster', () => {
     assert.match(shell.stderr.text(), /TLS_CERT_PATH or TLS_KEY_PATH is set without TLS_CA_PATH/)
   })
 
-  it('starts nothing where a port is taken, and names the port', async () => {
+  it('starts nothing if a port is in use, and names the port', async () => {
     const data = folder()
     const base = await basePort()
     const other = createServer().listen(base + 1, '127.0.0.1')
@@ -187,7 +187,7 @@ describe('a development cluster', () => {
     assert.ok(!existsSync(join(data, 'node1')))
   })
 
-  it('ends with 1 when all nodes have ended, and shows what they said', async () => {
+  it('exits with 1 when all nodes have exited, and shows their output', async () => {
     const data = folder()
     mkdirSync(join(data, 'node1'))
     writeFileSync(join(data, 'node1', 'broken'), '')
@@ -217,7 +217,7 @@ describe('a development cluster', () => {
     assert.match(shell.stdout.text(), /node1 did not stop in time and was killed/)
   })
 
-  it('is told apart from none by add-node', async () => {
+  it('must be running for add-node to succeed', async () => {
     const { shell, ended } = run('add-node', '--data', folder())
     assert.equal(await endOf({ ended }), 75)
     assert.match(shell.stderr.text(), /"npm start" is not running on that directory/)
@@ -233,7 +233,7 @@ describe('a development cluster', () => {
 describe("a node's line in the terminal", () => {
   const short = (record: unknown) => shortOf(colorsFor({ isTerminal: false }, {}), JSON.stringify(record))
 
-  it('has the fields of a warning, and of an error what it says', () => {
+  it('shows the fields of a warning and the message of an error', () => {
     const own = { time: '2026-01-01T00:00:00Z', node: 'node1' }
     assert.equal(
       short({ level: 'warn', ...own, member: 'node2', from: 'alive', to: 'suspect', msg: 'member state' }),
@@ -252,14 +252,14 @@ describe("a node's line in the terminal", () => {
     )
   })
 
-  it('is left out of what is no trouble, and as it is where it is no log line', () => {
+  it('is omitted for routine events, and unchanged if it is not a log line', () => {
     assert.equal(short({ level: 'info', msg: 'quiet' }), null)
     assert.equal(shortOf(colorsFor({ isTerminal: false }, {}), 'TypeError: x'), 'TypeError: x')
   })
 })
 
 describe('a log file', () => {
-  it('keeps one predecessor and ends at its size', async () => {
+  it('rotates at its size limit and keeps one old file', async () => {
     const path = join(folder(), 'node1.log')
     for (const text of ['12345678', 'abc', 'defgh', 'x']) {
       const log = new LogFile(path, 10)
@@ -269,14 +269,14 @@ describe('a log file', () => {
     assert.deepEqual([readFileSync(`${path}.1`, 'utf8'), readFileSync(path, 'utf8')], ['abc\ndefgh\n', 'x\n'])
   })
 
-  it('that can not be opened or written costs its lines, and nothing else', async () => {
+  it('only loses its lines if it cannot be opened or written', async () => {
     const path = folder()
     const log = new LogFile(path)
     log.writeLine('lost')
     await log.close()
   })
 
-  it('cuts chunks into lines, wherever they are cut, characters too', () => {
+  it('reassembles lines from chunks that are split anywhere, even within a character', () => {
     const lines: string[] = []
     const cutter = new Lines(line => lines.push(line))
     for (const byte of Buffer.from('eins\nzwölf\n\nrest')) cutter.push(Uint8Array.of(byte))

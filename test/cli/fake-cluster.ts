@@ -1,4 +1,4 @@
-/** Nodes that speak the real contracts over real sockets, with answers that a test chooses. */
+/** Fake nodes that serve the real API over real sockets, with responses that the test chooses. */
 
 import { BinaryWriter } from '@bufbuild/protobuf/wire'
 import {
@@ -111,7 +111,7 @@ export async function fakeNode(answers: FakeAnswers, port = 0): Promise<FakeNode
   return { address: `127.0.0.1:${bound}`, requests, close: () => server.forceShutdown() }
 }
 
-/** A refusal as a node makes it: google.rpc.Status { 3: Any { type_url, ErrorInfo { reason, domain } } }. */
+/** Builds an error as a node does: google.rpc.Status { 3: Any { type_url, ErrorInfo { reason, domain } } }. */
 export function refusal(grpcStatus: number, code: string, message: string): ServiceError {
   const info = new BinaryWriter().uint32(10).string(code).uint32(18).string('roundhouse').finish()
   const any = new BinaryWriter().uint32(10).string('type.googleapis.com/google.rpc.ErrorInfo')
@@ -136,7 +136,7 @@ export const success = (done: boolean, affected?: bigint): CommandResponse =>
 export const count = (number: bigint): CommandResponse =>
   CommandResponse.fromPartial({ response: { $case: 'count', value: number }, revision: 7n })
 
-/** A cluster of `nodes`, every one with as many replicas as shards, all led by the first. */
+/** Returns the status of a cluster in which every node has a replica of every shard and the first node leads all. */
 export function statusOf(
   nodes: Readonly<Record<string, string>>,
   more: Partial<StatusResponse> = {},

@@ -1,6 +1,6 @@
 /**
- * A stand-in for `main.js serve` under the supervisor: it speaks the Admin contract, counts as members whoever runs
- * beside it in the data directory, and stops when its pipe closes. `leave` in a data directory makes its node leave.
+ * A stand-in for `main.js serve` under the supervisor. It serves the Admin API, reports the other processes in the data
+ * directory as members, and exits when its pipe closes. A file named `leave` in its data directory makes it leave.
  */
 import { existsSync, readdirSync, readFileSync, renameSync, rmSync, watch, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -39,7 +39,7 @@ const end = () => {
   rmSync(mark, { force: true })
   process.exit(0)
 }
-// Watched before it can be seen as a member: whoever sees it may tell it to leave at once.
+// Start watching before becoming visible as a member, because a request to leave may follow immediately.
 watch(dataDir, (_event, name) => {
   if (name === 'leave') end()
 })
@@ -48,6 +48,6 @@ writeFileSync(`${mark}.new`, node.address)
 renameSync(`${mark}.new`, mark)
 if (existsSync(join(dataDir, 'stubborn'))) {
   process.stdin.resume()
-  // Nobody may be left to kill it.
+  // Exit eventually, even if no process is left to kill this one.
   setTimeout(end, lifeMsMax)
 } else process.stdin.on('end', end).resume()

@@ -29,7 +29,7 @@ after(async () => {
 })
 
 describe("the client's commands", () => {
-  it('save things with a position, and find them by area and distance', async () => {
+  it('save geo objects, and find them by area and distance', async () => {
     const { geo } = client
     const depot = { latitude: 33.46, longitude: -112.26 }
     await geo.save('fleet', 'truck7', { latitude: 33.5, longitude: -112.2 })
@@ -60,7 +60,7 @@ describe("the client's commands", () => {
     await geo.drop('fleet')
   })
 
-  it('make fences, whose events are a stream like any other', async () => {
+  it('create fences, whose events form an ordinary stream', async () => {
     const { geo } = client
     const inside = { latitude: 1, longitude: 1 }
     const circle = { latitude: 1, longitude: 1, meters: 1_000 }
@@ -96,7 +96,7 @@ describe("the client's commands", () => {
     assert.equal(await geo.drop('vans'), 21)
   })
 
-  it('watch things as they move through an area', async () => {
+  it('watch objects move through an area', async () => {
     const { geo } = client
     const place = (longitude: number) => ({ latitude: 0, longitude })
     await geo.save('cabs', 'cab', place(9))
@@ -115,7 +115,7 @@ describe("the client's commands", () => {
     await geo.drop('vans')
   })
 
-  it('reach the younger ones by run, also where their keys are in several shards', async () => {
+  it('include newer commands through run, even with keys in several shards', async () => {
     const run = (line: string) => client.run(...(line.split(' ') as [string]))
     await run('SADD one a b c')
     await run('SADD two b c d')
@@ -132,13 +132,13 @@ describe("the client's commands", () => {
     await run('DEL one two three five')
   })
 
-  it('of the node', async () => {
+  it('cover the node', async () => {
     assert.equal(await client.ping(), 'PONG')
     assert.equal(await client.ping('hello'), 'hello')
     assert.equal(await client.echo('again'), 'again')
   })
 
-  it('of strings', async () => {
+  it('cover strings', async () => {
     assert.equal(await client.get('s'), null)
     assert.equal(await client.set('s', 'väl'), true)
     assert.equal(await client.get('s'), 'väl')
@@ -162,7 +162,7 @@ describe("the client's commands", () => {
     assert.equal(await client.decrby('a', 40), 1)
   })
 
-  it('of keys', async () => {
+  it('cover keys', async () => {
     await client.mset({ k1: 'v', k2: 'v', '{k1}x': 'v' })
     assert.equal(await client.exists('k1', 'k2', 'none'), 2)
     assert.equal(await client.type('k1'), 'string')
@@ -196,7 +196,7 @@ describe("the client's commands", () => {
     assert.equal(await client.del('k1', 'k2', 'none'), 2)
   })
 
-  it('of hashes', async () => {
+  it('cover hashes', async () => {
     assert.equal(await client.hset('h', { name: 'Ada', __proto__x: '1' }), 2)
     assert.equal(await client.hset('h', 'name', 'Ada L'), 0)
     assert.equal(await client.hset('h', new Map([['born', 1815]])), 1)
@@ -227,7 +227,7 @@ describe("the client's commands", () => {
     assert.deepEqual(await client.hgetall('none'), {})
   })
 
-  it('of lists', async () => {
+  it('cover lists', async () => {
     assert.equal(await client.rpush('l', 'b', 'c'), 2)
     assert.equal(await client.lpush('l', 'a', 'z'), 4)
     assert.deepEqual(await client.lrange('l', 0, -1), ['z', 'a', 'b', 'c'])
@@ -249,14 +249,14 @@ describe("the client's commands", () => {
     assert.deepEqual(await client.lrange('none', 0, -1), [])
   })
 
-  it('of sets', async () => {
+  it('cover sets', async () => {
     assert.equal(await client.sadd('set', 'b', 'a', 'b'), 2)
     assert.deepEqual(await client.smembers('set'), ['a', 'b'])
     assert.deepEqual([await client.sismember('set', 'a'), await client.sismember('set', 'x')], [true, false])
     assert.deepEqual([await client.scard('set'), await client.srem('set', 'a', 'x')], [2, 1])
   })
 
-  it('of sorted sets', async () => {
+  it('cover sorted sets', async () => {
     assert.equal(await client.zadd('z', { a: 1, b: 2.5, c: Number.POSITIVE_INFINITY }), 3)
     assert.equal(await client.zadd('z', new Map([['a', 5]]), { nx: true }), 0)
     assert.equal(await client.zadd('z', { a: 0 }, { gt: true, ch: true }), 0)
@@ -532,7 +532,7 @@ describe("the client's commands", () => {
 })
 
 describe('the client', () => {
-  it('answers Buffers on request, and takes any bytes for keys and values', async () => {
+  it('returns Buffers on request, and accepts any bytes as keys and values', async () => {
     const key = Buffer.from([0xff, 0x00, 0xfe])
     const bytes = Buffer.from([0x80, 0x0a, 0xff])
     await client.set(key, bytes)
@@ -543,7 +543,7 @@ describe('the client', () => {
     await client.del(key)
   })
 
-  it('reads stale state on request, and says how old it may be', async () => {
+  it('reads stale state on request, and reports its maximum age', async () => {
     await client.set('old', '1')
     assert.equal(await client.stale.get('old'), '1')
     const reply = await client.with({ read: 'stale' }).execute('GET', 'old')
@@ -569,7 +569,7 @@ describe('the client', () => {
     assert.deepEqual([error.code, error.outcome], ['UNKNOWN_COMMAND', 'refused'])
   })
 
-  it('keeps 64-bit integers exact: a number where it can, else a bigint by run', async () => {
+  it('keeps 64-bit integers exact: run returns a number if it is safe, and a bigint otherwise', async () => {
     await client.set('big', '9007199254740991')
     assert.equal(await client.run('INCR', 'big'), 9_007_199_254_740_992n)
     await assert.rejects(client.incr('big'), { name: 'RangeError', message: /9007199254740993/ })
@@ -593,7 +593,7 @@ describe('the client', () => {
     assert.deepEqual([fields, members.length, sum], [300, 10, (299 * 300) / 2])
   })
 
-  it('refuses values that are none', async () => {
+  it('rejects invalid values', async () => {
     await assert.rejects(client.set('k', undefined as never), {
       name: 'TypeError',
       message: 'SET: argument 2 is undefined; expected a string, number, bigint or Uint8Array',
@@ -601,7 +601,7 @@ describe('the client', () => {
     await assert.rejects(client.set('k', {} as never), TypeError)
   })
 
-  it('refuses options that can not be', async () => {
+  it('rejects invalid options', async () => {
     const { addresses } = cluster
     for (const options of [
       { timeout: 0 },
@@ -618,7 +618,7 @@ describe('the client', () => {
 })
 
 describe('connect', () => {
-  it('says of each address why nobody answers', async () => {
+  it('reports why each address is unreachable', async () => {
     const error = await errorOf(connect({ addresses: '127.0.0.1:1,nowhere.invalid:1', timeout: 200 }))
     assert.deepEqual([error.code, error.outcome], ['UNREACHABLE', 'refused'])
     assert.match(
@@ -627,13 +627,13 @@ describe('connect', () => {
     )
   })
 
-  it('is content with one node of the list', async () => {
+  it('needs only one reachable node in the list', async () => {
     const other = await connect(['127.0.0.1:1', ...cluster.addresses])
     assert.equal(await other.set('one', '1'), true)
     await other[Symbol.asyncDispose]()
   })
 
-  it('ends with its signal', async () => {
+  it('stops when its signal aborts', async () => {
     const signal = AbortSignal.abort()
     assert.equal((await errorOf(connect({ addresses: cluster.addresses, signal }))).code, 'ABORTED')
   })

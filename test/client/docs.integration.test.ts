@@ -11,7 +11,7 @@ import { modulePath } from '../lib/program.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/guides/typescript.md'), 'utf8')
-/** As the page was at the release: programs that were written after it keep working. */
+/** The page as released. Programs based on it must keep working. */
 const released = readFileSync(join(root, 'test/client/released.md'), 'utf8')
 const modules = {
   "'roundhouse'": join(root, 'src/client/entry.ts'),
@@ -19,8 +19,8 @@ const modules = {
 }
 
 /**
- * The page's code as one program: imports first, blocks in order. `expression // → value` becomes a check, and so does
- * `const name = … // → value`. A `norun` block is there for the compiler only.
+ * Joins the page's code into one program: imports first, then the blocks in order. `expression // → value` and `const
+ * name = … // → value` become assertions. A `norun` block is only type-checked.
  */
 function programOf(
   text: string,
@@ -49,7 +49,7 @@ function programOf(
   return { program, checks }
 }
 
-describe('the page about the client, docs/guides/typescript.md', () => {
+describe('the client guide, docs/guides/typescript.md,', () => {
   let directory: string
   before(() => {
     directory = mkdtempSync(join(tmpdir(), 'roundhouse-docs-'))
@@ -66,14 +66,14 @@ describe('the page about the client, docs/guides/typescript.md', () => {
       assert.ok(checks >= 25, `${checks} checks`)
       const path = join(directory, 'page.mts')
       writeFileSync(path, program)
-      // In a process of its own, as a reader would run it. It rejects where the program does not end well.
+      // Run it in a separate process, as a reader would. The promise rejects if the program fails.
       await promisify(execFile)(process.execPath, ['--import', 'tsx', path], { cwd: root, timeout: 120_000 })
     } finally {
       await cluster.stop()
     }
   }
 
-  it('holds code whose types are right', () => {
+  it('holds code that type-checks', () => {
     const paths = [page, released].map((text, i) => {
       const path = join(directory, `page${i}.mts`)
       writeFileSync(path, programOf(text, 'a:1').program)
@@ -92,10 +92,10 @@ describe('the page about the client, docs/guides/typescript.md', () => {
     }
     writeFileSync(join(directory, 'tsconfig.json'), JSON.stringify(options))
     const compiler = join(root, 'node_modules/typescript/bin/tsc')
-    // Several threads check much of it several times, and other tests run beside this one.
+    // Multiple threads would repeat much of the work, and other tests run concurrently.
     const args = [compiler, '-p', directory, '--incremental', 'false', '--singleThreaded']
     const { stdout } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-    // What is wrong elsewhere in the sources is for others to say.
+    // Errors in other source files are outside the scope of this test.
     assert.deepEqual(
       stdout.split('\n').filter(line => /page\d\.mts/.test(line)),
       [],

@@ -1,4 +1,4 @@
-/** Nodes that are only their wire: real servers on free ports, which note what they are asked and answer what a test says. */
+/** Protocol-only fake nodes: real servers on free ports that record requests and return scripted responses. */
 
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { type CallError, type Client, type ConnectOptions, connect } from '../../src/client/entry.ts'
@@ -13,7 +13,7 @@ export const shardCount = 4
 export class FakeNode extends FakeService {
   readonly id: string
   address = ''
-  /** Why it gives no map. */
+  /** If set, requests for the shard map fail with this error. */
   mapError: RoundhouseError | null = null
   private readonly cluster: FakeNodes
   private server: Server | null = null
@@ -59,7 +59,7 @@ export class FakeNode extends FakeService {
     return { ...someStatus, shardCount, nodes, shards }
   }
 
-  /** What it was asked, as text. */
+  /** The commands received, as text. */
   get commands(): string[] {
     return this.calls.map(({ command, args }) =>
       [command, ...args.map(arg => Buffer.from(arg).toString())].join(' '),
@@ -69,7 +69,7 @@ export class FakeNode extends FakeService {
 
 export class FakeNodes {
   readonly nodes: FakeNode[] = []
-  /** By shard, the place of the node that the map names; null: none. */
+  /** For each shard, the index of the node that the map reports as leader, or null for none. */
   leaders: (number | null)[] = Array.from({ length: shardCount }, () => 0)
 
   static async start(count: number): Promise<FakeNodes> {
@@ -106,7 +106,7 @@ export function notLeader(address: string | null): RoundhouseError {
   return new RoundhouseError('NOT_LEADER', { shard: 0, leader: address === null ? null : 'other', address })
 }
 
-/** Never answers, until its caller is gone. */
+/** Does not respond until the caller disconnects. */
 export const silence = (call: Call): Promise<CallResult> =>
   new Promise((_resolve, reject) => {
     const timer = setTimeout(
@@ -120,7 +120,7 @@ export const silence = (call: Call): Promise<CallResult> =>
     })
   })
 
-/** The error of a call that is to fail. */
+/** Returns the error of a call that is expected to fail. */
 export async function errorOf(call: Promise<unknown>): Promise<CallError> {
   try {
     await call

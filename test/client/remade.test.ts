@@ -23,7 +23,7 @@ async function makeAnew(node: FakeNode): Promise<void> {
 
 const waits = (node: FakeNode) => until('it waits for more', () => node.streams.waiting === 1)
 
-describe('a consumer whose stream is deleted and made anew while its node is away', () => {
+describe('a consumer whose stream is deleted and recreated while its node is down', () => {
   let fakes: FakeNodes
   let client: Client
   beforeEach(async () => {
@@ -36,12 +36,12 @@ describe('a consumer whose stream is deleted and made anew while its node is awa
     await fakes.close()
   })
 
-  it('is told so, and gets no record of the other one', async () => {
+  it('gets an error and no records from the new stream', async () => {
     const [node] = fakes.nodes
     for (const [options, before] of [
       [{}, ['a', 'b']],
       [{ from: 1 }, ['b']],
-      // Nothing has come: it is the stream whose end it has asked for.
+      // No record has arrived, so the consumer is bound to the stream whose end offset it requested.
       [{ from: 'latest' }, []],
     ] as readonly (readonly [ConsumeOptions, readonly string[]])[]) {
       const consumer = client.consume('s', { ...options, follow: true })
@@ -61,7 +61,7 @@ describe('a consumer whose stream is deleted and made anew while its node is awa
     }
   })
 
-  it('is told so in the shell, too, by another node', async () => {
+  it('gets the error in the CLI too, from another node', async () => {
     for (const [from, before] of [
       ['earliest', 'a\nb\n'],
       ['latest', ''],
@@ -71,7 +71,7 @@ describe('a consumer whose stream is deleted and made anew while its node is awa
         const [first, second] = both.nodes
         await make(first!, 'a', 'b')
         await makeAnew(second!)
-        // Whoever asks begins at the first one.
+        // Every client tries the first node first.
         await second!.close()
         const shell = fakeShell({ ROUNDHOUSE_NODE: both.nodes.map(({ address }) => address).join(',') })
         const ended = runCli(['consume', 's', '--follow', '--from', from], shell, [consumeSubcommand])

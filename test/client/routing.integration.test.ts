@@ -25,8 +25,8 @@ afterEach(async () => {
   await fakes.close()
 })
 
-describe('a call of the client', () => {
-  it('goes to the node that leads its key, not to be forwarded', async () => {
+describe('a client call', () => {
+  it('goes directly to the leader of its key', async () => {
     fakes.leaders = [0, 1, 2, 1]
     const client = await connected()
     for (const key of ['a', 'b', 'c', 'd', 'e', 'f']) {
@@ -40,7 +40,7 @@ describe('a call of the client', () => {
     }
   })
 
-  it('follows the refusal of a node that does not lead, and the next one needs none', async () => {
+  it('follows a redirect from a non-leader, so that the next call needs none', async () => {
     nodes[0]!.onExecute = async () => {
       throw notLeader(nodes[2]!.address)
     }
@@ -59,7 +59,7 @@ describe('a call of the client', () => {
     )
   })
 
-  it('is given to another node to forward when no leader is known', async () => {
+  it('is sent to another node for forwarding when no leader is known', async () => {
     nodes[0]!.onExecute = async () => {
       throw notLeader(null)
     }
@@ -82,14 +82,14 @@ describe('a call of the client', () => {
     )
   })
 
-  it('is told to any replica when stale', async () => {
+  it('goes to any replica if it is a stale read', async () => {
     const client = await connected()
     for (let turn = 0; turn < 6; turn++) await client.stale.get('k')
     assert.ok(nodes.every(node => node.calls.every(call => call.read === 'stale')))
     assert.ok(nodes.filter(node => node.calls.length > 0).length > 1, 'not one node for all')
   })
 
-  it('finds its way without a map', async () => {
+  it('is routed without a shard map', async () => {
     for (const node of nodes)
       node.mapError = new RoundhouseError('DENIED', { who: 'ada', what: 'call Map', needed: 'an admin' })
     const { address } = nodes[1]!
@@ -104,7 +104,7 @@ describe('a call of the client', () => {
   })
 })
 
-describe('a write that is tried again', () => {
+describe('a retried write', () => {
   it('keeps its session and sequence', async () => {
     let isFirst = true
     for (const node of nodes) {
@@ -120,12 +120,12 @@ describe('a write that is tried again', () => {
     assert.equal(sessions.length, 2)
     assert.deepEqual(sessions[0], sessions[1])
     assert.equal(sessions[0]!.id.byteLength, 16)
-    // By the nodes' time, not by this machine's.
+    // The session uses the cluster's clock, not the local one.
     const createdMs = Buffer.from(sessions[0]!.id).readUIntBE(0, 6)
     assert.ok(Math.abs(createdMs - someStatus.timeMs) < 60_000)
   })
 
-  it('holds the mark of its session until it is settled', async () => {
+  it('holds back the watermark of its session until it is settled', async () => {
     const gate = deferred<CallResult>()
     nodes[0]!.onExecute = async ({ args }) =>
       Buffer.from(args[0]!).toString() === 'slow' ? gate.promise : done
@@ -146,7 +146,7 @@ describe('a write that is tried again', () => {
     ])
   })
 
-  it('leaves a node that does not answer, and the later ones avoid it', async () => {
+  it('leaves an unresponsive node, which later writes avoid', async () => {
     nodes[0]!.onExecute = silence
     nodes[1]!.onExecute = nodes[2]!.onExecute = async () => count(7)
     const client = await connected({ retry: { attemptTimeout: 150 } })
@@ -161,7 +161,7 @@ describe('a write that is tried again', () => {
     )
   })
 
-  it('is not sent twice because it waits behind others that are answered', async () => {
+  it('is not resent while it waits behind calls that are getting responses', async () => {
     let last = Promise.resolve()
     nodes[0]!.onExecute = () => {
       last = last.then(() => new Promise(resolve => setTimeout(resolve, 10)))
@@ -175,7 +175,7 @@ describe('a write that is tried again', () => {
     )
   })
 
-  it('that hangs holds back those behind it no longer than an attempt may take', async () => {
+  it('blocks the calls behind it for at most one attempt timeout if it hangs', async () => {
     const other = ['a', 'b', 'c', 'd', 'e'].find(key => shardOf(key) !== shardOf('hangs'))!
     nodes[0]!.onExecute = async call =>
       Buffer.from(call.args[0]!).toString() === 'hangs' ? silence(call) : done
@@ -187,7 +187,7 @@ describe('a write that is tried again', () => {
     assert.deepEqual([(await hanging).code, (await hanging).outcome], ['DEADLINE', 'unknown'])
   })
 
-  it('goes elsewhere when its node shuts down', async () => {
+  it('moves to another node when its node shuts down', async () => {
     nodes[1]!.onExecute = nodes[2]!.onExecute = async () => done
     const begun = deferred<void>()
     nodes[0]!.onExecute = call => {
@@ -201,7 +201,7 @@ describe('a write that is tried again', () => {
     assert.equal(await set, true)
   })
 
-  it('is repeated after a pause when its node has too much to do', async () => {
+  it('backs off when its node is overloaded', async () => {
     let refusals = 2
     nodes[0]!.onExecute = async () => {
       if (refusals-- > 0) throw new RoundhouseError('OVERLOADED', { what: 'calls in flight', max: 1 })
@@ -212,7 +212,7 @@ describe('a write that is tried again', () => {
     assert.equal(await client.set('k', 'v'), true)
   })
 
-  it('is not tried again when that is asked for', async () => {
+  it('is sent only once if retries are disabled', async () => {
     nodes[0]!.onExecute = async () => {
       throw new RoundhouseError('OUTCOME_UNKNOWN', { why: 'the leader changed' })
     }
@@ -231,7 +231,7 @@ describe('a call that fails', () => {
       }
   }
 
-  it('rejects with the refusal, its code and words, at once', async () => {
+  it('rejects immediately with the code and message of the error', async () => {
     failing(new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' }))
     const error = await errorOf((await connected()).incr('k'))
     assert.deepEqual(
@@ -241,7 +241,7 @@ describe('a call that fails', () => {
     assert.match(error.message, /^INCR: WRONGTYPE .* a hash, not a string$/)
   })
 
-  it('is unknown if it is a write that was sent and never answered, and refused if it is a read', async () => {
+  it('has an unknown outcome if it is a write without a response, and is rejected if it is a read', async () => {
     for (const node of nodes) node.onExecute = silence
     const client = await connected({ timeout: 200 })
     const [write, read] = await Promise.all([errorOf(client.set('k', 'v')), errorOf(client.get('k'))])
@@ -253,7 +253,7 @@ describe('a call that fails', () => {
     assert.deepEqual([read.code, read.outcome], ['DEADLINE', 'refused'])
   })
 
-  it('stays unknown when a later attempt was only refused', async () => {
+  it('keeps its unknown outcome when a later attempt is rejected', async () => {
     let isFirst = true
     for (const node of nodes) {
       node.onExecute = async () => {
@@ -267,27 +267,27 @@ describe('a call that fails', () => {
     assert.match(error.message, /last: CLUSTERDOWN/)
   })
 
-  it('is refused when all attempts were', async () => {
+  it('is rejected if all attempts were', async () => {
     failing(new RoundhouseError('NO_LEADER', { shard: 1, waitedMs: 9 }))
     const error = await errorOf((await connected({ timeout: 150 })).set('k', 'v'))
     assert.deepEqual([error.code, error.outcome], ['NO_LEADER', 'refused'])
     assert.ok(error.attempts > 1)
   })
 
-  it('names the leader where the last refusal did', async () => {
+  it('names the leader if the last error did', async () => {
     failing(notLeader(nodes[2]!.address))
     const error = await errorOf((await connected({ retry: { attempts: 1 } })).set('k', 'v'))
     assert.deepEqual([error.code, error.outcome, error.leader], ['NOT_LEADER', 'refused', nodes[2]!.address])
     assert.ok(nodes.flatMap(node => node.calls).length <= 5, 'hints are followed, but not for ever')
   })
 
-  it('was applied when its reply came too late and was too long to be kept', async () => {
+  it('is reported as applied if its reply was late and too large to be stored', async () => {
     nodes[0]!.onExecute = async () => done
     const error = await errorOf((await connected()).getdel('k'))
     assert.deepEqual([error.code, error.outcome, error.command], ['REPLY_LOST', 'applied', 'GETDEL'])
   })
 
-  it('is settled by the answer to a repeated one, refusals too', async () => {
+  it('is settled by the response to a retry, even an error', async () => {
     let isFirst = true
     for (const node of nodes) {
       node.onExecute = async () => {
@@ -301,8 +301,8 @@ describe('a call that fails', () => {
   })
 })
 
-describe('calls of one tick', () => {
-  it('travel on one stream, in order, shard by shard', async () => {
+describe('calls made in the same tick', () => {
+  it('share one stream, in order within each shard', async () => {
     nodes[0]!.onExecute = async ({ command }) => (command === 'GET' ? nothing : done)
     const client = await connected()
     await Promise.all([client.set('k', '1'), client.get('k'), client.set('k', '2'), client.get('k')])
@@ -311,7 +311,7 @@ describe('calls of one tick', () => {
     assert.ok(first!.order !== undefined && nodes[0]!.calls.every(call => call.order === first!.order))
   })
 
-  it('spread over streams where they are reads that follow no write', async () => {
+  it('are spread over streams if they are reads that follow no write', async () => {
     const client = await connected()
     await Promise.all(Array.from({ length: 8 }, () => client.get('k')))
     assert.equal(new Set(nodes[0]!.calls.map(call => call.order)).size, 4)
@@ -324,7 +324,7 @@ describe('calls of one tick', () => {
     assert.equal(new Set(nodes[0]!.calls.map(call => call.order)).size, 1)
   })
 
-  it('tell each its own outcome in a pipeline', async () => {
+  it('each report their own outcome in a pipeline', async () => {
     nodes[0]!.onExecute = async ({ command }) => {
       if (command === 'INCR') throw new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
       return done
@@ -339,7 +339,7 @@ describe('calls of one tick', () => {
 })
 
 describe('an AbortSignal', () => {
-  it('ends calls under way: of writes the outcome is unknown', async () => {
+  it('aborts calls in flight, leaving writes with an unknown outcome', async () => {
     nodes[0]!.onExecute = silence
     const client = await connected()
     const controller = new AbortController()
@@ -353,14 +353,14 @@ describe('an AbortSignal', () => {
     assert.equal((write!.cause as Error).message, 'enough')
   })
 
-  it('that is aborted already lets nothing be sent', async () => {
+  it('prevents any request if it is already aborted', async () => {
     const client = await connected()
     const error = await errorOf(client.with({ signal: AbortSignal.abort() }).set('k', 'v'))
     assert.deepEqual([error.code, error.outcome], ['ABORTED', 'refused'])
     assert.equal(nodes[0]!.calls.length, 0)
   })
 
-  it('may end very many calls, and nobody is warned of listeners', async () => {
+  it('can abort many calls without a listener leak warning', async () => {
     nodes[0]!.onExecute = silence
     const warnings: Error[] = []
     const onWarning = (warning: Error) => warnings.push(warning)
@@ -375,7 +375,7 @@ describe('an AbortSignal', () => {
     assert.deepEqual(warnings, [])
   })
 
-  it('ends a single call at the node, too', async () => {
+  it('also cancels a single call on the node', async () => {
     const controller = new AbortController()
     const ended = deferred<void>()
     for (const node of nodes) {
@@ -394,7 +394,7 @@ describe('an AbortSignal', () => {
 })
 
 describe('the limits of a client', () => {
-  it('hold back what is too much for one time, in order', async () => {
+  it('queue excess calls in order', async () => {
     let underWay = 0
     let most = 0
     const gate = deferred<void>()
@@ -416,7 +416,7 @@ describe('the limits of a client', () => {
     )
   })
 
-  it('let 20,000 calls wait that are made at once, where a program does not say how many may', async () => {
+  it('let 20,000 simultaneous calls wait by default', async () => {
     for (const node of nodes) node.onExecute = silence
     const client = await connected()
     const all = Array.from({ length: 20_000 }, (_, turn) => errorOf(client.set(`k${turn}`, 'v')))
@@ -424,7 +424,7 @@ describe('the limits of a client', () => {
     assert.deepEqual([...new Set((await Promise.all(all)).map(({ code }) => code))], ['CLOSED'])
   })
 
-  it('refuse what would wait behind too many', async () => {
+  it('reject calls when the queue is full', async () => {
     nodes[0]!.onExecute = silence
     const client = await connected({ maxInFlight: 2, maxQueued: 3, timeout: 300 })
     const patient = client.with({ timeout: 600 })
@@ -434,7 +434,7 @@ describe('the limits of a client', () => {
     assert.deepEqual(
       errors.map(error => [error.code, error.outcome]),
       [
-        // The time of those that wait begins when they go.
+        // The timeout of a queued call starts when it is sent.
         ...Array.from({ length: 5 }, () => ['DEADLINE', 'unknown']),
         ['QUEUE_FULL', 'refused'],
       ],
@@ -442,7 +442,7 @@ describe('the limits of a client', () => {
     assert.match(errors[5]!.message, /2 are in flight and 3 are queued, which is the limit \(maxQueued\)/)
   })
 
-  it('let very many calls run out of time together, and go on serving', async () => {
+  it('let many calls time out together, and keep serving', async () => {
     const gate = deferred<CallResult>()
     for (const node of nodes) node.onExecute = () => gate.promise
     const client = await connected({ maxInFlight: 500, timeout: 100 })
@@ -458,7 +458,7 @@ describe('the limits of a client', () => {
     assert.equal(await client.with({ timeout: 10_000 }).set('k', 'v'), true)
   })
 
-  it('forget none that waits behind one whose time is over', async () => {
+  it('lose no call that is queued behind an expired one', async () => {
     const gate = deferred<CallResult>()
     nodes[0]!.onExecute = () => gate.promise
     const client = await connected({ maxInFlight: 1, timeout: 300 })
@@ -466,7 +466,7 @@ describe('the limits of a client', () => {
     const late = [errorOf(client.set('a', 'v')), errorOf(client.set('b', 'v'))]
     const others = ['c', 'd', 'e'].map(key => patient.set(key, 'v'))
     await eventually('the first is sent', 2_000, () => nodes[0]!.calls.length === 1)
-    // Nothing of the client runs before the time of both is over: the second is met at the head of those that wait.
+    // Block the event loop until both have timed out, so that the second is found at the head of the queue.
     const until = performance.now() + 400
     while (performance.now() < until);
     await Promise.all(late)
@@ -475,7 +475,7 @@ describe('the limits of a client', () => {
     assert.equal(await patient.set('f', 'v'), true)
   })
 
-  it('may allow nobody to wait', async () => {
+  it('can disable queuing', async () => {
     nodes[0]!.onExecute = async () => done
     const client = await connected({ maxInFlight: 1, maxQueued: 0 })
     assert.equal(await client.set('k', 'v'), true)
@@ -483,7 +483,7 @@ describe('the limits of a client', () => {
     assert.deepEqual([first.status, second.status], ['fulfilled', 'rejected'])
   })
 
-  it('refuse arguments beyond their bytes', async () => {
+  it('reject arguments that exceed the byte limit', async () => {
     nodes[0]!.onExecute = silence
     const client = await connected({ maxBytes: 1_000, timeout: 200 })
     const first = errorOf(client.set('k', 'v'.repeat(900)))
@@ -492,7 +492,7 @@ describe('the limits of a client', () => {
     assert.equal((await errorOf(client.set('k', 'v'.repeat(200)))).code, 'DEADLINE')
   })
 
-  it('keep calls that hang from filling the sessions of the others', async () => {
+  it('keep hanging calls from filling the sessions of other calls', async () => {
     nodes[0]!.onExecute = async call =>
       Buffer.from(call.args[0]!).toString() === 'hangs' ? silence(call) : done
     const client = await connected()
@@ -508,7 +508,7 @@ describe('the limits of a client', () => {
 })
 
 describe('a client that closes', () => {
-  it('lets calls under way end and takes no more', async () => {
+  it('finishes the calls in flight and accepts no new ones', async () => {
     const gate = deferred<CallResult>()
     nodes[0]!.onExecute = () => gate.promise
     const client = await connected()
@@ -523,7 +523,7 @@ describe('a client that closes', () => {
     await client.close()
   })
 
-  it('settles all at once when it is destroyed', async () => {
+  it('settles all calls immediately when it is destroyed', async () => {
     nodes[0]!.onExecute = silence
     const client = await connected({ maxInFlight: 2 })
     const calls = [client.set('k', 'v'), client.get('x'), client.set('y', 'v')].map(errorOf)

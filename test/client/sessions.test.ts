@@ -6,7 +6,7 @@ import { type SequenceNumber, Sessions } from '../../src/api/sessions.ts'
 const minute = 60_000
 
 describe('sessions of a client', () => {
-  it('begin with the time and give out sequences from 1 up', () => {
+  it('start with a timestamp and issue sequences from 1', () => {
     const sessions = new Sessions(() => 1_700_000_000_000)
     const [first, second] = [sessions.take()!, sessions.take()!]
     assert.equal(first.id.byteLength, 16)
@@ -15,7 +15,7 @@ describe('sessions of a client', () => {
     assert.deepEqual(first.id, second.id)
   })
 
-  it('move the mark to the oldest sequence that is not settled', () => {
+  it('advance the watermark to the oldest unsettled sequence', () => {
     const sessions = new Sessions()
     const [one, two, three] = [sessions.take()!, sessions.take()!, sessions.take()!]
     two.settle()
@@ -28,7 +28,7 @@ describe('sessions of a client', () => {
     assert.equal(three.ackedBelow(), 4)
   })
 
-  it('are left when a write hangs and a thousand have followed it', () => {
+  it('are abandoned when a write hangs and 1,000 more have followed it', () => {
     const sessions = new Sessions()
     const hanging = sessions.take()!
     const others = Array.from({ length: 1_000 }, () => sessions.take()!)
@@ -54,7 +54,7 @@ describe('sessions of a client', () => {
     assert.notDeepEqual(sessions.take()!.id, second.id)
   })
 
-  it("begin with the cluster's time once a node has told it, whatever this machine's clock shows", () => {
+  it("use the cluster's time once a node has reported it, regardless of the local clock", () => {
     let wallMs = 1_700_000_000_000
     const sessions = new Sessions(() => wallMs)
     assert.equal(sessions.time.isUnsure, true)
@@ -62,14 +62,14 @@ describe('sessions of a client', () => {
     const createdMs = sessions.take()!.id.readUIntBE(0, 6)
     assert.ok(Math.abs(createdMs - wallMs - 60 * minute) < minute)
     assert.equal(sessions.time.isUnsure, false)
-    // Its clock was set, or it slept: only a node can tell which.
+    // Either the clock was changed or the machine slept. Only a node can tell which.
     wallMs += 10 * minute
     assert.equal(sessions.time.isUnsure, true)
     sessions.time.set(0)
     assert.deepEqual([sessions.time.isUnsure, sessions.time.now()], [false, wallMs])
   })
 
-  it('have a limit, and room again when one is done', () => {
+  it('have a limit, and free capacity when one finishes', () => {
     const sessions = new Sessions(Date.now, 2)
     const hanging: SequenceNumber[] = []
     for (;;) {
@@ -84,7 +84,7 @@ describe('sessions of a client', () => {
     assert.notEqual(sessions.take(), null)
   })
 
-  it('stay few under a steady load of more writes than one may have under way', () => {
+  it('stay few under a steady load that exceeds the in-flight limit of one session', () => {
     const sessions = new Sessions()
     const underWay: SequenceNumber[] = []
     const ids = new Set<Buffer>()
@@ -96,7 +96,7 @@ describe('sessions of a client', () => {
     assert.ok(ids.size <= 4, `${ids.size} sessions`)
   })
 
-  it('never have a mark above an unsettled sequence, nor one that lags behind', () => {
+  it('never have a watermark that passes an unsettled sequence or lags behind', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(3), { maxLength: 200 }), steps => {
         const sessions = new Sessions()

@@ -4,7 +4,7 @@ import { after, before, describe, it } from 'node:test'
 import { connect } from '../../src/client/entry.ts'
 import { count, FakeNodes } from './fake-nodes.ts'
 
-/** A way to a port that may forget its connections: each stays open and loses every byte from then on. */
+/** A proxy that can black-hole its connections: each stays open but drops every byte from then on. */
 class ForgetfulWay {
   address = ''
   private readonly ends: { isForgotten: boolean }[] = []
@@ -43,7 +43,7 @@ class ForgetfulWay {
   }
 }
 
-describe('a connection that was forgotten on the way', () => {
+describe('a black-holed connection', () => {
   let nodes: FakeNodes
   let way: ForgetfulWay
   before(async () => {
@@ -51,7 +51,7 @@ describe('a connection that was forgotten on the way', () => {
     const [node] = nodes.nodes
     way = new ForgetfulWay(Number(node!.address.split(':')[1]))
     await way.listen()
-    // So the map names the way, too.
+    // This makes the shard map point to the proxy too.
     node!.address = way.address
     let calls = 0
     node!.onExecute = async () => count(++calls)
@@ -61,7 +61,7 @@ describe('a connection that was forgotten on the way', () => {
     await nodes.close()
   })
 
-  it('is given up after one silent attempt, and no call fails', async () => {
+  it('is dropped after one attempt without a response, and no call fails', async () => {
     const client = await connect({ addresses: way.address, timeout: 10_000, retry: { attemptTimeout: 300 } })
     assert.equal(await client.incr('n'), 1)
     way.forget()
@@ -71,7 +71,7 @@ describe('a connection that was forgotten on the way', () => {
     await client.destroy()
   })
 
-  it('is given up also by calls that have less time than an attempt', async () => {
+  it('is dropped even by calls whose timeout is shorter than an attempt', async () => {
     const client = await connect({ addresses: way.address, timeout: 400 })
     const answered = await client.incr('n')
     way.forget()

@@ -6,7 +6,7 @@ import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { CertificateDirectory } from '../tls/certificates.ts'
 import { errorOf } from './fake-nodes.ts'
 
-/** Increments counters until `signal`; what every increment answered, by counter. */
+/** Increments counters until `signal` aborts, and returns the replies for each counter. */
 async function increment(
   client: Client,
   counters: readonly string[],
@@ -21,7 +21,7 @@ async function increment(
   )
 }
 
-/** Produces records one after another until `signal`, and follows them; what the follower saw in the end. */
+/** Produces and consumes records until `signal` aborts, and returns what the consumer received. */
 async function produceAndFollow(
   client: Client,
   signal: AbortSignal,
@@ -49,7 +49,7 @@ async function produceAndFollow(
   return { sent, seen }
 }
 
-/** Every increment was applied once: one writer a counter, so its replies are 1, 2, 3, … */
+/** Asserts that every increment was applied once. Each counter has one writer, so its replies are 1, 2, 3, … */
 function assertOnce(all: readonly number[][]): void {
   for (const replies of all)
     assert.deepEqual(
@@ -60,8 +60,8 @@ function assertOnce(all: readonly number[][]): void {
 
 const counters = Array.from({ length: 24 }, (_, number) => `counter:${number}`)
 
-describe('the client and a cluster in trouble', () => {
-  it('applies every increment and appends every record once while leaders are frozen, killed with -9, and come back', async () => {
+describe('the client of a failing cluster', () => {
+  it('applies every increment and appends every record once while leaders are frozen, killed with -9 and restarted', async () => {
     await Cluster.with({ nodes: 3, shardCount: 8 }, async cluster => {
       const client = await connect({ addresses: cluster.nodes.map(node => node.address), timeout: 30_000 })
       const end = new AbortController()
@@ -70,7 +70,7 @@ describe('the client and a cluster in trouble', () => {
       const streaming = produceAndFollow(client, end.signal)
       streaming.catch(() => {})
       const probes = Array.from({ length: 8 }, (_, number) => `probe:${number}`)
-      /** All shards take writes again. */
+      /** Resolves when all shards accept writes again. */
       const writes = () => Promise.all(probes.map(key => client.set(key, ++written)))
       try {
         await writes()
@@ -102,7 +102,7 @@ describe('the client and a cluster in trouble', () => {
     })
   })
 
-  it('keeps the order of calls on a key, and finds a node that was stopped again', async () => {
+  it('preserves the order of calls on a key, and reconnects to a restarted node', async () => {
     const cluster = await startCluster({ nodes: 3 })
     const client = await connect({ addresses: cluster.addresses, timeout: 60_000 })
     try {
@@ -122,7 +122,7 @@ describe('the client and a cluster in trouble', () => {
     }
   })
 
-  it('speaks TLS, without an admin certificate too, and says what is wrong without', async () => {
+  it('supports TLS, even without an admin certificate, and explains a missing TLS configuration', async () => {
     const home = new CertificateDirectory()
     const { ca, ...node } = home.of('node1')
     const { cert, key } = home.of('admin')
@@ -146,7 +146,7 @@ describe('the client and a cluster in trouble', () => {
   })
 })
 
-/** A stopped node is found again, with what was written meanwhile. */
+/** Checks that the client reconnects to a restarted node, which has the writes that it missed. */
 async function using(cluster: Awaited<ReturnType<typeof startCluster>>, client: Client): Promise<void> {
   const [, second] = cluster.nodes
   await second!.stop()

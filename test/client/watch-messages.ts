@@ -1,6 +1,6 @@
 import { WatchChange, WatchResponse } from '../../src/gen/roundhouse/v1/watch.ts'
 
-/** What a node tells a watch; `places`: of shard 0, 1, … */
+/** Builds a watch response. `places` holds the positions of shards 0, 1, … */
 export function told(
   $case: 'created' | 'progress' | 'compacted',
   ...places: readonly number[]
@@ -10,7 +10,7 @@ export function told(
   })
 }
 
-/** That `a` changed, which is all up to there. */
+/** Builds a response in which `a` changed and the shard is complete up to that index. */
 export function changed(index: number, type: string): WatchResponse {
   const change = WatchChange.fromPartial({ index: BigInt(index), key: Buffer.from('a'), type })
   return WatchResponse.fromPartial({

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { recordOf } from '../../../src/api/json/record.ts'
 
 describe('a record in JSON', () => {
-  it('has an empty value where that is null, and is refused without one', () => {
+  it('treats a null value as empty, and is rejected without a value', () => {
     assert.equal(recordOf({ key: 'a', value: null }).value.byteLength, 0)
     assert.throws(() => recordOf({ key: 'a' }), /it has no value/)
   })

@@ -5,7 +5,7 @@ import { fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
 
 const lineOf = ({ command, args }: PlainPop) => [command, ...args.map(toLatin1)].join(' ')
 
-/** The keys, the wait, the plain pop, and the plain pop of the last key; or the problem. */
+/** Returns the keys, the timeout, the non-blocking pop and that pop for the last key, or else the error. */
 function split(line: string): string {
   const [name, ...args] = line.split(' ')
   const pop = parseBlockingPop(name!, args.map(fromLatin1))

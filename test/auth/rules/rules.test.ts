@@ -28,7 +28,7 @@ describe('a pattern', () => {
 })
 
 describe('rights', () => {
-  it('say of a key what they say of its name', () => {
+  it('give the same decision for a key as for its name', () => {
     const objects = [
       '*',
       'key:*',
@@ -55,7 +55,7 @@ describe('rights', () => {
   })
 })
 
-describe('what a command needs', () => {
+describe('the rights that a command needs', () => {
   const table: Readonly<Record<string, string>> = {
     'GET k': 'read key:k',
     'SET k v': 'write key:k',
@@ -83,7 +83,7 @@ describe('what a command needs', () => {
     PING: '',
   }
   for (const [line, wanted] of Object.entries(table))
-    it(`is ${wanted || 'nothing'} for ${line}`, () => {
+    it(`are ${wanted || 'none'} for ${line}`, () => {
       const [name, ...args] = line.split(' ')
       const found = needsOf(name!, args.map(fromLatin1))
       assert.ok(found?.kind === 'objects')
@@ -91,7 +91,7 @@ describe('what a command needs', () => {
       assert.deepEqual(texts.toSorted(), wanted.split(', ').filter(Boolean).toSorted())
     })
 
-  it('is looked up for simple commands as it is worked out', () => {
+  it('are the same by table lookup as by full analysis for simple commands', () => {
     let count = 0
     for (const { name } of commands.values()) {
       const args = ['k', 'v'].map(fromLatin1)
@@ -108,7 +108,7 @@ describe('what a command needs', () => {
     assert.ok(count > 60)
   })
 
-  it('is known of every command that clients may call', () => {
+  it('are defined for every command that clients may call', () => {
     for (const { name, isInternal, arity, operations, keys } of commands.values()) {
       if (isInternal === true || operations !== undefined || keys === 'stored') continue
       const args = Array.from({ length: Math.max(arity.min, 1) }, () => fromLatin1('1'))
@@ -120,7 +120,7 @@ describe('what a command needs', () => {
 })
 
 describe('the files', () => {
-  it('are refused with the line that is wrong', () => {
+  it('are rejected with the invalid line', () => {
     for (const [text, why] of [
       ['', /no rules/],
       ['p, a, key:x, raed', /line 1: invalid action/],
@@ -136,7 +136,7 @@ describe('the files', () => {
     assert.ok(!users.ok && !users.mistakes.join().includes('secret'))
   })
 
-  it('of Proglog mean what they meant, with its model and without', async () => {
+  it('from Proglog keep their meaning, with or without its model', async () => {
     const model = `[request_definition]
 r = sub, obj, act
 [policy_definition]

@@ -50,7 +50,7 @@ describe('a backup', () => {
     return lines
   }
 
-  it('has what was acknowledged before it began, whole and checked', async () => {
+  it('contains every write acknowledged before it started, and passes verification', async () => {
     const directory = join(home, 'first')
     for (let i = 0; i < 200; i++) await client.set(`key:${i}`, `value ${i}`)
     await client.run('HSET', 'hash', 'a\u2028b', '1')
@@ -83,7 +83,7 @@ describe('a backup', () => {
     assert.equal((await run('backup', 'verify', directory)).exit, 0)
   })
 
-  it('has of each shard one moment, while people write', async () => {
+  it('captures each shard at a single point in time under concurrent writes', async () => {
     const directory = join(home, 'busy')
     let isWriting = true
     let written = 0
@@ -107,16 +107,16 @@ describe('a backup', () => {
     assert.ok(Number(one?.value) >= before && written > Number(one?.value))
   })
 
-  it('is made by a process that has nothing else to do', { skip: compiledMain === null }, async () => {
+  it('completes in an otherwise idle process', { skip: compiledMain === null }, async () => {
     const args = [compiledMain!, 'backup', join(home, 'process'), '--node', cluster.addresses[0]!]
     const child = spawn(process.execPath, args, { stdio: 'ignore' })
     assert.deepEqual(await once(child, 'exit'), [0, null])
   })
 
-  it('has one moment for all shards where it is told to, and says for how long writes were held', async () => {
+  it('captures all shards at one point in time on request, and reports how long writes were paused', async () => {
     const directory = join(home, 'cut')
     let isWriting = true
-    // Each begins when the one before it was acknowledged: a cut has no later one without all earlier ones.
+    // Each write starts after the previous one is acknowledged, so a consistent backup contains a prefix of them.
     const writing = (async () => {
       for (let i = 0; isWriting; i++) await client.set(`chain:${i}`, String(i))
     })()
@@ -132,7 +132,7 @@ describe('a backup', () => {
     assert.equal(Math.max(...chain), chain.length - 1)
   })
 
-  it('takes from an earlier one what has not changed since', async () => {
+  it('reuses unchanged data from an earlier backup', async () => {
     const [old, directory] = [join(home, 'monday'), join(home, 'tuesday')]
     assert.equal((await run('backup', old)).exit, 0)
     await client.set('changed', '1')
@@ -150,7 +150,7 @@ describe('a backup', () => {
     assert.ok((await linesOf(directory)).some(({ key }) => key === 'changed'))
   })
 
-  it('goes through a pipe, and no part of it passes for the whole', async () => {
+  it('streams through a pipe, and a partial archive is not accepted as complete', async () => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! })
     assert.equal(await runCli(['backup', '-'], shell, subcommands), 0)
     assert.match(shell.stderr.text(), /^backed up: /)
@@ -167,7 +167,7 @@ describe('a backup', () => {
       assert.match(text, /truncated/)
     }
     assert.equal((await verify(archive.subarray(0, -1))).exit, 1)
-    // A tar's second half KiB is where its first file begins.
+    // The first file of a tar archive starts at byte 512.
     const damaged = Buffer.from(archive)
     damaged[600]! ^= 4
     assert.match((await verify(damaged)).text, /(^|\s)-\/shard-000\d\.jsonl\.gz/)
@@ -177,7 +177,7 @@ describe('a backup', () => {
     assert.match(names, /^(shard-000\d\.jsonl\.gz\n){4}manifest\.json\n$/)
   })
 
-  it('is refused with the name of the file in which a bit has flipped', async () => {
+  it('is rejected with the name of the file that has a flipped bit', async () => {
     const directory = join(home, 'flipped')
     assert.equal((await run('backup', directory)).exit, 0)
     for (const name of await readdir(directory)) {
@@ -194,7 +194,7 @@ describe('a backup', () => {
     assert.equal((await run('backup', 'verify', directory)).exit, 0)
   })
 
-  it('goes on with the shards that an interrupted one has not written, and is none before', async () => {
+  it('is invalid when interrupted, and resumes with the missing shards', async () => {
     const directory = join(home, 'interrupted')
     assert.equal((await run('backup', directory)).exit, 0)
     const manifest = (await readManifest(directory, 'manifest.json'))!
@@ -216,7 +216,7 @@ describe('a backup', () => {
     assert.equal((await run('backup', 'verify', directory)).exit, 0)
   })
 
-  it('is refused as an archive wherever that is cut off', async () => {
+  it('is rejected as an archive that is truncated at any point', async () => {
     const pieces: Uint8Array[] = []
     const directory = join(home, 'first')
     const writer = await openArchive(async piece => void pieces.push(piece))
@@ -234,7 +234,7 @@ describe('a backup', () => {
       )
   })
 
-  it('is refused, and then completed, after whichever file it broke off', async () => {
+  it('is rejected after an interruption at any file, and can then be completed', async () => {
     const directory = join(home, 'cut-off')
     assert.equal((await run('backup', directory)).exit, 0)
     const whole = await linesOf(directory)
@@ -257,12 +257,12 @@ describe('a backup', () => {
     }
   })
 
-  it('writes only the records that came since an earlier one, and none that were trimmed', async () => {
+  it('writes only the records appended since an earlier backup, and no trimmed ones', async () => {
     await client.streams.create('long', { partitions: 1 })
     const produce = (count: number) => client.produce('long', Array(count).fill('x'.repeat(10_000)))
     let day = 0
     const dayOf = (number: number) => join(home, `day-${number}`)
-    /** Its files of records, and whether each is shared with the day before. */
+    /** Returns the record files of the next backup, and whether each is shared with the previous day's. */
     const next = async (start: number, end: number) => {
       const since = day === 0 ? [] : ['--since', dayOf(day)]
       const directory = dayOf(++day)
@@ -295,7 +295,7 @@ describe('a backup', () => {
     await client.streams.delete('long')
   })
 
-  it('does not touch a directory with a whole backup or with other files', async () => {
+  it('does not touch a directory that holds a complete backup or unrelated files', async () => {
     const other = join(home, 'other')
     assert.match((await run('backup', join(home, 'first'))).err, /already contains a complete backup/)
     assert.equal((await run('backup', other)).exit, 0)

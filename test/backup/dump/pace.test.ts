@@ -10,7 +10,7 @@ import {
 
 class FakeMachine implements Machine {
   readonly processors: number
-  /** Processors that others keep busy. */
+  /** Number of CPUs that other processes keep busy. */
   taken: number
   private nowMs = 0
   private workedMs = 0
@@ -30,7 +30,7 @@ class FakeMachine implements Machine {
     this.unusedMs += ms * (this.processors - this.taken)
   }
 
-  /** The part of the time in which a backup of 500 steps works. */
+  /** Returns the fraction of the time that a backup of 500 steps spends working. */
   async shareOf(pace: Pace): Promise<number> {
     const [beganMs, stepMs] = [this.nowMs, 40]
     for (let step = 0; step < 500; step++) {
@@ -47,7 +47,7 @@ const assertNear = (share: number, wanted: number) =>
   assert.ok(Math.abs(share / wanted - 1) < 0.05, `${share}`)
 
 describe('the pace of a backup', () => {
-  it('is a small share of a processor while others keep the machine busy, and full speed once they stop', async () => {
+  it('is a small share of a CPU while the machine is busy, and full speed once it is idle', async () => {
     const machine = new FakeMachine(2, 1)
     const pace = sharingMachine(machine)
     assertNear(await machine.shareOf(pace), processorShare)
@@ -55,12 +55,12 @@ describe('the pace of a backup', () => {
     assertNear(await machine.shareOf(pace), 1)
   })
 
-  it('is full speed where a large machine has processors to spare, and on an idle one with a single processor', async () => {
+  it('is full speed on a large machine with spare CPUs, and on an idle one with a single CPU', async () => {
     for (const machine of [new FakeMachine(16, 12), new FakeMachine(1, 0)])
       assertNear(await machine.shareOf(sharingMachine(machine)), 1)
   })
 
-  it('is that share at all times on a thread that serves clients', async () => {
+  it('is always the small share on a thread that serves clients', async () => {
     const machine = new FakeMachine(16, 0)
     assertNear(await machine.shareOf(sharingThread(machine)), processorShare)
   })

@@ -12,7 +12,7 @@ import { LmdbStateStore } from '../../../src/storage/lmdb-state.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { fakeShell } from '../../cli/fake-cluster.ts'
 
-describe('backups that nodes make by themselves', () => {
+describe('scheduled backups', () => {
   let cluster: Cluster
   let client: Client
   let home: string
@@ -27,7 +27,7 @@ describe('backups that nodes make by themselves', () => {
     await rm(home, { recursive: true, force: true })
   })
 
-  it('are made when they are due, kept as many as were wished, and failures are told', async () => {
+  it('run when due, are pruned to the configured count, and report failures', async () => {
     const input = { options: { timeout: '60s' }, positionals: [], mistakes: [] }
     const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
     const source = await sourceOf(nodes)

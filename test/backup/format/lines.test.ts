@@ -15,7 +15,7 @@ const whole = [
 ]
 
 describe('a line', () => {
-  it('is taken as it is, and of a key without a type for a string', () => {
+  it('is accepted unchanged, and a key without a type is a string', () => {
     for (const text of whole) assert.deepEqual(lineOf(text, 1), JSON.parse(text))
     assert.deepEqual(lineOf('{"key":"a","value":"1"}', 1), { key: 'a', value: '1', type: 'string' })
   })
@@ -50,7 +50,7 @@ describe('a line', () => {
     assert.deepEqual([line, ignored], [{ stream: 's', value: 'v' }, ['place', 'ttl']])
   })
 
-  it('of any other form is refused with its number, and nothing else happens', () => {
+  it('of any other form is rejected with its line number, and has no effect', () => {
     const random = new Prng(7)
     const pieces = [
       'null',

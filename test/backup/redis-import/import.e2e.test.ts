@@ -13,7 +13,7 @@ const laterMs = 4_000_000_000_123
 const long = Array.from({ length: 2_500 }, (_, i) => `${i}`)
 const pairs = (values: readonly string[]) => values.flatMap(each => [each, `v${each}`])
 
-/** What a key holds, read the same way on both sides. */
+/** The command that reads a key of each type, used on both the source and the target. */
 const reads: Readonly<Record<string, (key: string) => string[]>> = {
   string: key => ['GET', key],
   list: key => ['LRANGE', key, '0', '-1'],
@@ -35,7 +35,7 @@ async function contentsOf(redis: RedisConnection): Promise<Contents> {
   )
 }
 
-/** Sets and hashes have no order; a score may be written in several ways. */
+/** Normalizes a value: sets and hashes are unordered, and a score has several spellings. */
 function comparable(type: string, value: string[]): unknown {
   if (type === 'set') return [...value].sort()
   if (type !== 'hash' && type !== 'zset') return value
@@ -45,7 +45,7 @@ function comparable(type: string, value: string[]): unknown {
     : found.map(([member, score]) => [member, Number(score.replace('inf', 'Infinity'))])
 }
 
-describe('an import from a Redis', () => {
+describe('an import from Redis', () => {
   let redis: RealRedis | null
   let cluster: Cluster
   let source: RedisConnection
@@ -86,7 +86,7 @@ describe('an import from a Redis', () => {
   }
 
   it(
-    'has every key with type, value and expiry, binary ones and long ones too',
+    'copies every key with its type, value and expiry, including binary and large keys',
     withRedis(async () => {
       const bytes = Array.from({ length: 256 }, (_, i) => String.fromCharCode(i)).join('')
       await all([
@@ -130,7 +130,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'keeps keys that are there, and replaces them when told to',
+    'keeps existing keys, and replaces them on request',
     withRedis(async () => {
       await all([
         ['SET', 'a', 'new'],
@@ -148,7 +148,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'names what can’t be stored, and what is in other databases',
+    'reports keys that cannot be stored and keys in other databases',
     withRedis(async () => {
       await all([
         ['XADD', 'events', '*', 'a', '1'],
@@ -183,7 +183,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'goes on where it was cut off, or skips what is there',
+    'resumes after an interruption, or skips existing keys',
     withRedis(async () => {
       const names = Array.from({ length: 6_000 }, (_, i) => `key:${i}`)
       await source.call(['MSET', ...names.flatMap(name => [name, name.padEnd(300)])])
@@ -217,12 +217,12 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'ends when it is interrupted, with the place to go on from',
+    'stops when interrupted and prints the position to resume from',
     withRedis(async () => {
       await all(Array.from({ length: 5_000 }, (_, i) => ['SET', `key:${i}`, 'x']))
       const shell = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }, true)
       shell.stderr.write = text => {
-        // The bar has been drawn.
+        // The progress bar has been drawn.
         if (String(text).includes('import')) shell.controller.abort()
       }
       assert.equal(await runCli(['import', url()], shell, [importSubcommand]), 130)
@@ -231,7 +231,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'says why the source lets nobody in',
+    'explains why the source denies access',
     withRedis(async () => {
       const errorOf = async (source: string, env = {}) => {
         const { exit, err } = await attempt([source], env)
@@ -270,7 +270,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'says what is wrong with a source that is not ready, or no Redis',
+    'reports a source that is not ready or is not Redis',
     withRedis(async t => {
       const answers: readonly (readonly [answer: string, scheme: string, expected: RegExp])[] = [
         [
@@ -307,7 +307,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'speaks TLS',
+    'supports TLS',
     withRedis(async t => {
       const certificates = new CertificateDirectory('node1')
       const { cert, key, ca } = certificates.of('node1')
@@ -324,7 +324,7 @@ describe('an import from a Redis', () => {
   )
 
   it(
-    'asks all masters of a Redis Cluster, whichever node is named',
+    'reads all masters of a Redis Cluster, given any of its nodes',
     withRedis(async t => {
       const nodes = await RealRedis.cluster()
       const connections = await Promise.all(nodes.map(node => RedisConnection.open(node.port)))
@@ -346,7 +346,7 @@ describe('an import from a Redis', () => {
   )
 })
 
-/** Passes on what a Redis answers, so many bytes of it. */
+/** A proxy that forwards a limited number of bytes of Redis replies. */
 class Relay {
   readonly port: number
 

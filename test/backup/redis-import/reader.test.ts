@@ -7,7 +7,7 @@ import type { KeyPart } from '../../../src/backup/restore/key-writer.ts'
 const wrongType = new RefusedReply('WRONGTYPE Operation against a key holding the wrong kind of value')
 const bytes = (...texts: string[]) => texts.map(text => Buffer.from(text))
 
-/** What a reader makes of these answers: each command has its own, one after another, and the last for good. */
+/** Runs a reader against scripted replies. Each command gets its replies in order, and the last one repeats. */
 async function read(
   answers: Readonly<Record<string, readonly RedisReply[]>>,
   features: Partial<RedisFeatures> = {},
@@ -37,8 +37,8 @@ async function read(
   return { parts, texts, events }
 }
 
-describe('a key of a Redis', () => {
-  it('has its fields’ own expiries, and no field that has gone meanwhile', async () => {
+describe('a Redis key', () => {
+  it('keeps per-field expiry times, and omits fields deleted during the read', async () => {
     const { texts } = await read(
       {
         ...{ TYPE: ['hash'], HLEN: [3], HGETALL: [bytes('a', '1', 'b', '2', 'c', '3')] },
@@ -49,14 +49,14 @@ describe('a key of a Redis', () => {
     assert.deepEqual(texts, [['a', '1', '', 'b', '2', '4000000000123']])
   })
 
-  it('expires at a time by this machine’s clock where the server knows only how long it lives', async () => {
+  it('expires by the local clock if the server reports only a TTL', async () => {
     const earliestMs = Date.now() + 5_000
     const answers = { TYPE: ['string'], STRLEN: [1], GET: bytes('v'), PTTL: [5_000] }
     const [part] = (await read(answers, { hasExpiryTimes: false })).parts
     assert.ok(part!.expiresAtMs! >= earliestMs && part!.expiresAtMs! <= Date.now() + 5_000)
   })
 
-  it('is read again when it has become another type, and left out when it has gone', async () => {
+  it('is read again if its type changed, and skipped if it was deleted', async () => {
     const changed = await read({
       ...{ TYPE: ['string', 'set'], STRLEN: [1], GET: [wrongType], PEXPIRETIME: [-1] },
       ...{ SCARD: [1], SMEMBERS: [bytes('m')] },
@@ -68,7 +68,7 @@ describe('a key of a Redis', () => {
     assert.deepEqual([gone.parts, gone.events], [[], []])
   })
 
-  it('that is long is abandoned where it ends in the middle', async () => {
+  it('is abandoned if it is large and disappears during the read', async () => {
     const page = Array.from({ length: 100 }, (_, i) => Buffer.alloc(10_000, i))
     const answers = { TYPE: ['list', 'none'], LLEN: [5_000], LRANGE: [page, wrongType], LINDEX: [page[0]!] }
     const { parts, events } = await read({ ...answers, PEXPIRETIME: [-1] })

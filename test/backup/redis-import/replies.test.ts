@@ -31,8 +31,8 @@ function encode(reply: RedisReply): Buffer {
   return Buffer.concat([Buffer.from(`*${items.length}\r\n`), ...items.map(encode)])
 }
 
-describe('replies of a Redis', () => {
-  it('are the same however their bytes are cut', () => {
+describe('Redis replies', () => {
+  it('parse the same however their bytes are split', () => {
     const scalar = fc.oneof(
       fc.constantFrom<RedisReply>('OK', null, -2, 1_790_000_000_000, new RefusedReply('WRONGTYPE no')),
       fc.uint8Array({ maxLength: 30 }).map(each => Buffer.from(each)),
@@ -52,7 +52,7 @@ describe('replies of a Redis', () => {
     )
   })
 
-  it('are known by their first bytes: others name what came instead', () => {
+  it('are recognized by their first bytes, and other input is quoted in the error', () => {
     for (const text of [
       'HTTP/1.1 400 Bad Request\r\n',
       'SSH-2.0-OpenSSH\n',

@@ -65,7 +65,7 @@ describe('a restore', () => {
     return out
   }
 
-  it('refuses a damaged backup before it writes anything, and takes the rest of it when told', async () => {
+  it('rejects a damaged backup before writing anything, and restores the intact part on request', async () => {
     const path = join(directory, 'shard-0002.jsonl.gz')
     const whole = await readFile(path)
     await writeFile(path, whole.subarray(0, whole.length - 1))
@@ -82,7 +82,7 @@ describe('a restore', () => {
     await writeFile(path, whole)
   })
 
-  it('does not take a cluster for empty that has only things with a position; `import` keeps them', async () => {
+  it('does not treat a cluster with only geo objects as empty, and `import` keeps them', async () => {
     const [here, lines] = [{ latitude: 1, longitude: 2 }, join(home, 'places.jsonl')]
     await target.geo.save('own', 'a', here)
     assert.match((await attempt(to, 'restore', directory)).err, /has geo objects/)
@@ -96,7 +96,7 @@ describe('a restore', () => {
     await target.geo.drop('own')
   })
 
-  it('has an export into a file that goes on behind its last whole shard', async () => {
+  it('has an `export` to a file that resumes after the last complete shard', async () => {
     const path = join(home, 'export.jsonl')
     const opened: number[] = []
     const failing = async (directory: string) => {
@@ -122,7 +122,7 @@ describe('a restore', () => {
     assert.match((await attempt(from, 'export', '--file', path)).err, /it exists/)
   })
 
-  it('gives a cluster with other shards every key, expiry, record, place and offset that was there', async () => {
+  it('reproduces every key, expiry, record, position and offset in a cluster with a different shard count', async () => {
     const out = await run(to, 'restore', directory)
     assert.match(out, /^restored: 58 keys, 1 geo object, 55 records\n/)
     assert.match(out, /stream change orders --retention 168h\n/)
@@ -133,9 +133,9 @@ describe('a restore', () => {
     assert.equal((await target.streams.describe('yard')).parts.length, 8, 'one in each shard')
   })
 
-  it('gives out no revision and no id of a stream again that was known before', async () => {
+  it('never reuses a revision or a stream ID', async () => {
     const { shards, streams } = (await readManifest(directory, 'manifest.json'))!
-    // With what the old cluster may have written after its backup.
+    // Adds a margin for what the old cluster may have written after the backup.
     const before = Math.max(...shards.map(({ revision }) => revision)) + 2 ** 32
     for (const key of ['key:1', 'key:2', 'hash'])
       assert.ok(Number(await target.run('KEY.REVISION', key)) > before, key)
@@ -143,7 +143,7 @@ describe('a restore', () => {
     for (const { name, id } of await target.streams.list()) assert.ok(id > Math.max(...oldIds), name)
   })
 
-  it('writes over nothing that is there, unless it is told to', async () => {
+  it('overwrites existing data only on request', async () => {
     await target.set('key:1', 'changed')
     assert.match((await attempt(to, 'restore', directory)).err, /the cluster has 58 keys and 3 streams/)
     assert.match(
@@ -159,7 +159,7 @@ describe('a restore', () => {
     assert.equal(await target.get('key:1'), 'value 1')
   })
 
-  it('replaces no stream that a fence writes to, and changes nothing before it is deleted', async () => {
+  it('does not replace a stream that a fence writes to, and changes nothing until the fence is deleted', async () => {
     await target.set('key:1', 'changed')
     for (const chosen of [[], ['--stream', 'yard']]) {
       const { exit, err } = await attempt(to, 'restore', directory, '--overwrite', ...chosen)
@@ -175,7 +175,7 @@ describe('a restore', () => {
     assert.deepEqual(await target.geo.fences('bikes'), await source.geo.fences('bikes'))
   })
 
-  it('puts chosen keys and streams beside those that are there', async () => {
+  it('adds selected keys and streams to the existing data', async () => {
     assert.equal(
       await run(to, 'restore', directory, '--prefix', 'key:', '--as', 'old:'),
       'restored: 50 keys, 0 records\n',
@@ -192,7 +192,7 @@ describe('a restore', () => {
     )
   })
 
-  it('has a sibling: what `export` prints, `import` writes, and keeps what is there', async () => {
+  it('`import` writes what `export` prints, and keeps existing data', async () => {
     await clear(target)
     const file = join(home, 'all.jsonl')
     await writeFile(file, await run(from, 'export'))
@@ -245,7 +245,7 @@ describe('a restore', () => {
     assert.ok(ttl > 0 && ttl <= 600, String(ttl))
   })
 
-  it('`import` shows a long key when it is whole, and nothing of it where its lines are cut off', async () => {
+  it('`import` exposes a large key only when it is complete, and not at all if its lines are truncated', async () => {
     await clear(target)
     const file = join(home, 'long.jsonl')
     const part = (value: string[], more: object) => JSON.stringify({ key: 'l', type: 'list', value, ...more })
@@ -276,7 +276,7 @@ describe('a restore', () => {
     assert.equal(await target.run('DBSIZE'), 1)
   })
 
-  it('comes through a pipe, and no part of it is written where that is cut off', async () => {
+  it('reads from a pipe, and writes nothing if the input is truncated', async () => {
     await clear(target)
     const written = fakeShell({ ROUNDHOUSE_NODE: from.addresses[0]! })
     assert.equal(await runCli(['backup', '-'], written, subcommands), 0)
@@ -297,10 +297,10 @@ describe('a restore', () => {
     assert.deepEqual(await linesOf(copied), await linesOf(directory))
   })
 
-  it('that broke off is gone on with, and comes to the same', async () => {
+  it('resumes after an interruption and reaches the same result', async () => {
     await clear(target)
     const manifest = (await readManifest(directory, 'manifest.json'))!
-    // As it stands when the process dies in the middle of a list, and of a partition.
+    // Simulates a process that died in the middle of a list and of a partition.
     await target.run('RPUSH', 'list', '0', '1', '2')
     await target.streams.create('orders', { partitions: 2 })
     const choice = createHash('sha256').update('[[],[],null]').digest('hex').slice(0, 16)
@@ -373,7 +373,7 @@ async function clear(client: Client): Promise<void> {
   await client.run('GROUP.DELETE', 'billing')
 }
 
-/** Of all files, each once, in an order of their own, without what a cluster gives out anew. */
+/** Returns the distinct lines of all files in a fixed order, without the values that a cluster reassigns. */
 async function linesOf(directory: string): Promise<string[]> {
   const lines: string[] = []
   for (const { file } of (await readManifest(directory, 'manifest.json'))!.shards)

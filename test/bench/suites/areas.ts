@@ -1,6 +1,6 @@
 /**
- * Things with a position beside Redis: saved, and found by area. Both are asked in Redis's protocol by the same client, in
- * turn; Redis is one process without disk or replicas, and has one key with all things.
+ * Compares geo writes and area queries with Redis. The same client queries both alternately over RESP. Redis runs as
+ * one process without persistence or replicas, and holds all objects in one key.
  */
 import { connect } from '../../../src/client/entry.ts'
 import { RealRedis, RedisConnection } from '../../commands/redis/real-redis.ts'
@@ -9,16 +9,16 @@ import { roomOf } from './room.ts'
 import { type Cell, type Context, type Suite, withCluster } from './suite.ts'
 
 const inFlight = 64
-/** Writes are measured in so many rounds of so many calls, of each kind in turn. */
+/** Writes are measured in this many rounds of this many calls, alternating between the kinds of write. */
 const [rounds, roundCalls] = [5, 5_000] as const
 const hits = [10, 1_000, 10_000] as const
 const queries = { 10: 400, 1000: 200, 10000: 100 } as const
-/** Until the code is compiled. */
+/** Number of queries that warm up the JIT compiler. */
 const warmUpQueries = { 10: 2_000, 1000: 50, 10000: 20 } as const
-/** Things are spread evenly over so many degrees north and east of the equator's zero. */
+/** Objects are spread evenly over this many degrees north and east of (0, 0). */
 const degrees = 10
 const kmPerDegree = 111.226
-/** Things that are there before are written so many in one entry, so many entries at a time. */
+/** Preloading writes this many objects per entry, with this many entries in flight. */
 const [groupThings, groupsAtOnce] = [500, 4] as const
 
 type Thing = readonly [id: string, latitude: number, longitude: number]
@@ -28,11 +28,11 @@ interface Side {
   readonly port: number
   save(...thing: Thing): readonly string[]
   get(id: string): readonly string[]
-  /** All in a square. */
+  /** The command that finds all objects in a square. */
   find(south: number, west: number, side: number): readonly string[]
-  /** How many there are, by how the reply begins; null: it is no such reply. */
+  /** Extracts the element count from the start of the reply. It does not match any other kind of reply. */
   readonly found: RegExp
-  /** Texts of the reply for each. */
+  /** Number of reply strings per object. */
   readonly texts: number
 }
 
@@ -41,7 +41,7 @@ interface Measured {
   readonly shards: number | null
   readonly setsPerSecond: number
   readonly savesPerSecond: number
-  /** Median of reading one thing: no area can take less. */
+  /** Median time to read one object, which is a lower bound for any area query. */
   readonly getMs: number
   readonly areas: readonly Area[]
 }
@@ -98,7 +98,7 @@ export const areas: Suite = {
           await fill(context, 'Roundhouse', things =>
             client.atomic(things.map(([id, ...place]) => ['GEO.SAVE', 'bench', id, ...place.map(String)])),
           ).finally(() => client.close())
-          // The one that leads most shards: no answer of a lone shard takes a way between nodes.
+          // Use the node that leads the most shards, so that a single-shard query is not forwarded.
           const { nodes } = await cluster.status()
           const { nodeId } = [...nodes].sort((a, b) => b.leaders - a.leaders)[0]!
           const side = ours(Number(cluster.node(nodeId).address.split(':')[1]))
@@ -132,7 +132,7 @@ export const areas: Suite = {
   },
 }
 
-/** Those that are there before anything is measured; `write` takes things of one hash tag. */
+/** Preloads the objects. Each call of `write` receives objects with the same hash tag. */
 async function fill(
   { options, say, signal }: Context,
   name: string,
@@ -151,7 +151,7 @@ async function fill(
   say(`${name}: ${options.things} things in ${seconds.toFixed(1)} s`)
 }
 
-/** All sides in turn: whatever else the machine does, it does it to each. */
+/** Measures the sides alternately, so that other load on the machine affects them equally. */
 async function measured({ options, say, signal }: Context, sides: readonly Side[]): Promise<Measured[]> {
   const results: Measured[] = []
   const writes = await writeRates(options.things, sides, signal)
@@ -187,13 +187,13 @@ async function writeRates(things: number, sides: readonly Side[], signal: AbortS
     }
     for (let round = 0; round <= rounds; round++)
       for (const [i, side] of sides.entries()) {
-        // Far apart, for neighbours have one hash tag; SET takes the same names for its keys.
+        // Spread the objects out, because neighbors share a hash tag. SET uses the same names as keys.
         const thingOf = (call: number) => ((round * roundCalls + call) * 7_919) % things
         const sets = await rateOf(connections[i]!, call => ['SET', idOf(thingOf(call)), 'x'.repeat(32)])
         const saves = await rateOf(connections[i]!, call =>
           side.save(idOf(thingOf(call)), ...placeOf(thingOf(call) + 1)),
         )
-        // The first round warms up what the next are measured with.
+        // The first round is a warm-up.
         if (round === 0) continue
         rates[i]!.sets.push(sets)
         rates[i]!.saves.push(saves)
@@ -256,7 +256,7 @@ async function areaTimes(
   }
 }
 
-/** `work` for 0 … count - 1, so many at a time. */
+/** Runs `work` for 0 … count - 1 with limited concurrency. */
 async function concurrently(
   atOnce: number,
   count: number,
@@ -273,7 +273,7 @@ async function concurrently(
   await Promise.all(Array.from({ length: atOnce }, worker))
 }
 
-/** The value below which such a part of all lies. */
+/** Returns the quantile `part` of the values. */
 function partOf(values: readonly number[], part: number): number {
   const sorted = [...values].sort((a, b) => a - b)
   return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * part))]!
@@ -281,7 +281,7 @@ function partOf(values: readonly number[], part: number): number {
 
 const idOf = (i: number) => `{${Math.floor(i / groupThings)}}t${i}`
 
-/** Evenly over the field, the same each time (Roberts' R2 sequence). */
+/** Returns deterministic, evenly spread positions (Roberts' R2 sequence). */
 function placeOf(i: number): readonly [latitude: number, longitude: number] {
   const part = (step: number) => (0.5 + i * step) % 1
   return [part(0.7548776662466927) * degrees, part(0.5698402909980532) * degrees]

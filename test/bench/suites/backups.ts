@@ -1,4 +1,7 @@
-/** Backups under load beside `etcdctl snapshot save` of the same keys: how long they take, how large they are, what writes feel of them. */
+/**
+ * Compares backups under load with `etcdctl snapshot save` of the same keys: duration, size and effect on write
+ * latency.
+ */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, statSync } from 'node:fs'
@@ -14,7 +17,7 @@ import { type Context, eachOf, type Suite } from './suite.ts'
 interface Window {
   readonly quietP99Ms: number
   readonly busyP99Ms: number
-  /** Of each backup that was made in it. */
+  /** Duration of each backup taken in the window. */
   readonly seconds: readonly number[]
 }
 
@@ -27,9 +30,9 @@ interface Measured {
 const keyCount = 100_000
 const valueBytes = 128
 const fillInFlight = 256
-/** After the fill checkpoints are made, and code is compiled. */
+/** Time for checkpoints and JIT compilation to finish after the load. */
 const settleMs = 20_000
-/** Quiet and with backups in turn; where one is made sooner, another begins. */
+/** Windows alternate between no backups and back-to-back backups. */
 const windows = 4
 const windowMs = 10_000
 const writesPerSecond = 500
@@ -117,7 +120,7 @@ async function measured(context: Context, side: Side): Promise<Omit<Measured, 's
   }
 }
 
-/** As people make one; answers how long it took, s. */
+/** Takes a backup as an operator would, and returns its duration in seconds. */
 async function backUp({ program, signal }: Context, side: Side, place: string): Promise<number> {
   const { address } = side.nodes[0]!
   const [command, ...args] =
@@ -147,7 +150,7 @@ async function fill(side: Side, signal: AbortSignal): Promise<void> {
   await Promise.all(Array.from({ length: fillInFlight }, some))
 }
 
-/** To the leader, as clients of either side do that know it. */
+/** Writes directly to the leader, as a leader-aware client of either system does. */
 async function write(side: Side, number: number): Promise<void> {
   const key = `bench:${number}`
   const node = side.leaderOf(key) ?? side.nodes[0]!.id
@@ -155,7 +158,7 @@ async function write(side: Side, number: number): Promise<void> {
   await side.client(node).ask(side.path('set'), message, callMsMax)
 }
 
-/** Writes begin when they are due, however long those before them take. */
+/** An open-loop writer: each write starts on schedule, however long the earlier ones take. */
 class Writes {
   private readonly side: Side
   private readonly startedMs = performance.now()
@@ -184,7 +187,7 @@ class Writes {
     }
   }
 
-  /** How long those took that have ended since the last call. */
+  /** Returns the latencies of the writes that completed since the last call. */
   taken(): readonly number[] {
     if (this.failure !== null) throw this.failure
     const taken = this.latenciesMs

@@ -1,4 +1,4 @@
-/** Beside etcd, in turn: unary calls, and leaders that are killed. */
+/** Compares unary calls and leader failover with etcd, in alternating runs. */
 import { runAgainst } from '../../../src/bench/against/against.ts'
 import type { AgainstPlan, AgainstRun, Ratio } from '../../../src/bench/against/ports.ts'
 import { cellText } from './markdown.ts'
@@ -7,7 +7,7 @@ import type { Cell, Context, Suite } from './suite.ts'
 
 function planOf({ options }: Context, changed: Partial<AgainstPlan>): AgainstPlan {
   const { durationMs, rounds, inFlight } = options
-  // etcd is compiled already; ours is compiled while it runs.
+  // etcd is compiled ahead of time, but Roundhouse needs time for JIT compilation.
   const warmUpMs = 2 * options.warmUpMs
   return {
     ...{ calls: [], inFlight, rounds, warmUpMs, durationMs, keys: 10_000, keyBytes: 16, valueBytes: 128 },

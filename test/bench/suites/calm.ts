@@ -1,10 +1,10 @@
-/** Waits until nodes have done what much writing leaves behind (checkpoints), so that it is not in what is measured next. */
+/** Waits for the checkpoints that follow heavy writing, so that they do not distort the next measurement. */
 import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
 import { pause } from './pause.ts'
 import type { Context } from './suite.ts'
 
 const sampleMs = 500
-/** % of a core; an idle node of 64 shards takes about 5. */
+/** In percent of a core. An idle node with 64 shards uses about 5. */
 const busyPercent = 20
 const quietSamples = 4
 const samplesMax = 120

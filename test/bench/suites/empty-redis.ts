@@ -1,6 +1,6 @@
 /**
- * Three processes of Node.js that look like a Redis Cluster to `redis-benchmark` and answer each GET with the same value. They
- * parse nothing and store nothing: no server on Node's sockets is faster.
+ * Three Node.js processes that look like a Redis Cluster to `redis-benchmark` and reply to every GET with the same
+ * value. They parse and store nothing, so they give an upper bound for any server that uses Node.js sockets.
  */
 import { type ChildProcess, fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -10,9 +10,9 @@ import { freePort } from '../../commands/redis/real-redis.ts'
 
 const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`
 const value = Buffer.from(bulk('x'.repeat(128)))
-/** Each call begins with it, and the benchmark's keys have none. */
+/** Every command starts with `*`, and the benchmark's keys never contain one. */
 const star = 0x2a
-/** As many answers as a pipeline has calls, at most. */
+/** Enough replies for the longest pipeline. */
 const answers = Buffer.concat(Array.from({ length: 1_024 }, () => value))
 
 export class EmptyRedis {
@@ -43,10 +43,10 @@ function serve(own: number, ports: readonly number[]): void {
     const slots = `${firstSlot(i)}-${firstSlot(i + 1) - 1}`
     return `${String(i).repeat(40)} 127.0.0.1:${port}@0 ${role} - 0 0 ${i} connected ${slots}\n`
   })
-  // Before its load, the benchmark asks for the nodes, and then for two settings.
+  // Before it starts its load, the benchmark queries the nodes and then two settings.
   const settings = `*2\r\n${bulk('save')}${bulk('')}*2\r\n${bulk('appendonly')}${bulk('no')}`
   const answerOf = (calls: Buffer) => {
-    // `*2 $3 GET`: other names are longer.
+    // Detects `*2 $3 GET`. The other command names are longer.
     if (calls[5] !== 0x33) return calls.includes('CLUSTER') ? bulk(nodes.join('')) : settings
     let count = 0
     for (let at = 0; at < calls.length; at++) if (calls[at] === star) count++

@@ -1,9 +1,9 @@
-/** On what machine, of what sources, when. */
+/** The machine, source revision and date of a benchmark run. */
 import { execFileSync } from 'node:child_process'
 import { cpus, loadavg, release, totalmem, type } from 'node:os'
 
 export interface Facts {
-  /** 21 November 2026 */
+  /** For example, "21 November 2026". */
   readonly date: string
   readonly cpu: string
   readonly cores: number
@@ -11,9 +11,9 @@ export interface Facts {
   readonly kernel: string
   readonly node: string
   readonly commit: string
-  /** The sources are those of the commit. */
+  /** Whether the sources match the commit. */
   readonly isClean: boolean
-  /** Of the last minute, at the start. */
+  /** One-minute load average at the start. */
   readonly load: number
   readonly command: string
 }

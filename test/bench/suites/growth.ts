@@ -1,4 +1,4 @@
-/** How cost grows: with nodes, shards, the size of values and the number of keys. */
+/** How cost scales with the number of nodes, shards and keys, and with the value size. */
 import type { CaseResult } from '../../../src/bench/ports.ts'
 import { calm } from './calm.ts'
 import { kneeText } from './markdown.ts'
@@ -131,13 +131,13 @@ export const shards: Suite = {
   },
 }
 
-/** Of all keys of a case together. */
+/** Limit on the total size of all values in one case. */
 const valueBytesMax = 64 * 2 ** 20
 
 export const values: Suite = {
   name: 'values',
   summary: 'Growth: the size of values',
-  // Values that are written over leave pages behind, until the next ones take them.
+  // Overwritten values leave free pages behind until later writes reuse them.
   roomOf: () => roomOf(3) + 3 * 8 * valueBytesMax,
   run: context =>
     withCluster(context, {}, async cluster => {
@@ -167,7 +167,7 @@ export const keys: Suite = {
       const grown: (Grown & { fillS: number; memory: Memory | null; memoryAfter: Memory | null })[] = []
       const work = async (size: number) => {
         const startedMs = performance.now()
-        // Written once; reads and writes follow.
+        // Load the keys once, then measure reads and writes.
         await measure(context, cluster, { ...filling, keys: size, workloads: ['get'] })
         const fillS = (performance.now() - startedMs - filling.durationMs) / 1_000
         await calm(context, cluster)
@@ -228,7 +228,7 @@ export const keys: Suite = {
     }),
 }
 
-/** A short case that makes the bench write all keys first. */
+/** A short case that makes the bench load all keys first. */
 export const filling = {
   ...{ inFlight: [1], warmUpMs: 0, durationMs: 100, keepsKeys: true },
   ...{ keyBytes: 16, valueBytes: 100 },

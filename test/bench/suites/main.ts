@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- [SUITE…]`: named suites of measurements, each on a cluster that it starts itself from the sources as
- * they are. What was found goes to figures.json, to figures.md (a section for docs/reference/benchmarks.md) and into plots. Ends
- * with 0 when all could be measured.
+ * `npm run bench -- [SUITE…]` runs named benchmark suites, each on its own cluster built from the current sources. It
+ * writes the results to figures.json, to figures.md (a section for docs/reference/benchmarks.md) and to plots. It exits
+ * with status 0 if every measurement succeeded.
  */
 
 import { mkdirSync, writeFileSync } from 'node:fs'
@@ -171,12 +171,12 @@ async function main(): Promise<number> {
   const controller = new AbortController()
   for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
     process.on(name, () => {
-      // A second one: what was started is ended by an exit handler.
+      // A second signal exits immediately. An exit handler stops the child processes.
       if (controller.signal.aborted) process.exit(130)
       controller.abort(new Error('stopped'))
     })
   process.stderr.write('compiled from the sources as they are\n')
-  // As `roundhouse` itself starts.
+  // These are the flags that `roundhouse` itself starts with.
   const program = [process.execPath, '--max-semi-space-size=64', programPath()]
   mkdirSync(out, { recursive: true })
   const parts: Part[] = []
@@ -200,7 +200,7 @@ async function main(): Promise<number> {
     const took = (performance.now() - beganMs) / 1_000
     parts.push({ name, summary, result, error, seconds: took })
     say(`${Math.round(took)} s`)
-    // After each: what was measured is not lost with what comes.
+    // Save after each suite, so that a later failure does not lose earlier results.
     const json = { facts, options, suites: parts }
     writeFileSync(join(out, 'figures.json'), `${JSON.stringify(json, null, 2)}\n`)
     writeFileSync(
@@ -222,16 +222,16 @@ async function main(): Promise<number> {
 }
 
 const roomEveryMs = 1_000
-/** A suite that was told to end and does not is left alone. */
+/** A suite that is still running this long after its abort is abandoned. */
 const endMsMax = 60_000
-/** What nobody caught belongs to the suite that runs. */
+/** An uncaught error fails the running suite. */
 let fail: (error: unknown) => void = error => {
   process.stderr.write(`${error instanceof Error ? error.stack : String(error)}\n`)
   process.exit(1)
 }
 process.on('uncaughtException', error => fail(error))
 
-/** Runs a suite so that nothing it does keeps the next one from its turn: within its time and room, and gone at its end. */
+/** Runs a suite within its time and disk limits and cleans up afterward, so that it cannot block the next suite. */
 async function guarded(suite: Suite, context: Context, limitMs: number): Promise<SuiteResult> {
   const short = shortage(suite.roomOf(context.options))
   if (short !== null) throw new Error(short)
@@ -255,7 +255,7 @@ async function guarded(suite: Suite, context: Context, limitMs: number): Promise
   } finally {
     fail = before
     for (const timer of timers) clearTimeout(timer)
-    // Whatever it has lost hold of.
+    // Stop any processes that the suite leaked.
     endAll()
   }
 }

@@ -1,4 +1,6 @@
-/** What suites found as a section of docs/reference/benchmarks.md: where it was measured, tables, plots, and where curves bend. */
+/**
+ * Renders results as a section of docs/reference/benchmarks.md: the environment, tables, plots and the knees of curves.
+ */
 import type { Facts } from './facts.ts'
 import type { Point } from './plot.ts'
 import type { Cell, SuiteResult, Table } from './suite.ts'
@@ -7,12 +9,12 @@ export interface Part {
   readonly name: string
   readonly summary: string
   readonly seconds: number
-  /** null: it failed. */
+  /** Null if the suite failed. */
   readonly result: SuiteResult | null
   readonly error: string | null
 }
 
-/** `plots`: the directory of the plots as the page sees it. */
+/** `plots` is the directory of the plots, relative to the page. */
 export function sectionOf(facts: Facts, parts: readonly Part[], plots: string): string {
   const lines = [`## Figures of ${facts.date}`, '', factsText(facts), '']
   for (const { name, summary, result, error, seconds } of parts) {
@@ -41,7 +43,7 @@ export function factsText(facts: Facts): string {
 }
 
 export function tableText({ caption, head, rows }: Table): string {
-  // Columns of numbers stand at the right.
+  // Numeric columns are right-aligned.
   const isNumber = head.map((_, column) => rows.every(row => typeof (row[column] ?? 0) === 'number'))
   const line = (cells: readonly string[]) => `| ${cells.join(' | ')} |`
   return [
@@ -52,7 +54,7 @@ export function tableText({ caption, head, rows }: Table): string {
   ].join('\n')
 }
 
-/** Three digits that count; whole numbers whole. */
+/** Formats a number with three significant digits. Integers are printed in full. */
 export function cellText(cell: Cell): string {
   if (cell === null) return '–'
   if (typeof cell === 'string') return cell.replaceAll('|', '\\|')
@@ -61,7 +63,7 @@ export function cellText(cell: Cell): string {
 }
 
 /**
- * Between which two neighbours a curve changes most, as a factor: where one should look. null: there are no two points.
+ * Returns the adjacent points between which a curve changes by the largest factor, or null for fewer than two points.
  */
 export function kneeOf(points: readonly Point[]): { from: Point; to: Point; factor: number } | null {
   const sorted = [...points].sort((a, b) => a.x - b.x)

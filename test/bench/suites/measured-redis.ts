@@ -6,8 +6,8 @@ const end = Buffer.from('$3\r\nend\r\n')
 const headBytes = 64
 
 /**
- * Asks in Redis's protocol and measures until the last byte is here. Replies are not read: an ECHO behind each call shows
- * where they end, for to take ten thousand texts apart would take the client longer than some servers to write them.
+ * A RESP client that times each call up to its last byte. It does not parse replies, because parsing 10,000 strings
+ * would take longer than some servers need to write them. An ECHO after each call marks the end of the reply.
  */
 export class MeasuredRedis {
   private readonly socket: Socket
@@ -22,7 +22,7 @@ export class MeasuredRedis {
     return new MeasuredRedis(socket)
   }
 
-  /** One at a time. `head`: how the reply begins. */
+  /** Only one call may be in flight. `head` is the start of the reply. */
   call(words: readonly string[]): Promise<{ readonly ms: number; readonly head: string }> {
     const { socket } = this
     return new Promise((resolve, reject) => {

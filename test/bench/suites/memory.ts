@@ -1,15 +1,17 @@
-/** Memory of processes, as Linux counts it: what is theirs alone apart from pages of files, which the system may take back. */
+/**
+ * Process memory as Linux reports it. Private memory is separate from file-backed pages, which the kernel can reclaim.
+ */
 import { readFileSync } from 'node:fs'
 import type { OwnCluster } from '../../../src/bench/own-cluster.ts'
 
 export interface Memory {
   readonly privateMib: number
   readonly filesMib: number
-  /** Both together, at their highest. */
+  /** Peak of private and file-backed memory together. */
   readonly mostMib: number
 }
 
-/** Of the node that has most of each; null: the system does not say. */
+/** Returns the maximum of each value over all nodes, or null if the system does not report them. */
 export async function memoryOf(cluster: OwnCluster): Promise<Memory | null> {
   const all = cluster.nodes.map(({ process }) => read(process.pid))
   if (all.some(each => each === null)) return null

@@ -1,4 +1,4 @@
-/** Rejects when the bench shall end. */
+/** Waits for `ms`, and rejects if the bench is aborted. */
 export function pause(ms: number, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const stop = () => {

@@ -1,11 +1,11 @@
 /**
- * Small charts as SVG: lines over a linear or logarithmic x, or groups of bars. They carry their own background in a light
- * and a dark form, so that they can be read wherever a page shows them.
+ * Small SVG charts: lines over a linear or logarithmic x axis, or groups of bars. Each has its own light and dark
+ * background, so that it is legible on any page.
  *
  *        title
  *   y label
- *   |      ___ series                       plot area: `area`; ticks of y are lines across it,
- *   |  ___/                                 those of x stand where points are
+ *   |      ___ series                       `area` is the plot area; y ticks are lines across it,
+ *   |  ___/                                 and x ticks are at the data points
  *   +-------------  x label
  *   ■ series  ■ series
  */
@@ -15,7 +15,7 @@ export interface Chart {
   readonly x: Axis
   readonly y: Axis
   readonly series: readonly Series[]
-  /** Groups side by side, one for each x, in the order in which they come. Else lines. */
+  /** Draws one group of bars for each x, in input order, instead of lines. */
   readonly isBars?: boolean
 }
 
@@ -33,7 +33,7 @@ export interface Series {
 export interface Point {
   readonly x: number
   readonly y: number
-  /** Stands below a group of bars. */
+  /** The label below a group of bars. */
   readonly name?: string
 }
 
@@ -41,7 +41,7 @@ const width = 640
 const height = 360
 const area = { left: 72, right: 616, top: 48, bottom: 262 } as const
 const ticksMax = 6
-/** Told apart without their colours as well: by dashes. */
+/** Dash patterns distinguish the series without relying on color. */
 const dashes = ['', '6 3', '2 3', '8 3 2 3', '1 4', '12 4']
 const colors = {
   light: ['#1f5fbf', '#c2410c', '#15803d', '#7c3aed', '#a16207', '#0e7490'],
@@ -84,7 +84,7 @@ export function svgOf(chart: Chart): string {
   return `${parts.join('\n')}\n`
 }
 
-/** 1,000 as 1k: short enough for an axis. */
+/** Abbreviates a number for an axis, such as 1,000 to 1k. */
 export function countText(value: number): string {
   const size = Math.abs(value)
   const short = (by: number, unit: string) => `${Number((value / by).toPrecision(3))}${unit}`
@@ -93,7 +93,10 @@ export function countText(value: number): string {
   return size >= 1e3 ? short(1e3, 'k') : String(Number(value.toPrecision(3)))
 }
 
-/** Round numbers that hold all values, from 0 or, on a logarithmic axis, from the power of ten below the least. */
+/**
+ * Returns round ticks that cover all values, starting at 0 or, on a logarithmic axis, at the power of ten below the
+ * minimum.
+ */
 export function axisOf(
   values: readonly number[],
   isLog: boolean,
@@ -112,7 +115,7 @@ export function axisOf(
   return { ticks, part: value => value / (count * step) }
 }
 
-/** 1, 2 or 5 of a power of ten, so that there are few ticks. */
+/** Returns 1, 2 or 5 times a power of ten, so that there are few ticks. */
 function stepFor(most: number): number {
   const power = 10 ** Math.floor(Math.log10(most / ticksMax))
   return power * ([1, 2, 5, 10].find(each => most / (each * power) <= ticksMax) ?? 10)
@@ -120,7 +123,7 @@ function stepFor(most: number): number {
 
 type Place = (value: number) => number
 
-/** Over the width, half a slot free at either side. */
+/** Spreads the x values over the width, with a margin of half a slot on each side. */
 function lineOf(xs: readonly number[], isLog: boolean): Place {
   const of = (value: number) => (isLog ? Math.log(value) : value)
   const [least, most] = [of(xs[0] ?? 1), of(xs.at(-1) ?? 1)]

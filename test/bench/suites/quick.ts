@@ -1,4 +1,4 @@
-/** What a change should be looked at with: writes and reads by both kinds of call; and the streams. */
+/** The quick check of a change: writes and reads with both kinds of call, and streams. */
 import type { CaseResult } from '../../../src/bench/ports.ts'
 import { roomOf, roomOfStreams } from './room.ts'
 import { caseCells, caseHead, measure, type Suite, withCluster } from './suite.ts'
@@ -51,7 +51,7 @@ const sizes = [128, 1024]
 const partitionCounts = [1, 8]
 
 interface Shape {
-  /** Records a request. */
+  /** Records per request. */
   readonly batch: number
   readonly valueBytes: number
   readonly partitions: number

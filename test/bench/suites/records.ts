@@ -1,6 +1,6 @@
 /**
- * A stream that is filled as fast as its node takes records: requests of a mebibyte that are made once and sent as bytes,
- * so that what is measured afterwards does not wait for the client that wrote it.
+ * Fills a stream as fast as the node accepts records. The 1 MiB requests are encoded once and sent as bytes, so that
+ * the client is not the bottleneck.
  */
 import { randomBytes } from 'node:crypto'
 import { RawClient } from '../../../src/bench/against/raw-client.ts'
@@ -13,20 +13,20 @@ import { telling } from './suite.ts'
 export const recordBytes = 1_024
 const batchRecords = 1_000
 const partitions = 8
-/** Different requests of a partition, and those that are under way. */
+/** Number of distinct requests per partition, and number of requests in flight. */
 const requestsOfPartition = 4
 const inFlightOfPartition = 2
 const callMsMax = 30_000
-/** A node that says that it has too much gets time for it. */
+/** Backoff after a node reports overload. */
 const restMs = 100
 const refusalsMax = 100
 
 export class Records {
   private readonly cluster: OwnCluster
   private readonly stream: BenchStream
-  /** By partition. */
+  /** Encoded requests by partition. */
   private readonly requests: readonly (readonly Uint8Array[])[]
-  /** By partition: the offset after the last record that was acknowledged. */
+  /** For each partition, the offset after the last acknowledged record. */
   private readonly ends: number[] = Array.from({ length: partitions }, () => 0)
 
   private constructor(cluster: OwnCluster, stream: BenchStream) {
@@ -41,17 +41,17 @@ export class Records {
     this.requests = made
   }
 
-  /** On a cluster of one node, which leads every partition. */
+  /** Requires a single-node cluster, so that one node leads every partition. */
   static async create(cluster: OwnCluster): Promise<Records> {
     return new Records(cluster, await BenchStream.create(cluster.bench, partitions))
   }
 
-  /** Values. */
+  /** Total size of the values. */
   get bytes(): number {
     return this.ends.reduce((sum, end) => sum + end, 0) * recordBytes
   }
 
-  /** Until the values are so many bytes. Rejects when the node takes no more. */
+  /** Writes until the values total `bytes`. Rejects if the node stops accepting records. */
   async fill(bytes: number, say: (line: string) => void, signal: AbortSignal): Promise<void> {
     const tell = telling(say)
     const [startedMs, before] = [performance.now(), this.bytes]
@@ -69,16 +69,16 @@ export class Records {
     })
   }
 
-  /** Until its node does not take them any more. */
+  /** Writes until the node stops accepting records. */
   async writeUntilItDies(): Promise<void> {
     await this.write(failure => failure === null)
   }
 
-  /** Whether the node has a record in the middle of this partition. */
+  /** Whether the node has the record in the middle of this partition. */
   async hasMiddleOf(partition: number): Promise<boolean> {
     const offset = BigInt(Math.floor(this.ends[partition]! / 2))
     const { address } = this.cluster.nodes[0]!
-    // By a linearizable question, so that it is known to be no old state.
+    // A linearizable read rules out stale state.
     const request = { stream: this.stream.name, partition, offset, linearizable: true }
     const asked = ConsumeRequest.fromPartial(request)
     const { record } = await this.cluster.ask(address, LogClient, log => log.consume, asked)

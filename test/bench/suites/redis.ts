@@ -1,4 +1,7 @@
-/** `redis-benchmark` against three nodes, and against a Redis Cluster of three masters that sync every write, in turn. */
+/**
+ * Runs `redis-benchmark` alternately against three nodes and against a Redis Cluster of three masters that sync every
+ * write.
+ */
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
@@ -8,7 +11,7 @@ import { roomOf } from './room.ts'
 import type { Cell, Context, Suite } from './suite.ts'
 
 const load = '-c 50 -r 100000 -d 128'
-/** As many calls as take some seconds. The first case comes twice: it warms up. */
+/** Each case has enough calls to run for a few seconds. The first case runs twice, once as a warm-up. */
 const cases = [
   { command: 'SET', pipeline: 16, calls: 60_000 },
   { command: 'SET', pipeline: 1, calls: 25_000 },
@@ -81,7 +84,7 @@ async function rateOf(context: Context, side: string, { command, pipeline, calls
   const { stdout } = await promisify(execFile)('redis-benchmark', line.split(' '), { signal })
   const rate = Number(new RegExp(`^"${command}","([\\d.]+)"`, 'm').exec(stdout)?.[1])
   if (Number.isNaN(rate)) throw new Error(`redis-benchmark ${line} says: ${stdout}`)
-  // With --cluster it looks only four times a second whether it has ended.
+  // With --cluster, redis-benchmark checks for completion only four times per second.
   if (calls / rate < 2) return rateOf(context, side, { command, pipeline, calls: Math.ceil(4 * rate) })
   say(`${line}: ${Math.round(rate)} a second`)
   return rate

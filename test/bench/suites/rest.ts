@@ -1,4 +1,4 @@
-/** Nodes that have nothing to do, and data that moves while people write. */
+/** The cost of idle nodes, and of moving data under a write load. */
 import { calm } from './calm.ts'
 import { filling } from './growth.ts'
 import { type Memory, memoryOf } from './memory.ts'
@@ -19,12 +19,14 @@ import {
 
 interface Idle {
   readonly shards: number
-  /** % of a core, of each node. */
+  /** CPU use of each node, in percent of a core. */
   readonly cpuPercent: readonly number[]
   readonly memory: Memory | null
 }
 
-/** After all is in place leaders still go to where they are wished, and the compiler works: as many times as long as is looked at. */
+/**
+ * Settling time as a multiple of the measurement window. Leader transfers and JIT compilation continue after placement.
+ */
 const settleFactor = 6
 
 export const idle: Suite = {
@@ -72,12 +74,12 @@ export const idle: Suite = {
 const movedValueBytes = 4_096
 const movedKeyBytes = 24
 const moveMsMax = 1_800_000
-/** More than it may take, so that the move ends the window. */
+/** Longer than a move may take, so that the end of the move closes the window. */
 const windowMs = moveMsMax
 const inFlight = [256]
 const tellEveryMs = 10_000
 
-/** Of three nodes each has everything; of four each has three quarters. */
+/** With three nodes, each holds all of the data. With four, each holds three quarters. */
 const dataOf = (moveBytes: number) => (moveBytes * 4) / 3
 const keysOf = (moveBytes: number) => Math.max(1, Math.ceil(dataOf(moveBytes) / movedValueBytes))
 
@@ -86,12 +88,12 @@ export const move: Suite = {
   summary: 'A node joins and data moves while people write',
   roomOf: ({ moveBytes }) =>
     roomOf(4, keysOf(moveBytes), movedKeyBytes + movedValueBytes) +
-    // The new node's own, and what of it is on its way: copies at the senders, chunks at the receiver.
+    // The new node's data plus the data in transit: copies on the senders and chunks on the receiver.
     4 * moveBytes,
   run: context =>
     withCluster(context, {}, async cluster => {
       const { moveBytes, moveRate, moveQuietMs } = context.options
-      // Names of another length: what is measured does not write over what moves.
+      // A different key length keeps the measured writes from overwriting the data that moves.
       const data = {
         ...filling,
         keys: keysOf(moveBytes),

@@ -1,6 +1,7 @@
 /**
- * Nodes that come back: one of three and one alone with keys, one alone with streams (each of three would hold the same
- * bytes). One that is killed is killed in the middle of writes, so that its journal has what no checkpoint has yet.
+ * Restart times of one node of three with keys, a single node with keys, and a single node with streams (each of three
+ * nodes would hold the same bytes). A node is killed during writes, so that its journal has entries that are not yet
+ * checkpointed.
  */
 
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
@@ -17,32 +18,35 @@ interface Restart {
   readonly nodes: number
   readonly holds: string
   readonly how: 'stopped' | 'killed'
-  /** ms from its start until it answers; until linearizable reads through it find a key, and a key of each shard. */
+  /**
+   * Time from the start until the node responds, until a linearizable read finds a key, and until one does in every
+   * shard.
+   */
   readonly answersMs: number
   readonly readsMs: number | null
   readonly readsAllMs: number | null
-  /** Until it has a record of the middle of one partition, and of each. */
+  /** Time until the node serves a record from the middle of one partition, and of every partition. */
   readonly consumesMs: number | null
   readonly consumesAllMs: number | null
-  /** Until all nodes say that all is in place. */
+  /** Time until all nodes report that placement is complete. */
   readonly inPlaceMs: number
 }
 
-/** What a client may ask of a node that comes back, one thing a shard or partition. */
+/** The probes for a restarted node, one per shard or partition. */
 interface Content {
   readonly holds: string
   readonly kind: 'keys' | 'records'
   readonly questions: readonly ((node: OwnNode) => Promise<boolean>)[]
-  /** Writes until the signal comes, whatever becomes of the node. */
+  /** Writes until the signal aborts, even if the node fails. */
   write(until: AbortSignal): Promise<unknown>
 }
 
 const pollMs = 10
 const restartMsMax = 300_000
 const stopMsMax = 120_000
-/** Writes go on for so long before the kill. */
+/** Duration of the writes before the kill. */
 const writingMs = 2_000
-/** More than they may take: the kill ends them. */
+/** Longer than the writes can last, because the kill ends them. */
 const writingMsMax = 60_000
 
 type Place = 'keys of three' | 'keys of one' | 'records of one'
@@ -102,7 +106,7 @@ export const restart: Suite = {
   },
 }
 
-/** Whether a linearizable read of a key is answered through this node, and finds it. */
+/** Whether a linearizable read through this node succeeds and finds the key. */
 async function reads(cluster: OwnCluster, { address }: OwnNode, key: string): Promise<boolean> {
   const request = CommandRequest.fromPartial({ command: 'GET', key })
   const answer = await cluster.ask(address, ClusterNodeClient, node => node.runCommand, request)
@@ -149,7 +153,7 @@ async function recordsOf(context: Context, cluster: OwnCluster, bytes: number): 
   }
 }
 
-/** Ends a node, starts it again, and asks it until it has answered everything. */
+/** Stops and restarts a node, then polls it until every probe succeeds. */
 async function again(
   context: Context,
   cluster: OwnCluster,

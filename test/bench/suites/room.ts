@@ -1,25 +1,25 @@
 /**
- * Room on the disk where clusters of the bench keep their data (TMPDIR): what a suite needs there at most, so that it
- * is refused before it begins, and not by a node in the middle of it.
+ * Estimates the peak disk space that a suite needs in TMPDIR, so that it is rejected before it starts instead of
+ * failing halfway.
  */
 import { statfsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import type { SuiteOptions } from './suite.ts'
 
-/** Of a node that holds nothing: its journal at its budget, with the tail that is not applied yet, and its reserve. */
+/** Size of an empty node: a journal at its budget, the unapplied tail and the reserve. */
 const nodeBytes = 1.25 * 2 ** 30
-/** LMDB's row around key and value, pages that are half full, and those of the transaction before. */
+/** Overhead per key: LMDB's row, half-full pages and the pages of the previous transaction. */
 const rowBytes = 100
 const pagesFactor = 2.5
-/** Left to whatever else runs here. Less than that ends a suite. */
+/** Space left for other programs. A suite is aborted if less than this is free. */
 export const sparedBytes = 2 ** 30
 
-/** Of a cluster whose nodes hold up to three replicas of so many keys. */
+/** Returns the space for a cluster whose nodes hold up to three replicas of this many keys. */
 export function roomOf(nodes: number, keys = 0, keyAndValueBytes = 0): number {
   return nodes * nodeBytes + Math.min(3, nodes) * keys * (keyAndValueBytes + rowBytes) * pagesFactor
 }
 
-/** Records that are written as fast as it goes, MB/s of values to one replica: more than any machine here did. */
+/** Upper bound on the value bytes that one replica receives at full speed. No measured machine has reached it. */
 const producedBytesPerMs = 200_000
 
 export function roomOfStreams({ durationMs, warmUpMs }: SuiteOptions): number {
@@ -31,7 +31,7 @@ export function freeBytes(): number {
   return bavail * bsize
 }
 
-/** What to tell somebody whose disk is too small; null: there is room. */
+/** Returns the error message for a disk that is too small, or null if there is enough space. */
 export function shortage(needed: number, free = freeBytes()): string | null {
   if (needed + sparedBytes <= free) return null
   const gib = (bytes: number) => (bytes / 2 ** 30).toFixed(1)

@@ -1,4 +1,4 @@
-/** What more nodes cost than a machine can run: the ring, placement and gossip alone, of the sizes that clusters may have. */
+/** Simulates only the ring, placement and gossip, to measure clusters that are too large to run on one machine. */
 import xxhash from 'xxhash-wasm'
 import { shardOfSlot, slotOf } from '../../../src/api/slot.ts'
 import { type Placement, type PlacementMember, place } from '../../../src/ring/place.ts'
@@ -14,19 +14,19 @@ const roundsMax = 200
 
 interface Simulated {
   readonly nodes: number
-  /** A key's shard and its replicas, ns. */
+  /** Time to find the shard and the replicas of a key. */
   readonly lookupNs: number
-  /** The ring made, and walked for one shard. */
+  /** Time to build the ring, and to walk it for one shard. */
   readonly ringMs: number
   readonly walkUs: number
-  /** Of a new cluster; and when a node joins, with what moves then, to the least that must. */
+  /** Time to place a new cluster and to place a joining node, and the replicas moved relative to the minimum. */
   readonly placeMs: number
   readonly joinMs: number
   readonly movedToLeast: number
-  /** Intervals until all know that all are alive, and after a node has stopped that it is dead. */
+  /** Gossip intervals until every node sees all others as alive, and until every node sees a stopped one as dead. */
   readonly aliveRounds: number
   readonly deadRounds: number
-  /** Processor time of one node in one interval, ms. */
+  /** CPU time per node and interval. */
   readonly roundMs: number
 }
 
@@ -45,7 +45,7 @@ export const simulated: Suite = {
     for (const nodes of options.simulated) {
       signal.throwIfAborted()
       say(`${nodes} nodes: ring and placement`)
-      // One of them joins last: the register holds a thousand at most.
+      // One of the nodes joins last, because the cluster metadata holds at most 1,000.
       const members = Array.from({ length: nodes }, (_, i) => member(`node${i + 1}`))
       const [ring, ringMs] = timed(() => new Ring(members, vNodeCountDefault, h64))
       const [, walkMs] = timed(() => {
@@ -139,7 +139,7 @@ export const simulated: Suite = {
   },
 }
 
-/** Intervals that it takes. The process is asked between them whether it shall go on. */
+/** Returns the number of intervals until `holds` is true. Checks for an abort between intervals. */
 async function roundsUntil(network: Network, holds: () => boolean, signal: AbortSignal): Promise<number> {
   for (let round = 0; round <= roundsMax; round++) {
     if (holds()) return round
@@ -154,7 +154,7 @@ function member(nodeId: string): PlacementMember {
   return { nodeId, zone: '', weight: 1, isEligible: true }
 }
 
-/** As a client that has the map does it, ns. */
+/** Returns the nanoseconds per lookup for a client that has the shard map. */
 function lookup({ shards }: Placement): number {
   const keys = Array.from({ length: 1_024 }, (_, i) => Buffer.from(`bench:${i}`))
   let found = 0

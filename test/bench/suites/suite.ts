@@ -1,4 +1,4 @@
-/** What a suite of `npm run bench` is given and what it answers: tables, plots and the figures behind them. */
+/** The input and output of a suite of `npm run bench`: options, tables, plots and raw results. */
 
 import { runBench } from '../../../src/bench/bench.ts'
 import { OwnCluster } from '../../../src/bench/own-cluster.ts'
@@ -7,9 +7,9 @@ import type { Chart } from './plot.ts'
 
 export interface Suite {
   readonly name: string
-  /** In the list of suites, and the heading of its part. */
+  /** Shown in the list of suites and as the heading of the suite's section. */
   readonly summary: string
-  /** Bytes on the disk, at most; it holds one cluster at a time, or that and one of etcd. */
+  /** Peak disk usage in bytes. A suite runs one cluster at a time, plus at most one etcd cluster. */
   roomOf(options: SuiteOptions): number
   run(context: Context): Promise<SuiteResult>
 }
@@ -17,7 +17,7 @@ export interface Suite {
 export interface SuiteOptions {
   readonly durationMs: number
   readonly warmUpMs: number
-  /** Of the suites that measure beside etcd. */
+  /** Number of rounds in the suites that compare with etcd. */
   readonly rounds: number
   readonly kills: number
   readonly inFlight: readonly number[]
@@ -25,10 +25,10 @@ export interface SuiteOptions {
   readonly shards: readonly number[]
   readonly values: readonly number[]
   readonly keys: readonly number[]
-  /** With a position. */
+  /** Number of geo objects. */
   readonly things: number
   readonly areaShards: readonly number[]
-  /** Of the simulated clusters. */
+  /** Sizes of the simulated clusters. */
   readonly simulated: readonly number[]
   readonly idleMs: number
   readonly idleShards: readonly number[]
@@ -38,13 +38,13 @@ export interface SuiteOptions {
   readonly expiryKeys: number
   readonly expiryNodes: readonly number[]
   readonly restartKeys: number
-  /** Values of the records that a node alone holds. */
+  /** Total size of the record values on the single node. */
   readonly restartStreamBytes: number
-  /** What comes to the node that joins. */
+  /** Amount of data that moves to the joining node. */
   readonly moveBytes: number
-  /** Looked at before anything moves, and after it. */
+  /** Measurement time before and after the move. */
   readonly moveQuietMs: number
-  /** Writes a second while data moves. */
+  /** Writes per second while data moves. */
   readonly moveRate: number
 }
 
@@ -58,16 +58,16 @@ export interface Context {
 export interface SuiteResult {
   readonly tables: readonly Table[]
   readonly charts: readonly NamedChart[]
-  /** Sentences. */
+  /** Notes in full sentences. */
   readonly notes: readonly string[]
-  /** What of it could not be measured, and why. */
+  /** The measurements that failed, with the reasons. */
   readonly missing?: readonly string[]
-  /** As it was measured. */
+  /** The raw results. */
   readonly data: unknown
 }
 
 export interface NamedChart {
-  /** File name without its ending. */
+  /** File name without the extension. */
   readonly name: string
   readonly chart: Chart
 }
@@ -80,7 +80,7 @@ export interface Table {
   readonly rows: readonly (readonly Cell[])[]
 }
 
-/** A cluster that is there for `work` and gone after it. */
+/** Starts a cluster, runs `work`, and removes the cluster. */
 export async function withCluster<T>(
   { program, signal, say }: Context,
   { nodes = 3, shardCount = 64 }: { readonly nodes?: number; readonly shardCount?: number },
@@ -96,7 +96,8 @@ export async function withCluster<T>(
 }
 
 /**
- * Each in turn. One that can't be measured does not take away what others found: it is named. Throws where none could be.
+ * Measures each case in turn. A failed case is reported and does not discard the other results. Throws if all cases
+ * fail.
  */
 export async function eachOf<T>(
   { signal, say }: Context,
@@ -121,17 +122,17 @@ export async function eachOf<T>(
   return missing
 }
 
-/** Of a text of many lines. */
+/** Reduces a multi-line text to one line. */
 export const lineOf = (text: string) =>
   text
     .trim()
     .replaceAll(/\s*\n\s*/g, ' | ')
     .slice(0, 400)
 
-/** Something that takes long tells of itself so often. */
+/** Interval between the progress reports of a long step. */
 const tellEveryMs = 10_000
 
-/** Says what changes at once, else how far it is, now and then. */
+/** Reports a new phase immediately, and progress within a phase periodically. */
 export function telling(
   say: (line: string) => void,
 ): (text: string, done: number, perSecond: number) => void {
@@ -183,7 +184,7 @@ export async function measure(
 export const failedOf = (result: CaseResult): number =>
   result.failures.reduce((sum, each) => sum + each.count, 0)
 
-/** µs of all nodes together. */
+/** Total CPU time of all nodes, in µs. */
 export const nodesCpuOf = (result: CaseResult): number =>
   result.nodes.reduce((sum, each) => sum + each.cpuUsPerOperation, 0)
 
@@ -210,14 +211,14 @@ export function caseCells(result: CaseResult): Cell[] {
   ]
 }
 
-/** 16 B, 4 KiB, 1 MiB. */
+/** Formats a size, such as 16 B, 4 KiB or 1 MiB. */
 export function sizeText(bytes: number): string {
   if (bytes >= 2 ** 30) return `${figureOf(bytes / 2 ** 30)} GiB`
   if (bytes >= 2 ** 20) return `${figureOf(bytes / 2 ** 20)} MiB`
   return bytes >= 2 ** 10 ? `${figureOf(bytes / 2 ** 10)} KiB` : `${bytes} B`
 }
 
-/** At most three digits that count, without zeros that say nothing. */
+/** Formats a number with at most three significant digits and no trailing zeros. */
 function figureOf(value: number): string {
   return String(Number(value.toPrecision(3)))
 }

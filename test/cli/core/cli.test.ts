@@ -5,7 +5,7 @@ import { connectionOptions } from '../../../src/cli/core/connection.ts'
 import type { Input, Subcommand } from '../../../src/cli/core/shell.ts'
 import { fakeShell } from '../fake-cluster.ts'
 
-/** Runs a command line against a subcommand that only remembers what it was given. */
+/** Runs a command line against a subcommand that only records its input. */
 async function parse(
   args: readonly string[],
   subcommand: Partial<Subcommand> = {},
@@ -42,19 +42,19 @@ describe('a command line', () => {
     }
   })
 
-  it('takes arguments that begin with a dash after --', async () => {
+  it('accepts arguments that start with a dash after --', async () => {
     const { input } = await parse(['put', '--fast', '--', '-k', '--node'])
     assert.deepEqual(input?.positionals, ['-k', '--node'])
     assert.deepEqual(input?.options, { fast: true })
   })
 
-  it('takes options anywhere, by their names or letters, repeated where they are lists', async () => {
+  it('accepts long and short options in any position, and repeated list options', async () => {
     const { input } = await parse(['put', 'k', '-n', 'a:1', 'v', '--node', 'b:2', '-o', 'json'])
     assert.deepEqual(input?.positionals, ['k', 'v'])
     assert.deepEqual(input?.options, { node: ['a:1', 'b:2'], output: 'json' })
   })
 
-  it('takes any number of arguments where a subcommand has many', async () => {
+  it('accepts any number of arguments for a variadic subcommand', async () => {
     const positionals = [
       { name: 'command', kind: 'required', describe: 'the command' },
       { name: 'args', kind: 'many', describe: 'its arguments' },
@@ -66,7 +66,7 @@ describe('a command line', () => {
     )
   })
 
-  it('ends with 2 and names all that is wrong with it', async () => {
+  it('exits with 2 and lists all usage errors', async () => {
     const { code, err, input } = await parse([
       'put',
       'k',
@@ -87,7 +87,7 @@ describe('a command line', () => {
     assert.match(err, /usage: roundhouse put key value \[options\]/)
   })
 
-  it('refuses what is too much, and an option without its value', async () => {
+  it('is rejected for extra arguments or an option without its value', async () => {
     assert.match((await parse(['put', 'a', 'b', 'c'])).err, /unexpected argument "c"/)
     assert.match((await parse(['put', 'a', 'b', '--output'])).err, /--output needs a value/)
   })
@@ -120,7 +120,7 @@ describe('a command line', () => {
     assert.equal(out.match(/word/g)?.length, 120)
   })
 
-  it('keeps what an argument means out of its errors', async () => {
+  it('omits argument descriptions from its errors', async () => {
     const { err } = await parse(['put'])
     assert.equal(
       err,
@@ -128,7 +128,7 @@ describe('a command line', () => {
     )
   })
 
-  it('answers what other tools call an option with its name here', async () => {
+  it('suggests the equivalent of an option from another tool', async () => {
     const { code, err } = await parse(['put', 'a', 'b', '--server', 'h:1'], { options: connectionOptions })
     assert.equal(code, 2)
     assert.match(err, /unknown option --server: did you mean --node\?\n/)
@@ -139,20 +139,20 @@ describe('a command line', () => {
       )
   })
 
-  it('sends whoever types a command to run', async () => {
+  it('suggests `run` for a data command', async () => {
     assert.match(
       (await parse(['hset', 'a', 'b', 'c'])).err,
       /to run the command, use "roundhouse run HSET …"/,
     )
   })
 
-  it('leaves mistakes to a subcommand that reports them with its own', async () => {
+  it('passes usage errors to a subcommand that reports them with its own', async () => {
     const { input } = await parse(['put', '--what', 'x', '--fast=perhaps'], { collectsMistakes: true })
     assert.deepEqual(input?.options, { fast: 'perhaps' })
     assert.equal(input?.mistakes.length, 3)
   })
 
-  it('ends with 1 where a subcommand breaks, and shows where', async () => {
+  it('exits with 1 and a stack trace if a subcommand crashes', async () => {
     const { code, err } = await parse(['put', 'a', 'b'], {
       run: () => Promise.reject(new TypeError('a bug')),
     })

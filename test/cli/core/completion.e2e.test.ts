@@ -35,7 +35,7 @@ const subcommands: readonly Subcommand[] = [
 ]
 const has = (shell: string) => spawnSync(shell, ['--version']).status === 0
 
-/** What Tab offers behind each of these lines. */
+/** Returns the completions that Tab offers at the end of each line. */
 function offers(shell: 'bash' | 'fish', lines: readonly string[]): Record<string, string[]> {
   const script = completionScript(shell, subcommands)
   const asked =
@@ -82,13 +82,13 @@ describe('completion', () => {
       if (shell === 'bash') assert.deepEqual(answers['roundhouse set -- --f'], [''])
     })
 
-    it(`in ${shell} offers files where a path is wanted`, { skip }, () => {
+    it(`in ${shell} offers files for a path argument`, { skip }, () => {
       const answers = offers(shell, ['roundhouse config check /et', 'roundhouse set k --file /et'])
       for (const answer of Object.values(answers)) assert.match(answer.join(' '), /^\/etc\/?$/)
     })
   }
 
-  it('is a script that zsh can read', { skip: has('zsh') ? false : 'no zsh here' }, () => {
+  it('is a valid zsh script', { skip: has('zsh') ? false : 'no zsh here' }, () => {
     const { stderr, status } = spawnSync('zsh', ['-f', '-n'], {
       input: completionScript('zsh', subcommands),
       encoding: 'utf8',
@@ -110,7 +110,7 @@ describe('completion', () => {
     }
   })
 
-  it('knows no option that takes a value with one subcommand and none with another', () => {
+  it('has no option that takes a value in one subcommand and none in another', () => {
     const kinds = new Map<string, boolean>()
     const more = [
       serveSubcommand(() => assert.fail('not to be run')),
@@ -130,7 +130,7 @@ describe('completion', () => {
     }
   })
 
-  it('is printed by its subcommand, for the shells that there are', async () => {
+  it('is printed by its subcommand for each supported shell', async () => {
     const shell = fakeShell()
     assert.equal(await runCli(['completion', 'bash'], shell, subcommands), 0)
     assert.equal(shell.stdout.text(), completionScript('bash', subcommands))

@@ -18,7 +18,7 @@ async function help(...args: string[]): Promise<{ code: number; out: string; err
 }
 
 describe('help', () => {
-  it('has every command once, in a family', () => {
+  it('lists every command in exactly one family', () => {
     const names = commandList(100)
       .split('\n')
       .slice(1)
@@ -32,7 +32,7 @@ describe('help', () => {
     assert.match(out, /Exit status: .*75 temporary failure/)
   })
 
-  it('tells the usage and meaning of one command, by each way to ask', async () => {
+  it('shows the usage and description of a command, however it is requested', async () => {
     const { code, out } = await help('help', 'SET')
     assert.equal(code, 0)
     assert.match(
@@ -44,11 +44,11 @@ describe('help', () => {
     assert.match((await help('help', 'hgetall')).out, /^Usage: roundhouse run HGETALL key\n/)
   })
 
-  it('tells the subcommand from the command of one name by its letters, and names the other', async () => {
+  it('distinguishes a subcommand from a command of the same name by case, and mentions the other', async () => {
     assert.match((await help('help', 'set')).out, /^Usage: roundhouse set [\s\S]*help SET\n$/)
   })
 
-  it('on nothing is the overview, on commands a line for each', async () => {
+  it('shows the overview without a topic, and one line per command for `commands`', async () => {
     assert.equal((await help('help')).out, (await help()).out)
     const { out } = await help('help', 'commands')
     for (const name of commands.keys()) assert.match(out, new RegExp(`^ {2}${name} `, 'm'))

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { whenNpxEnds } from '../../../src/cli/core/npx.ts'
 
-describe('what npx started', () => {
-  it('ends when the shell of npx does, and only then', t => {
+describe('a process started by npx', () => {
+  it('exits when the shell of npx exits, and only then', t => {
     t.mock.timers.enable({ apis: ['setInterval'] })
     const npx = { npm_lifecycle_event: 'npx' }
     const cases = [

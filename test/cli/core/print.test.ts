@@ -30,8 +30,8 @@ const list = (items: readonly (readonly [string | undefined, string | undefined]
   },
 })
 
-describe('a reply for people', () => {
-  it('looks as redis-cli shows it', () => {
+describe('a human-readable reply', () => {
+  it('matches the format of redis-cli', () => {
     assert.equal(shown(nil()), '(nil)\n')
     assert.equal(shown(value('hello')), 'hello\n')
     assert.equal(shown(success(true)), 'OK\n')
@@ -60,7 +60,7 @@ describe('a reply for people', () => {
     assert.equal(shown(list([['k1', undefined]])), '1) "k1"\n')
   })
 
-  it('has the cursor of a scan under its page, to be typed into the next call', () => {
+  it('shows the next cursor below the page of a scan', () => {
     const page = (cursor: string, ...keys: string[]) => ({
       ...list(keys.map(key => [key, undefined])),
       cursor: Buffer.from(cursor),
@@ -71,7 +71,7 @@ describe('a reply for people', () => {
     assert.equal(shown(page('\u001b[2J')), '(empty list)\ncursor "\\x1b[2J"\n')
   })
 
-  it('gives a pipe every byte, and a terminal nothing that could steer it', () => {
+  it('is written byte for byte to a pipe, and without control sequences to a terminal', () => {
     const write = (isTerminal: boolean, bytes: Uint8Array) => {
       const { stdout } = fakeShell({}, isTerminal)
       printValue(stdout, bytes)
@@ -84,12 +84,12 @@ describe('a reply for people', () => {
     assert.equal(write(true, Buffer.from([0xff, 0x41])), '"\\xffA"\n')
   })
 
-  it('quotes without a control character left', () => {
+  it('escapes every control character in a quoted string', () => {
     fc.assert(fc.property(fc.uint8Array(), bytes => !/\p{Cc}/u.test(quoted(bytes))))
   })
 })
 
-describe('a reply for tools', () => {
+describe('a machine-readable reply', () => {
   it('is JSON with its type', () => {
     assert.deepEqual(replyJson(nil()), { type: 'nil', reply: null, revision: 7 })
     assert.deepEqual(replyJson(value('x')), { type: 'value', reply: 'x', revision: 7 })
@@ -107,7 +107,7 @@ describe('a reply for tools', () => {
     )
   })
 
-  it('gives back the bytes of any value', () => {
+  it('preserves the bytes of any value', () => {
     fc.assert(
       fc.property(fc.uint8Array(), bytes => {
         const json = JSON.parse(JSON.stringify(jsonOf(bytes)))
@@ -119,28 +119,28 @@ describe('a reply for tools', () => {
   })
 })
 
-describe('colours', () => {
+describe('colors', () => {
   const red = (isTerminal: boolean, env: Record<string, string>) => colorsFor({ isTerminal }, env).red('x')
 
-  it('are for terminals, whatever the environment asks for', () => {
+  it('are used only on terminals, whatever the environment requests', () => {
     assert.equal(red(true, {}), '\x1b[31mx\x1b[39m')
     for (const env of [{}, { CI: 'true' }, { FORCE_COLOR: '1' }]) assert.equal(red(false, env), 'x')
   })
 
-  it('can be refused', () => {
+  it('can be disabled', () => {
     assert.equal(red(true, { NO_COLOR: '1' }), 'x')
     assert.equal(red(true, { TERM: 'dumb' }), 'x')
     assert.equal(red(true, { NO_COLOR: '' }), '\x1b[31mx\x1b[39m')
   })
 })
 
-describe('figures', () => {
-  it('are short', () => {
+describe('numbers', () => {
+  it('are abbreviated', () => {
     assert.deepEqual([0, 1023, 1536, 200 * 2 ** 20].map(bytesText), ['0 B', '1023 B', '1.5 KiB', '200 MiB'])
     assert.deepEqual([0.2, 59, 90, 3_700].map(secondsText), ['1s', '59s', '1m30s', '1h01m'])
   })
 
-  it('stand in columns', () => {
+  it('are aligned in columns', () => {
     assert.equal(
       table(
         colorsFor({ isTerminal: false }, {}),

@@ -50,7 +50,7 @@ async function start(answers: FakeAnswers): Promise<FakeNode> {
   return node
 }
 
-/** A person at a terminal. */
+/** Simulates a user at a terminal. */
 class Person {
   readonly ended: Promise<number>
   private readonly keys = new PassThrough()
@@ -86,7 +86,7 @@ class Person {
     this.keys.write(text)
   }
 
-  /** What came to the screen since the last time, once it has `wanted`. */
+  /** Waits for `wanted` to appear, and returns the output since the last call. */
   async sees(wanted: string | RegExp): Promise<string> {
     const deadline = Date.now() + deadlineMs
     for (;;) {
@@ -108,7 +108,7 @@ class Person {
 }
 
 describe('the prompt', () => {
-  it('is what roundhouse alone is in a terminal, and runs commands and subcommands over one session', async () => {
+  it('opens when roundhouse has no arguments in a terminal, and runs commands and subcommands in one session', async () => {
     const node = await start({
       command: ({ command }) =>
         command === 'GET' ? value('hello') : command === 'SET' ? success(true) : count(3n),
@@ -136,7 +136,7 @@ describe('the prompt', () => {
     assert.ok(set!.sequence > 0n && incr!.sequence > 0n && incr!.sequence !== set!.sequence)
   })
 
-  it('goes on after what it does not understand and after refusals', async () => {
+  it('continues after invalid input and errors', async () => {
     const node = await start({
       command: () => refusal(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE it is a hash'),
     })
@@ -152,7 +152,7 @@ describe('the prompt', () => {
     assert.equal(await person.ended, 0)
   })
 
-  it('clears the line at Ctrl-C, and stops what runs', async () => {
+  it('clears the line or stops the running command on Ctrl-C', async () => {
     const node = await start({ command: ({ key }) => (key === 'slow' ? 'silence' : value('fast')) })
     const person = new Person(node)
     await person.sees('roundhouse> ')
@@ -170,7 +170,7 @@ describe('the prompt', () => {
     assert.deepEqual([...new Set(node.requests.map(({ command }) => command))], ['GET'])
   })
 
-  it('says of a write that was stopped that it may have been applied', async () => {
+  it('warns that an interrupted write may have been applied', async () => {
     const node = await start({ command: () => 'silence' })
     const person = new Person(node)
     await person.sees('roundhouse> ')
@@ -194,7 +194,7 @@ describe('the prompt', () => {
     await person.ended
   })
 
-  it('keeps its history for the next time, but for lines that begin with a space', async () => {
+  it('saves its history, except for lines that start with a space', async () => {
     const node = await start({ command: ({ key }) => value(`<${key}>`) })
     const path = join(folder, 'state', 'roundhouse', 'history')
     const first = new Person(node, { XDG_STATE_HOME: join(folder, 'state') })
@@ -212,7 +212,7 @@ describe('the prompt', () => {
     await second.ended
   })
 
-  it('runs a pipe line by line, without a prompt, and ends with what failed last', async () => {
+  it('runs piped input line by line without a prompt, and exits with the status of the last failure', async () => {
     const node = await start({
       command: ({ key }) =>
         key === 'bad' ? refusal(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE no') : value(key),
@@ -236,7 +236,7 @@ describe('the prompt', () => {
     )
   })
 
-  it('ends when the process is told to, whatever it waits for', async () => {
+  it('exits on a signal, whatever it is waiting for', async () => {
     const node = await start({ command: () => 'silence' })
     const input = new PassThrough()
     const shell = fakeShell({ ROUNDHOUSE_NODE: node.address }, false, input)
@@ -249,13 +249,13 @@ describe('the prompt', () => {
     assert.equal(node.requests.length, 1)
   })
 
-  it('is help where nobody sits at a terminal', async () => {
+  it('is replaced by help without a terminal', async () => {
     const shell = fakeShell()
     assert.equal(await runCli([], shell, subcommands), 0)
     assert.match(shell.stdout.text(), /^roundhouse: a sharded/)
   })
 
-  it('takes the nodes for its subcommands too', async () => {
+  it('passes its nodes to subcommands', async () => {
     const node = await start({ command: () => value('x'), status: () => statusOf({ n1: 'a:1' }) })
     const nowhere = await start({})
     const person = new Person(nowhere, { ROUNDHOUSE_HISTORY: '' }, ['prompt', '--node', node.address])
@@ -271,7 +271,7 @@ describe('the prompt', () => {
 describe('completion at the prompt', () => {
   const offers = (line: string) => completeLine(tableOf(subcommands), line)
 
-  it('knows subcommands and commands, in the letters that are typed', () => {
+  it('offers subcommands and commands in the case that was typed', () => {
     assert.deepEqual(offers('HG'), [['HGET', 'HGETALL'], 'HG'])
     assert.deepEqual(offers('hg'), [['hget', 'hgetall'], 'hg'])
     assert.deepEqual(offers('stat'), [['status '], 'stat'])
@@ -279,7 +279,7 @@ describe('completion at the prompt', () => {
     assert.deepEqual(offers('exi'), [['exists', 'exit'], 'exi'])
   })
 
-  it('knows options, their values, and topics of help', () => {
+  it('offers options, their values and help topics', () => {
     assert.deepEqual(offers('set k v --e'), [['--ex '], '--e'])
     assert.deepEqual(offers('status -o '), [['text', 'json'], ''])
     assert.deepEqual(offers('help HGETA'), [['HGETALL '], 'HGETA'])
@@ -297,7 +297,7 @@ describe('words of a line', () => {
     for (const line of ['"', "a 'b", 'a\\']) assert.throws(() => splitWords(line), UnfinishedLine)
   })
 
-  it('come back from single quotes, whatever they are', () => {
+  it('survive single quoting with any content', () => {
     const quoted = (word: string) => `'${word.replaceAll("'", "'\\''")}'`
     fc.assert(
       fc.property(fc.array(fc.string()), words => {
@@ -308,14 +308,14 @@ describe('words of a line', () => {
 })
 
 describe('a history file', () => {
-  it('is where the variables say, or in the home directory, or nowhere', () => {
+  it('is located by environment variables or in the home directory, or is disabled', () => {
     assert.equal(historyPath({}, '/home/ada'), '/home/ada/.roundhouse_history')
     assert.equal(historyPath({ XDG_STATE_HOME: '/state' }, '/home/ada'), '/state/roundhouse/history')
     assert.equal(historyPath({ XDG_STATE_HOME: '/state', ROUNDHOUSE_HISTORY: '/h' }, '/home/ada'), '/h')
     assert.equal(historyPath({ ROUNDHOUSE_HISTORY: '' }, '/home/ada'), null)
   })
 
-  it('is closed to others, has the newest first, and no line twice in a row', () => {
+  it('is private, lists the newest line first, and has no consecutive duplicates', () => {
     const path = join(folder, 'history')
     const history = new HistoryFile(path)
     assert.deepEqual(history.load(), [])
@@ -326,7 +326,7 @@ describe('a history file', () => {
     assert.equal(statSync(path).mode & 0o777, 0o600)
   })
 
-  it('does not grow for ever', () => {
+  it('has a size limit', () => {
     const path = join(folder, 'long')
     const lines = Array.from({ length: 2 * historyLinesMax + 1 }, (_, place) => `line ${place}`)
     writeFileSync(path, `${lines.join('\n')}\n`)

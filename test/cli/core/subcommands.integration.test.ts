@@ -79,7 +79,7 @@ async function roundhouse(
   return { code, out, err: shell.stderr.text(), json: () => JSON.parse(out) }
 }
 
-/** A port where nobody listens. */
+/** Returns an address on which nothing listens. */
 async function nowhere(): Promise<{ address: string }> {
   const server = createServer()
   const port = await new Promise<number>(resolve => {
@@ -90,7 +90,7 @@ async function nowhere(): Promise<{ address: string }> {
 }
 
 describe('a list of nodes', () => {
-  it('lets a bare port stand for the host before it', () => {
+  it('gives a bare port the preceding host', () => {
     assert.deepEqual(parseNodes('10.0.0.1:1,2, n3,[::1]:4,5', 'here'), [
       '10.0.0.1:1',
       '10.0.0.1:2',
@@ -104,7 +104,7 @@ describe('a list of nodes', () => {
 })
 
 describe('set and get', () => {
-  it('print OK, the value, or (nil), and end with 0', async () => {
+  it('print OK, the value, or (nil), and exit with 0', async () => {
     const store = new Map<string, string>()
     const node = await start({
       command: ({ command, key, args }) => {
@@ -122,7 +122,7 @@ describe('set and get', () => {
     assert.equal((await roundhouse([node], 'get', 'none', '-o', 'json')).json().value, null)
   })
 
-  it('send options of set as the command has them', async () => {
+  it('translate the options of set into those of the command', async () => {
     const node = await start({ command: () => success(true) })
     await roundhouse([node], 'set', 'k', '', '--ex', '5', '--nx')
     const [request] = node.requests
@@ -130,7 +130,7 @@ describe('set and get', () => {
     assert.deepEqual(request!.args.map(String), ['', 'EX', '5', 'NX'])
   })
 
-  it('carry any bytes from a file or standard input, and back', async () => {
+  it('round-trip any bytes from a file or standard input', async () => {
     const folder = mkdtempSync(join(tmpdir(), 'roundhouse-set-'))
     try {
       const bytes = Uint8Array.from({ length: 70_000 }, (_, place) => place % 251)
@@ -164,7 +164,7 @@ describe('set and get', () => {
     assert.deepEqual([none.code, none.err], [1, 'error: line 1 is not UTF-8: save it as UTF-8\n'])
   })
 
-  it('refuse no value, two of them, and a file that is not there', async () => {
+  it('reject a missing value, two values, and a file that does not exist', async () => {
     const cases = [
       [['set', 'k'], /value is missing: pass it as an argument, with --file FILE/],
       [['set', 'k', 'v', '--file', 'f'], /a value and --file are given/],
@@ -181,12 +181,12 @@ describe('set and get', () => {
     assert.match(huge.err, /standard input is larger than 8388608 bytes/)
   })
 
-  it('tell a missing key by 1 where only the bytes are wanted', async () => {
+  it('exit with 1 for a missing key in raw output', async () => {
     const node = await start({ command: () => nil() })
     assert.deepEqual(await pick(roundhouse([node], 'get', 'k', '--raw')), [1, ''])
   })
 
-  it('give bytes that are no UTF-8 as base64 to tools', async () => {
+  it('print non-UTF-8 bytes as base64 in JSON', async () => {
     const node = await start({ command: () => value(Uint8Array.of(0xff, 0)) })
     assert.deepEqual((await roundhouse([node], 'get', 'k', '-o', 'json')).json().value, { base64: '/wA=' })
   })
@@ -205,7 +205,7 @@ describe('run', () => {
     assert.deepEqual(node.requests[1]!.args.map(String), ['-1'])
   })
 
-  it('keeps an empty first argument apart from none', async () => {
+  it('distinguishes an empty first argument from a missing one', async () => {
     const node = await start({ command: () => value('') })
     await roundhouse([node], 'run', 'ECHO', '')
     await roundhouse([node], 'run', 'PING')
@@ -218,7 +218,7 @@ describe('run', () => {
     )
   })
 
-  it('answers an unknown command with the one that was probably meant', async () => {
+  it('suggests the closest match for an unknown command', async () => {
     const node = await start({
       command: ({ command }) =>
         refusal(
@@ -235,7 +235,7 @@ describe('run', () => {
     )
   })
 
-  it('ends with 1 at a refusal and shows its words', async () => {
+  it('prints the error message and exits with 1 if the command is rejected', async () => {
     const node = await start({
       command: () => refusal(status.FAILED_PRECONDITION, 'WRONG_TYPE', 'WRONGTYPE it is a hash'),
     })
@@ -250,7 +250,7 @@ describe('run', () => {
     assert.equal(node.requests.length, 2)
   })
 
-  it('goes to another node when one is overloaded, and ends with 75 when all are', async () => {
+  it('tries another node when one is overloaded, and exits with 75 when all are', async () => {
     const overloaded = { command: () => refusal(status.RESOURCE_EXHAUSTED, 'OVERLOADED', 'OVERLOADED queue') }
     const [one, two] = [await start(overloaded), await start(overloaded)]
     const other = await start({ command: () => count(1n) })
@@ -261,7 +261,7 @@ describe('run', () => {
       'INCR',
       'n',
       '--timeout',
-      // So long that it ends between two calls, also on a busy machine.
+      // Long enough to expire between two calls, even on a busy machine.
       '1500ms',
       '-o',
       'json',
@@ -270,13 +270,13 @@ describe('run', () => {
   })
 })
 
-describe('a cluster in trouble', () => {
-  it('is reached through the first node that answers', async () => {
+describe('a CLI call to a failing cluster', () => {
+  it('uses the first node that responds', async () => {
     const node = await start({ command: () => value('x') })
     assert.deepEqual(await pick(roundhouse([await nowhere(), node], 'get', 'k')), [0, 'x\n'])
   })
 
-  it('with nobody there ends with 75 and names what was tried and what to do', async () => {
+  it('exits with 75 if no node is reachable, and lists the attempts and what to do', async () => {
     const [one, two] = [await nowhere(), await nowhere()]
     const { code, err } = await roundhouse([one, two], 'get', 'k')
     assert.equal(code, 75)
@@ -284,7 +284,7 @@ describe('a cluster in trouble', () => {
     assert.equal((await roundhouse([one], 'set', 'k', 'v', '-o', 'json')).json().outcome, 'not_applied')
   })
 
-  it('with a name that stands for no host ends with 75 and says so, and no advice that does not help', async () => {
+  it('exits with 75 for an unresolvable host name, and gives no irrelevant advice', async () => {
     const one = await roundhouse([{ address: 'nohost.invalid:8080' }], 'get', 'k')
     assert.equal(one.code, 75)
     assert.match(
@@ -301,7 +301,7 @@ describe('a cluster in trouble', () => {
     assert.doesNotMatch((await roundhouse([there], 'get', 'k')).err, /resolved/)
   })
 
-  it('gets a write that broke off again through another node, in the same session', async () => {
+  it('retries an interrupted write on another node in the same session', async () => {
     const broken = await start({
       command: () => {
         broken.close()
@@ -314,7 +314,7 @@ describe('a cluster in trouble', () => {
     assert.deepEqual([first.session, first.sequence], [second.session, second.sequence])
   })
 
-  it('is asked again where it has no leader yet', async () => {
+  it('is retried while there is no leader', async () => {
     let asked = 0
     const node = await start({
       command: () => {
@@ -326,7 +326,7 @@ describe('a cluster in trouble', () => {
     assert.equal(asked, 3)
   })
 
-  it('never makes an unknown outcome into a failure', async () => {
+  it('never reports an unknown outcome as a failure', async () => {
     const silent = await start({ command: () => 'silence' })
     const { code, json } = await roundhouse([silent], 'set', 'k', 'v', '--timeout', '1s', '-o', 'json')
     assert.deepEqual([code, json().outcome], [75, 'unknown'])
@@ -343,7 +343,7 @@ describe('a cluster in trouble', () => {
     assert.deepEqual([later.code, later.json().outcome], [75, 'unknown'])
   })
 
-  it('does not take the refusal of a repetition for the fate of the first', async () => {
+  it('does not treat a rejected retry as the outcome of the first attempt', async () => {
     for (const [kind, code] of [
       [status.RESOURCE_EXHAUSTED, 'DISK_FULL'],
       [status.FAILED_PRECONDITION, 'SESSION_STALE'],
@@ -362,22 +362,22 @@ describe('a cluster in trouble', () => {
     }
   })
 
-  it('leaves no doubt about a read', async () => {
+  it('reports no unknown outcome for a read', async () => {
     const silent = await start({ command: () => 'silence' })
     const { code, json } = await roundhouse([silent], 'get', 'k', '--timeout', '300ms', '-o', 'json')
     assert.deepEqual([code, json().outcome], [75, undefined])
   })
 
-  it('is left alone at Ctrl-C, with one word and the exit code of the signal', async () => {
+  it('stops on Ctrl-C with a one-word message and the exit status of the signal', async () => {
     for (const [number, code] of [
       [2, 130],
       [15, 143],
     ] as const) {
       const shell = fakeShell()
-      // It listens, and says nothing.
+      // This server accepts connections but never responds.
       const silent = createServer(socket => {
         shell.controller.abort(new Interrupted(number))
-        // grpc-js goes on waiting for its first frame.
+        // grpc-js would keep waiting for the first frame.
         open.push({ close: () => socket.destroy() })
       })
       open.push(silent)
@@ -388,7 +388,7 @@ describe('a cluster in trouble', () => {
     }
   })
 
-  it('is no cluster when the port speaks something else', async () => {
+  it('reports a port that speaks another protocol', async () => {
     const server = createServer(socket =>
       socket.on('error', () => {}).end('HTTP/1.1 400 Bad Request\r\n\r\n'),
     ).listen(0, '127.0.0.1')
@@ -400,7 +400,7 @@ describe('a cluster in trouble', () => {
 })
 
 describe('status', () => {
-  it('has the promised JSON', async () => {
+  it('prints the documented JSON', async () => {
     const node = await start({
       status: () =>
         statusOf(
@@ -473,7 +473,7 @@ describe('status', () => {
     assert.match(out, /^tls +earliest certificate expiry 2030-03-17T17:46:40.000Z on n3$/m)
   })
 
-  it('shows a shard without a leader as null to tools and by its number to people', async () => {
+  it('shows a missing leader as null in JSON, and lists the shard by number in text', async () => {
     const status = statusOf({ n1: 'a:1', n2: 'a:2' })
     const node = await start({
       status: () => ({
@@ -494,7 +494,7 @@ describe('status', () => {
 })
 
 describe('rebalance', () => {
-  it('passes pause and resume on, and shows the state', async () => {
+  it('forwards pause and resume, and shows the state', async () => {
     const actions: string[] = []
     const node = await start({
       rebalance: action => {
@@ -507,7 +507,7 @@ describe('rebalance', () => {
     assert.deepEqual(actions, ['pause', 'show'])
   })
 
-  it('says how a pause ends, and first', async () => {
+  it('starts by explaining how to end a pause', async () => {
     const paused = rebalanceOf({
       state: 'paused',
       movesDone: 1,
@@ -522,7 +522,7 @@ describe('rebalance', () => {
     )
   })
 
-  it('watched and paused with nothing to move, ends', async () => {
+  it('with --watch, exits if it is paused with nothing to move', async () => {
     const node = await start({
       status: () => statusOf({ n1: 'a:1' }, { rebalance: rebalanceOf({ state: 'paused' }) }),
     })
@@ -556,7 +556,7 @@ describe('rebalance', () => {
       assert.equal((await roundhouse([await start({})], 'rebalance', ...words)).code, 2)
   })
 
-  it('watched, prints a line on every change and ends when the cluster is balanced', async () => {
+  it('with --watch, prints a line on every change and exits when the cluster is balanced', async () => {
     let asked = 0
     const node = await start({
       status: () => {
@@ -584,7 +584,7 @@ describe('rebalance', () => {
 })
 
 describe('leave', () => {
-  it('follows the node until it is out', async () => {
+  it('shows progress until the node has left', async () => {
     let replicas = 3
     const node = await start({
       leave: request => {
@@ -607,7 +607,7 @@ describe('leave', () => {
     assert.match(out, /n2 leaves: 1 of 2 replicas[\s\S]*n2 leaves: 2 of 2 replicas\nn2 has left\n$/)
   })
 
-  it('ends with 1 and the reason when it is refused', async () => {
+  it('exits with 1 and the reason when it is rejected', async () => {
     const node = await start({
       status: () => statusOf({ n1: '' }),
       leave: () =>
@@ -620,7 +620,7 @@ describe('leave', () => {
 })
 
 describe('nodes', () => {
-  it('shows each node with its own figures, and those that do not answer without', async () => {
+  it('shows the metrics of each node, and unresponsive nodes without metrics', async () => {
     const node = await start({
       status: () => statusOf({ n1: node.address, n2: gone.address }),
       stats: () => StatsResponse.fromPartial({ nodeId: 'n1', uptimeS: 61, cpuS: 1.5, rssBytes: 2n ** 20n }),
@@ -649,7 +649,7 @@ describe('nodes', () => {
     assert.match((await roundhouse([node], 'status')).out, /held at 1 of 2 by n1 \(feature_level_max\), n2/)
   })
 
-  it('shows who holds the feature level of the cluster back', async () => {
+  it('shows which nodes hold back the feature level of the cluster', async () => {
     const node = await start({
       status: () => {
         const cluster = statusOf({ n1: '', n2: '' })
@@ -660,7 +660,7 @@ describe('nodes', () => {
     assert.match((await roundhouse([node], 'status')).out, /feature level held at 1 of 2 by n2/)
   })
 
-  it('shows who has other rules than most', async () => {
+  it('shows the nodes whose access rules differ from the majority', async () => {
     const rules = ['a1', 'a1', 'b2', '']
     const node = await start({
       status: () => {
@@ -672,7 +672,7 @@ describe('nodes', () => {
     assert.match(out, /^ {2}warning: the access rules on n3 and n4 differ from those on n1 and n2$/m)
   })
 
-  it('shows a disk that somebody must see to', async () => {
+  it('shows a disk that needs attention', async () => {
     const node = await start({
       status: () => {
         const cluster = statusOf({ n1: '' })
@@ -701,7 +701,7 @@ describe('shards', () => {
     )
   })
 
-  it('without leaders make a check fail', async () => {
+  it('fails a check if a shard has no leader', async () => {
     const whole = await start({ status: () => statusOf({ n1: '' }) })
     assert.deepEqual(await pick(roundhouse([whole], 'shards', '--leaderless')), [
       0,
@@ -737,7 +737,7 @@ describe('health', () => {
     assert.match(out, /^UNREACHABLE: timed out after 400ms/)
   })
 
-  it('is 0 when the node serves and 1 when it does not or is not there', async () => {
+  it('exits with 0 if the node is serving, and with 1 if it is not or is unreachable', async () => {
     assert.equal((await roundhouse([await start({})], 'health')).code, 0)
     const { code, json } = await roundhouse([await start({ isServing: false })], 'health', '-o', 'json')
     assert.deepEqual([code, json().status], [1, 'NOT_SERVING'])
@@ -746,7 +746,7 @@ describe('health', () => {
 })
 
 describe('version', () => {
-  it('is the package’s', async () => {
+  it('prints the package version', async () => {
     assert.match((await roundhouse([], 'version')).out, /^roundhouse \d+\.\d+\.\d+ /)
   })
 })

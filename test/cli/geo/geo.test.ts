@@ -6,7 +6,7 @@ import { geoSubcommands } from '../../../src/cli/geo/geo.ts'
 import { areaOf, metersOf } from '../../../src/cli/geo/text.ts'
 
 describe('an area on the command line', () => {
-  it('may begin with a minus', () => {
+  it('may start with a minus sign', () => {
     for (const line of [plainLine, (args: string[]) => yargsLine(args, geoSubcommands, 80)] as const) {
       const found = line(['geo', 'within', 'fleet', '--circle', '-33.4,151.2,6km'], geoSubcommands)
       assert.ok(found !== null && 'parsed' in found)

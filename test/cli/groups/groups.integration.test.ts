@@ -14,7 +14,7 @@ import { type FakeShell, fakeShell } from '../fake-cluster.ts'
 
 const subcommands = [...streamSubcommands, groupsSubcommand, produceSubcommand, consumeSubcommand]
 
-/** Runs the calls of groups on a shard's own machine, without Raft. */
+/** Runs group calls directly on a shard's state machine, without Raft. */
 function answerFrom(shard: Shard) {
   return async ({ command: name, args }: Call): Promise<CallResult> => {
     shard.nowMs = Math.max(shard.nowMs, Date.now())
@@ -31,7 +31,7 @@ function answerFrom(shard: Shard) {
   }
 }
 
-describe('consumer groups in the shell', () => {
+describe('consumer groups in the CLI', () => {
   let h: Harness
   const shard = new Shard()
   before(async () => {
@@ -57,10 +57,10 @@ describe('consumer groups in the shell', () => {
   const linesOf = (shell: FakeShell) => shell.stdout.text().split('\n').filter(Boolean).sort().join(' ')
   const groupsOf = async (line: string) => JSON.parse((await run(`${line} -o json`)).out)
 
-  it('are nobody at first', async () =>
+  it('do not exist at first', async () =>
     assert.match((await run('stream groups orders')).out, /^orders has no consumer groups/))
 
-  it('read each record once, and go on where they stood', async () => {
+  it('read each record once, and resume at their committed offsets', async () => {
     const first = begin('consume orders --group billing')
     assert.equal(await first.exit, 0, first.shell.stderr.text())
     assert.equal(linesOf(first.shell), 'a0 a1 a2 a3')
@@ -85,7 +85,7 @@ describe('consumer groups in the shell', () => {
     )
   })
 
-  it('share the partitions, and take over what one who leaves had', async () => {
+  it('share the partitions, and take over those of a member that leaves', async () => {
     const [one, two] = [
       begin('consume orders --group pair --follow'),
       begin('consume orders --group pair --follow'),
@@ -116,13 +116,13 @@ describe('consumer groups in the shell', () => {
     )
     one.shell.controller.abort()
     assert.equal(await one.exit, 0, one.shell.stderr.text())
-    // No record went to both, none to neither.
+    // Each record went to exactly one member.
     const all = `${one.shell.stdout.text()}${two.shell.stdout.text()}`
     assert.equal(all.split('\n').filter(Boolean).sort().join(' '), 'a0 a1 a2 a3 b2 c0 c1 c2 c3')
     assert.equal((await groupsOf('stream groups orders --group pair'))[0].lag, 0)
   })
 
-  it('follow more partitions than one connection has calls', async () => {
+  it('follow more partitions than one connection has concurrent calls', async () => {
     await run('stream create wide --partitions 1024')
     const reader = begin('consume wide --group wide --follow --from earliest')
     try {
@@ -135,7 +135,7 @@ describe('consumer groups in the shell', () => {
     }
   })
 
-  it('are reset, and refuse it while somebody reads', async () => {
+  it('can be reset, but not while a member is reading', async () => {
     const [reset] = await groupsOf('stream groups orders --group billing --reset earliest')
     assert.equal(reset.lag, 9)
     await run('stream groups orders --group billing --reset latest --partition 3')
@@ -152,7 +152,7 @@ describe('consumer groups in the shell', () => {
     await reader.exit
   })
 
-  it('begin at one offset in all partitions, and wait for it where it is still to come', async () => {
+  it('start at the same offset in all partitions, and wait if it is not written yet', async () => {
     await run('stream create uneven --partitions 2')
     await run('produce uneven --partition 0', '0:0\n0:1\n0:2\n')
     await run('produce uneven --partition 1', '1:0\n')
@@ -169,7 +169,7 @@ describe('consumer groups in the shell', () => {
     assert.deepEqual([linesOf(shell), shell.stderr.text()], ['0:2 1:2', short])
   })
 
-  it('name what can not be', async () => {
+  it('report invalid arguments', async () => {
     for (const [line, exit, text] of [
       ['consume orders --group g --partition 1', 2, /--partition cannot be combined with --group/],
       ['stream groups orders --reset earliest', 2, /--reset requires --group/],

@@ -45,13 +45,13 @@ describe('run --atomic', () => {
     return { code, err: shell.stderr.text() }
   }
 
-  /** Key, id and number of the partition that each append goes to. */
+  /** Returns the key, stream ID and partition number of each append. */
   const places = ({ args }: Call) =>
     operationsOf(args).flatMap(each =>
       each.command === 'STREAM.APPEND' ? [each.args.slice(0, 3).map(toUtf8)] : [],
     )
 
-  it('puts a record where it is told, else where its key belongs', async () => {
+  it('appends a record to the given partition, or else to the partition of its key', async () => {
     const { h64 } = await xxhash()
     const keys = Array.from({ length: 10 }, (_, i) => `k${i}`)
     const lines = keys.map(key => `PRODUCE many{u} value ${key}`)
@@ -71,7 +71,7 @@ describe('run --atomic', () => {
     ])
   })
 
-  it('asks for a partition or a key where nothing says which of several it is', async () => {
+  it('requires a partition or a key if the stream has several partitions', async () => {
     const { code, err } = await run('SET {u}a 1', 'PRODUCE many{u} value')
     assert.equal(code, 2)
     assert.match(
@@ -81,12 +81,12 @@ describe('run --atomic', () => {
     assert.equal(h.service.calls.length, 0)
   })
 
-  it('leaves it to the cluster to say that there is no such stream', async () => {
+  it('lets the cluster report a missing stream', async () => {
     const { code, err } = await run('PRODUCE none value')
     assert.deepEqual([code, /no such stream: none/.test(err)], [1, true])
   })
 
-  it('goes without a session where the table is full, and then once', async () => {
+  it('falls back to a single attempt without a session if the session table is full', async () => {
     const answer = h.service.onExecute
     h.service.onExecute = async call => {
       if (call.session !== null) throw new RoundhouseError('SESSION_FULL', { what: 'sessions', max: 1 })
@@ -106,7 +106,7 @@ describe('run --atomic', () => {
     assert.deepEqual([code, /unknown/i.test(err), h.service.calls.length], [75, true, 2])
   })
 
-  it('takes no file that is not UTF-8, which it would write otherwise than it stands there', () => {
+  it('rejects a file that is not UTF-8, because its values would be altered', () => {
     const path = join(directory, 'latin1.txt')
     writeFileSync(path, Buffer.from('SET a \u00e9\n', 'latin1'))
     assert.throws(() => readLines(path), /latin1\.txt: line 1 is not UTF-8: save it as UTF-8/)
@@ -127,7 +127,7 @@ describe('run --atomic', () => {
     assert.deepEqual(read(Buffer.from(windows, 'utf16le')), expected)
   })
 
-  it('names the line that is none', () => {
+  it('reports the number of an invalid line', () => {
     for (const [text, said] of [
       ['', /the file contains no commands/],
       ['# nothing', /the file contains no commands/],

@@ -45,7 +45,7 @@ function serve(startNode: StartNode, ...args: string[]) {
 const never = new Promise<never>(() => {})
 
 describe('serve', () => {
-  it('hands its node the settings and ends with 0 when it has stopped it', async () => {
+  it('passes the settings to the node, and exits with 0 after stopping it', async () => {
     let given: Settings | undefined
     const events: string[] = []
     const started = deferred<void>()
@@ -71,7 +71,7 @@ describe('serve', () => {
     assert.deepEqual([given!.port, given!.seed, given!.bootstrap], [9, ['a:1', 'b:2'], true])
   })
 
-  it('ends as its node ends: 0 when it has left, its code when it failed', async () => {
+  it("exits with 0 when the node has left, and with the node's code when it failed", async () => {
     for (const code of [0, 1]) {
       const node = { stop: () => Promise.resolve(), finished: Promise.resolve({ code }) }
       assert.equal(await serve(() => Promise.resolve(node)).ended, code)
@@ -97,7 +97,7 @@ describe('serve', () => {
     assert.equal(await ended, 0)
   })
 
-  it('starts a node anew that had left before, and keeps its old files', async context => {
+  it('starts a fresh node in place of one that has left, and keeps the old files', async context => {
     const dir = mkdtempSync(join(tmpdir(), 'roundhouse-serve-'))
     context.after(() => rmSync(dir, { recursive: true }))
     const dataDir = join(dir, 'node')
@@ -114,7 +114,7 @@ describe('serve', () => {
     assert.deepEqual(readdirSync(`${dataDir}.left`), ['2'])
   })
 
-  it('ends with 1 and one line that names the port in use, the data directory, or whatever stands in the way', async () => {
+  it('exits with 1 and one line that names the port in use, the data directory or another cause', async () => {
     const error = new RoundhouseError('PORT_IN_USE', { address: '0.0.0.0:8080' })
     const { ended, lines } = serve(() => Promise.reject(error))
     assert.equal(await ended, 1)
@@ -125,7 +125,7 @@ describe('serve', () => {
     })
   })
 
-  it('ends with 2 at wrong settings, before any node is started', async () => {
+  it('exits with 2 for invalid settings, before it starts a node', async () => {
     const { ended, shell } = serve(() => assert.fail('started'), '--port', '0', '--shard-cout', '1')
     assert.equal(await ended, 2)
     assert.match(
@@ -134,7 +134,7 @@ describe('serve', () => {
     )
   })
 
-  it('stops a node whose start was still under way', async () => {
+  it('stops a node that is still starting', async () => {
     const starting = deferred<RunningNode>()
     let stops = 0
     const { shell, ended } = serve(() => starting.promise)
@@ -160,7 +160,7 @@ describe('serve', () => {
     assert.equal(await ended, 1)
   })
 
-  it('warns once that it listens on all addresses without TLS, and not on one address', async () => {
+  it('warns once when it listens on all addresses without TLS, but not for a single address', async () => {
     const end: StartNode = () =>
       Promise.resolve({ stop: () => Promise.resolve(), finished: Promise.resolve({ code: 0 }) })
     const warnings = async (...args: string[]) => {

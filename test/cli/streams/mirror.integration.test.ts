@@ -62,7 +62,7 @@ describe('mirror', () => {
   const values = async (h: Harness, stream: string) =>
     (await held(h, stream)).records.map(({ value }) => toUtf8(value))
 
-  it('copies the streams that fit, with their partitions, retention, offsets, times, keys and headers', async () => {
+  it('copies the matching streams with their partitions, retention, offsets, times, keys and headers', async () => {
     await make(there, 'orders', 2)
     await make(there, 'audit', 1)
     await produce(there, 'orders', 0, 'a', 'b')
@@ -75,7 +75,7 @@ describe('mirror', () => {
     assert.deepEqual([only?.name, only?.retentionMs, more.length], ['orders', 60_000, 0])
   })
 
-  it('asks what a stream holds once on each side, however many partitions it has', async () => {
+  it('describes a stream once on each side, however many partitions it has', async () => {
     await make(there, 'wide', 64)
     for (let partition = 0; partition < 64; partition++) await produce(there, 'wide', partition, 'a')
     const asked = { there: 0, here: 0 }
@@ -89,7 +89,7 @@ describe('mirror', () => {
     assert.deepEqual(asked, { there: 1, here: 1 })
   })
 
-  it('goes on where it ended, and copies nothing twice, with two at once either', async () => {
+  it('resumes where it stopped and copies nothing twice, even with two instances at once', async () => {
     await make(there, 'orders', 1)
     await produce(there, 'orders', 0, 'a', 'b')
     await run('--once')
@@ -103,7 +103,7 @@ describe('mirror', () => {
     assert.deepEqual(await values(here, 'orders'), ['a', 'b', 'c'])
   })
 
-  it('follows what is produced until it is told to end', async () => {
+  it('follows new records until it is stopped', async () => {
     await make(there, 'orders', 1)
     await produce(there, 'orders', 0, 'a')
     const { shell, ended } = begin('-o json')
@@ -116,7 +116,7 @@ describe('mirror', () => {
     assert.deepEqual(JSON.parse(out), [{ partition: 'orders/0', copied: 2, bytes: 2, end: 2, skipped: 0 }])
   })
 
-  it('begins where the source begins; a gap later is refused, or skipped if so wished', async () => {
+  it('starts at the first offset of the source, and rejects a later gap or skips it on request', async () => {
     await make(there, 'orders', 1)
     await produce(there, 'orders', 0, 'a', 'b', 'c')
     await there.service.streams.truncate('orders', 0, 2)
@@ -136,7 +136,7 @@ describe('mirror', () => {
     assert.deepEqual([(await held(here, 'orders')).start, await values(here, 'orders')], [4, ['e']])
   })
 
-  it('leaves alone what is no copy of the source', async () => {
+  it('does not touch a stream that is not a copy of the source', async () => {
     await make(there, 'orders', 1)
     await make(here, 'orders', 1)
     await produce(there, 'orders', 0, 'a', 'b')
@@ -150,12 +150,12 @@ describe('mirror', () => {
     assert.equal((await held(here, 'orders')).end, 3)
   })
 
-  it('ends where the stream was made anew at the source, though its name is there', async () => {
+  it('stops if the source stream is recreated under the same name', async () => {
     await make(there, 'orders', 1)
     await produce(there, 'orders', 0, 'a')
     const { streams } = there.service
     const { find } = streams
-    // Each call that names the stream by its id comes after it was made anew.
+    // The stream is recreated before any call that refers to it by ID.
     streams.find = async (name, partition, id = 0) => await find.call(streams, name, partition, id && id + 1)
     const { exit, err } = await run('--once')
     assert.deepEqual(
@@ -165,14 +165,14 @@ describe('mirror', () => {
     )
   })
 
-  it('says what is missing', async () => {
+  it('reports what is missing', async () => {
     assert.match((await run('--once --streams nope')).err, /no such stream: nope/)
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
     assert.equal(await runCli(['mirror'], shell, [mirrorSubcommand]), 2)
     assert.match(shell.stderr.text(), /--from is missing/)
   })
 
-  it('copies a log that knows no streams and no times, with the fields of old alone', async () => {
+  it('copies a legacy log that has no streams or timestamps, using only the original fields', async () => {
     const log = ['one', 'two', 'three']
     const plain = await plainLogServer(log)
     try {
@@ -187,14 +187,14 @@ describe('mirror', () => {
     }
   })
 
-  it('appends together what such a log sent one by one meanwhile, and waits for it, however long that takes', async () => {
+  it('batches the records that a legacy log sends one by one, and waits for a slow append', async () => {
     const log = Array.from({ length: 500 }, (_, i) => `r${i}`)
     const plain = await plainLogServer(log)
     const { streams } = here.service
     const { copy } = FakeStreams.prototype
     let calls = 0
     streams.copy = async (...wish) => {
-      // Longer than the silence by which the end of such a log is told.
+      // This is longer than the idle time that marks the end of a legacy log.
       if (++calls === 1) await new Promise(resolve => setTimeout(resolve, 1_200))
       return copy.apply(streams, wish)
     }
@@ -208,7 +208,7 @@ describe('mirror', () => {
     }
   })
 
-  it('ends with the reason where such a log no longer has the last record of the copy', async () => {
+  it('stops with the reason if a legacy log no longer has the last copied record', async () => {
     for (const code of [status.OUT_OF_RANGE, 404 as status]) {
       const log: (string | undefined)[] = ['one', 'two']
       const plain = await plainLogServer(log, code)
@@ -225,7 +225,7 @@ describe('mirror', () => {
   })
 })
 
-/** A log as the seeds have it: it polls at its end, forever, and knows of a record only value and offset. */
+/** A legacy log server. It polls forever at the end of the log, and its records have only a value and an offset. */
 async function plainLogServer(
   log: readonly (string | undefined)[],
   outOfRange: status = status.OUT_OF_RANGE,

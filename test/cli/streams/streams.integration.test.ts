@@ -17,7 +17,7 @@ import { fakeShell } from '../fake-cluster.ts'
 
 const subcommands = [...streamSubcommands, produceSubcommand, consumeSubcommand, getServersSubcommand]
 
-describe('streams in the shell', () => {
+describe('the stream subcommands', () => {
   let h: Harness
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-cli-'))
   before(async () => {
@@ -28,7 +28,7 @@ describe('streams in the shell', () => {
     return h.close()
   })
 
-  /** Runs a subcommand against the node; input is what comes on standard input. */
+  /** Runs a subcommand against the node, with `input` as standard input. */
   async function run(line: string, input: string | Readable = '', nodes = h.address) {
     const stdin = typeof input === 'string' ? Readable.from(input === '' ? [] : [Buffer.from(input)]) : input
     const shell = fakeShell({ ROUNDHOUSE_NODE: nodes }, false, stdin)
@@ -37,7 +37,7 @@ describe('streams in the shell', () => {
     return { exit, out: shell.stdout.text(), err: shell.stderr.text() }
   }
 
-  it('are made, listed and described', async () => {
+  it('create, list and describe streams', async () => {
     const made = await run('stream create orders --partitions 2 --retention 7d --retention-bytes 1GiB')
     assert.deepEqual(made, {
       exit: 0,
@@ -56,14 +56,14 @@ describe('streams in the shell', () => {
     )
   })
 
-  it('take changes of what they keep', async () => {
+  it('change the retention', async () => {
     const changed = await run('stream change orders --retention none')
     assert.match(changed.out, /kept up to 1GiB per partition/)
     const nothing = await run('stream change orders')
     assert.deepEqual([nothing.exit, /--retention or --retention-bytes/.test(nothing.err)], [2, true])
   })
 
-  it('are told apart from what is none, and name what is accepted', async () => {
+  it('reject invalid arguments and state what is expected', async () => {
     for (const [line, text] of [
       ['stream create x --partitions 0', /--partitions: "0" is not an integer from 1 to 1024/],
       [
@@ -85,13 +85,13 @@ describe('streams in the shell', () => {
     assert.deepEqual([exit, err], [1, 'error: ERR no such stream: nobody\n'])
   })
 
-  it('take a record a line, byte for byte, the empty ones and the last without an end', async () => {
+  it('produce one record per line, byte for byte, including empty lines and an unterminated last line', async () => {
     const { exit, out } = await run('produce orders --partition 0', 'one\n\n three \u00e4\nlast')
     assert.deepEqual([exit, out], [0, '4 records in orders/0, offsets 0 to 3\n'])
     assert.equal((await run('consume orders --partition 0')).out, 'one\n\n three \u00e4\nlast\n')
   })
 
-  it('give JSON that can be produced again', async () => {
+  it('print JSON that can be produced again', async () => {
     const lines = [
       { value: 'a', key: 'k', headers: { h: '1', b: { base64: '/w==' } }, type: 7 },
       { value: { base64: '/wA=' } },
@@ -109,7 +109,7 @@ describe('streams in the shell', () => {
     }
   })
 
-  it('name the line that is no record', async () => {
+  it('report the number of an invalid line', async () => {
     for (const [line, text] of [
       ['{', /line 2: /],
       ['[]', /line 2: it is not a JSON object; expected \{"value"/],
@@ -132,13 +132,13 @@ describe('streams in the shell', () => {
     assert.equal((await run('consume objects')).out, '{"id":9007199254740993}\n1.50\n')
   })
 
-  it('may be no text in JSON but as base64', async () => {
+  it('reject JSON input that is not UTF-8', async () => {
     const input = Readable.from([Buffer.from([...Buffer.from('{"value":"'), 0xff, ...Buffer.from('"}\n')])])
     const { exit, err } = await run('produce orders --json --partition 1', input)
     assert.deepEqual([exit, /line 1: it is not UTF-8/.test(err)], [2, true])
   })
 
-  it('keep headers whose names come twice, or are odd, in JSON', async () => {
+  it('preserve repeated and unusual header names in JSON', async () => {
     await run('stream create headed')
     const headers = ['{"h":["1","2"],"__proto__":"3","b":[{"base64":"/w=="}]}', '{"h":"1"}']
     await run('produce headed --json', headers.map(each => `{"value":"","headers":${each}}\n`).join(''))
@@ -150,7 +150,7 @@ describe('streams in the shell', () => {
     ])
   })
 
-  it('are all there before a line that is none or too large, and nothing behind it', async () => {
+  it('produce every record before an invalid or oversized line, and none after it', async () => {
     await run('stream create mistaken')
     const numbers = Array.from({ length: 2_500 }, (_, i) => `${i}\n`)
     const json = numbers.map(each => `{"value":"${each.trim()}"}\n`).join('')
@@ -174,7 +174,7 @@ describe('streams in the shell', () => {
     )
   })
 
-  it('may be as large as a record, and no byte larger', async () => {
+  it('accept a line of the maximum record size, and not one byte more', async () => {
     await run('stream create large')
     const { err } = await run('produce large --key k --headers a=b', 'x'.repeat(2 ** 20))
     const most = Number(/at most ([\d,]+)\)/.exec(err)![1]!.replaceAll(',', ''))
@@ -182,7 +182,7 @@ describe('streams in the shell', () => {
     assert.equal((await run('produce large --key k --headers a=b', 'x'.repeat(most + 1))).exit, 1)
   })
 
-  it('are whole where Ctrl-C cuts the input', async () => {
+  it('produce only whole records when Ctrl-C interrupts the input', async () => {
     await run('stream create cut')
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address }, false, new Readable({ read() {} }))
     const input = shell.stdin.stream as Readable
@@ -195,7 +195,7 @@ describe('streams in the shell', () => {
     assert.equal((await run('consume cut')).out, 'whole\n')
   })
 
-  it('are made and deleted once: what nobody answered is unknown, not refused', async () => {
+  it('create and delete at most once, and report a missing response as an unknown outcome', async () => {
     const { streams } = h.service
     const { create, delete: remove } = FakeStreams.prototype
     streams.create = async wish => {
@@ -216,7 +216,7 @@ describe('streams in the shell', () => {
     }
   })
 
-  it('have a name: an empty one is not that of `default`', async () => {
+  it('do not treat an empty stream name as `default`', async () => {
     await run('produce default', 'kept\n')
     for (const line of [
       ...['stream delete', 'stream truncate --before 1', 'stream describe', 'stream change --retention 7d'],
@@ -229,7 +229,7 @@ describe('streams in the shell', () => {
     assert.equal((await run('consume default')).out, 'kept\n')
   })
 
-  it('take key and headers for all records', async () => {
+  it('apply a key and headers to all records', async () => {
     await run('produce orders --key u42 --headers a=1,b=x=y', 'v\n')
     const [record] = h.service.streams.batches.at(-1)!.records
     assert.equal(Buffer.from(record!.key!).toString(), 'u42')
@@ -242,7 +242,7 @@ describe('streams in the shell', () => {
     )
   })
 
-  it('put records of one key into the partition that every producer finds', async () => {
+  it('send records with the same key to the same partition as every other producer', async () => {
     await run('stream create keyed --partitions 8')
     const keys = Array.from({ length: 40 }, (_, i) => JSON.stringify({ value: `${i}`, key: `k${i % 10}` }))
     const { out } = await run('produce keyed --json', keys.join('\n'))
@@ -257,7 +257,7 @@ describe('streams in the shell', () => {
     assert.ok(new Set([...places.values()].flatMap(each => [...each])).size > 1)
   })
 
-  it('are produced once, though calls break off', async () => {
+  it('produce each record once even if calls are interrupted', async () => {
     await run('stream create once')
     let calls = 0
     const seen: { sequence: number; first: string }[] = []
@@ -279,7 +279,7 @@ describe('streams in the shell', () => {
       assert.equal(first, seen.find(each => each.sequence === sequence)!.first)
   })
 
-  it('take no session a process while they are few; many come under one of their own', async () => {
+  it('use the shared session for a few records, and a session of their own for many', async () => {
     await run('stream create few')
     const seen: { id: string; sequence: number }[] = []
     h.service.streams.onProduce = ({ session }) => {
@@ -288,7 +288,7 @@ describe('streams in the shell', () => {
     try {
       for (let i = 0; i < 3; i++) assert.equal((await run('produce few', 'x\n')).exit, 0)
       const shared = new Set(seen.map(({ id }) => id))
-      // A half hour may have ended meanwhile.
+      // The shared session may have rolled over, which it does every half hour.
       assert.ok(shared.size <= 2 && new Set(seen.map(({ sequence }) => sequence)).size === 3)
       assert.equal((await run('produce few --timeout 5m', 'x\n')).exit, 0)
       assert.deepEqual([shared.has(seen[3]!.id), seen[3]!.sequence], [false, 1])
@@ -303,7 +303,7 @@ describe('streams in the shell', () => {
     }
   })
 
-  it('go on under a session of their own where the shared one has no room, if they were sent once', async () => {
+  it('switch to their own session if the shared one is full and the records were sent only once', async () => {
     await run('stream create crowded')
     const full = new RoundhouseError('SESSION_FULL', { what: 'sequences of this session', max: 1_024 })
     const sequences: number[] = []
@@ -331,7 +331,7 @@ describe('streams in the shell', () => {
     }
   })
 
-  it('say how many were acknowledged before what went wrong', async () => {
+  it('report how many records were acknowledged before an error', async () => {
     await run('stream create full')
     let calls = 0
     h.service.streams.onProduce = () => {
@@ -349,7 +349,7 @@ describe('streams in the shell', () => {
     assert.match(err, /^1 records were acknowledged before that\nerror: DISK_FULL/)
   })
 
-  it('tell in JSON, too, what was acknowledged, and of how many that is not known', async () => {
+  it('report in JSON how many records were acknowledged and how many have an unknown outcome', async () => {
     const acknowledged = (stream: string, records: number) => ({
       stream,
       records,
@@ -371,7 +371,7 @@ describe('streams in the shell', () => {
       if (calls.get(stream)! > 2) throw new RoundhouseError(refused![0].code, refused![0].facts as never)
     }
     const lines = 'x\n'.repeat(2_500)
-    // All at once: what is unknown is tried again until its time is over.
+    // Run the cases concurrently, because an unknown outcome is retried until its timeout.
     const tellings = cases.flatMap(([{ code }, outcome, unknown]) => [
       async () => {
         await run(`stream create ${code}.json`)
@@ -396,7 +396,7 @@ describe('streams in the shell', () => {
     assert.deepEqual(rest, { outcome: 'not_applied', stream: 'told', records: 0, partitions: [], unknown: 0 })
   })
 
-  it('are unknown as long as one try of them may have been appended, whatever was said of the others', async () => {
+  it('report an unknown outcome if any attempt may have been appended, whatever the other attempts returned', async () => {
     await run('stream create doubted')
     let calls = 0
     h.service.streams.onProduce = () => {
@@ -412,13 +412,13 @@ describe('streams in the shell', () => {
     assert.match(error.message, /DISK_FULL/)
   })
 
-  it('are merged over all partitions, and end with the last or at --max', async () => {
+  it('merge all partitions, and stop at the last record or at --max', async () => {
     const { out } = await run('consume keyed')
     assert.equal(out.trim().split('\n').length, 40)
     assert.equal((await run('consume keyed --max 7')).out.trim().split('\n').length, 7)
   })
 
-  it('are followed until the signal', async () => {
+  it('follow a stream until a signal arrives', async () => {
     await run('stream create tail')
     await run('produce tail', 'old\n')
     const shell = fakeShell({ ROUNDHOUSE_NODE: h.address })
@@ -431,7 +431,7 @@ describe('streams in the shell', () => {
     assert.equal(shell.stderr.text(), '')
   })
 
-  it('begin where --from says', async () => {
+  it('start consuming at --from', async () => {
     assert.equal((await run('consume tail --from 1')).out, 'new\n')
     assert.equal((await run('consume tail --from earliest')).out, 'old\nnew\n')
     assert.equal((await run('consume tail --from latest')).out, '')
@@ -439,7 +439,7 @@ describe('streams in the shell', () => {
     assert.deepEqual([beyond.exit, /99; tail\/0 holds 0 to 1/.test(beyond.err)], [1, true])
   })
 
-  it('begin at one offset in all partitions, though some have not come so far and some lost it', async () => {
+  it('start at one offset in all partitions, even if some have not reached it or have trimmed it', async () => {
     await run('stream create uneven --partitions 3')
     for (const [partition, count] of [5, 1, 5].entries()) {
       const lines = Array.from({ length: count }, (_, i) => `${partition}:${i}\n`).join('')
@@ -462,7 +462,7 @@ describe('streams in the shell', () => {
     assert.deepEqual(sorted(shell.stderr.text()), told)
   })
 
-  it('are none where one offset is in no partition, or not in the one that is named', async () => {
+  it('report an offset that is in no partition, or not in the given one', async () => {
     const nowhere = await run('consume uneven --from 99')
     assert.deepEqual([nowhere.exit, nowhere.out], [1, ''])
     assert.match(nowhere.err, /\nerror: ERR offset out of range: 99; uneven\/\d holds /)
@@ -472,14 +472,14 @@ describe('streams in the shell', () => {
     }
   })
 
-  it('are truncated and deleted', async () => {
+  it('truncate and delete streams', async () => {
     assert.equal((await run('stream truncate tail --before 1')).out, 'tail/0 starts at 1\n')
     assert.equal((await run('consume tail')).out, 'new\n')
     assert.equal((await run('stream delete tail')).out, 'deleted tail\n')
     assert.equal((await run('consume tail')).exit, 1)
   })
 
-  it('name the servers as the seed prints them', async () => {
+  it('list the servers in the legacy format', async () => {
     const { out } = await run(`getservers --addr ${h.address}`, '', '127.0.0.1:1')
     assert.equal(
       out,
@@ -487,14 +487,14 @@ describe('streams in the shell', () => {
     )
   })
 
-  it('are not reached where nobody listens', async () => {
+  it('report an unreachable node', async () => {
     const { exit, err } = await run('produce orders --timeout 300ms', 'x\n', '127.0.0.1:1')
     assert.deepEqual([exit, /no response from 127\.0\.0\.1:1/.test(err)], [75, true])
   })
 })
 
 describe('--from', () => {
-  it('takes offsets, words, times and ages', () => {
+  it('accepts offsets, keywords, times and ages', () => {
     const nowMs = Date.parse('2026-11-20T12:00:00Z')
     assert.deepEqual(startOf('17', nowMs), 17)
     assert.deepEqual(startOf('latest', nowMs), 'latest')
@@ -505,7 +505,7 @@ describe('--from', () => {
       assert.throws(() => startOf(wrong, nowMs), wrong)
   })
 
-  it('is local time where it does not say which, a day alone too', () => {
+  it('uses local time for a time or date without a zone', () => {
     const before = process.env.TZ
     try {
       process.env.TZ = 'Asia/Tokyo'

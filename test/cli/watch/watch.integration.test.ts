@@ -14,7 +14,7 @@ import { changed, told } from '../../client/watch-messages.ts'
 import { until } from '../../wire/grpc/harness.ts'
 import { fakeNode, fakeShell, refusal } from '../fake-cluster.ts'
 
-describe('watch in the shell', () => {
+describe('watch in the CLI', () => {
   let cluster: Cluster
   let client: Client
   before(async () => {
@@ -26,7 +26,7 @@ describe('watch in the shell', () => {
     await cluster.stop()
   })
 
-  /** Begins a subcommand; `end` is Ctrl-C. */
+  /** Starts a subcommand. `end` sends Ctrl-C. */
   function begin(...args: string[]) {
     const controller = new AbortController()
     const fake = fakeShell({ ROUNDHOUSE_NODE: cluster.addresses.join(',') }, false, Readable.from([]))
@@ -39,7 +39,7 @@ describe('watch in the shell', () => {
     return { out: () => fake.stdout.text(), err: () => fake.stderr.text(), finished, end }
   }
 
-  /** One that watches already: it has printed a first change. */
+  /** Starts a watch and waits until it has printed its first change. */
   async function watching(key: string, ...args: string[]) {
     const begun = begin(...args)
     for (let i = 0; begun.out() === ''; i++) {
@@ -49,7 +49,7 @@ describe('watch in the shell', () => {
     return begun
   }
 
-  it('prints changes as they come, and with Ctrl-C the cursor to go on from', async () => {
+  it('prints changes as they arrive, and the resume cursor on Ctrl-C', async () => {
     const begun = await watching('user:first', '--prefix', 'user:')
     await client.set('user:1', 'Ada "A"\n')
     await client.hset('user:2', { f: 1 })
@@ -69,7 +69,7 @@ describe('watch in the shell', () => {
     assert.match(next.out(), /set {5}"user:3" "later"\n$/)
   })
 
-  it('prints JSON lines, the last with the cursor', async () => {
+  it('prints JSON lines, with the cursor in the last one', async () => {
     const begun = await watching('one', 'one', '-o', 'json')
     await client.del('one')
     await until('it is printed', () => begun.out().includes('delete'))
@@ -86,7 +86,7 @@ describe('watch in the shell', () => {
     assert.equal(begun.err(), '')
   })
 
-  it('goes on when its node was away, and says when what it missed is gone', async () => {
+  it('resumes after a node outage, and reports if the missed changes are gone', async () => {
     const begun = await watching('away:a', '--prefix', 'away:')
     await cluster.nodes[0]!.stop()
     await cluster.nodes[0]!.start()
@@ -99,7 +99,7 @@ describe('watch in the shell', () => {
     assert.match(old.err(), /^resume with: --from 0:\d+,1:\d+.*\nerror: COMPACTED changes after entry 1/)
   })
 
-  it('refuses what can’t be', async () => {
+  it('rejects invalid arguments', async () => {
     for (const [args, text] of [
       [[], /expected either a key or --prefix/],
       [['a', '--prefix', 'b'], /expected either a key or --prefix/],
@@ -126,13 +126,13 @@ describe('watch in the shell', () => {
   })
 })
 
-describe('a watch in the shell that was overtaken', () => {
+describe('a CLI watch that fell behind', () => {
   const change = (index: number) => changed(index, 'hash')
   const overtaken = refusal(status.OUT_OF_RANGE, 'COMPACTED', 'COMPACTED changes after entry 5')
   const once = refusal(status.INVALID_ARGUMENT, 'INVALID_ARGUMENT', 'ERR asked once more')
   type Script = readonly [messages: readonly WatchResponse[], end: ServiceError | null]
 
-  /** What a watch says of calls that bring these messages and end so, one after another, and what it asked. */
+  /** Runs a watch against a sequence of scripted calls, and returns its output and its requests. */
   async function ran(calls: readonly Script[], ...args: readonly string[]) {
     const asked: WatchRequest['cursor'][] = []
     const node = await fakeNode({
@@ -140,7 +140,7 @@ describe('a watch in the shell that was overtaken', () => {
         const [messages, end] = calls[asked.push(call.request.cursor) - 1] ?? [[], once]
         for (const message of messages) call.write(message)
         if (end === null) return
-        // An error status that comes sooner makes grpc-js drop what was not taken.
+        // If the error status arrives earlier, grpc-js drops the unread messages.
         if (messages.length > 0) await until('the change is printed', () => shell.stdout.text() !== '')
         call.emit('error', end)
       },
@@ -154,14 +154,14 @@ describe('a watch in the shell that was overtaken', () => {
     }
   }
 
-  it('goes on from no cursor that was refused, and from one that was good before its last call was', async () => {
+  it('does not offer a rejected cursor for resuming, but offers the last valid one', async () => {
     const from = ['--from', '0:3,1:3'] as const
     assert.equal((await ran([[[], once]], ...from)).err, 'error: ERR asked once more\n')
     const later = await ran([[[told('created', 3, 3), change(5)], once]], ...from)
     assert.equal(later.err, 'resume with: --from 0:5,1:3\nerror: ERR asked once more\n')
   })
 
-  it('tells the cursor of a watch begun anew, also where --from was too old before anything came', async () => {
+  it('prints the cursor of a restarted watch, even if --from was too old from the start', async () => {
     const { code, asked, out } = await ran(
       [
         [[], overtaken],
@@ -176,13 +176,13 @@ describe('a watch in the shell that was overtaken', () => {
     assert.deepEqual(asked, [{ 0: 1n, 1: 2n }, {}])
   })
 
-  it('tells a new cursor, however many messages lie between the node and a slow terminal', async () => {
+  it('prints a new cursor, however many messages are buffered for a slow terminal', async () => {
     const nodes = await FakeNodes.start(1)
     const [node] = nodes.nodes
     const { address, watches } = node!
     node!.onExecute = async () => count(0)
     const client = await nodes.connect({ timeout: 20_000 })
-    // More than grpc-js takes for a reader who does not read, and less than the window of the connection.
+    // This is more than grpc-js buffers for a paused reader, and less than the connection window.
     const last = 60
     let index = 7
     watches.onNext = (): WatchResult | Error | null => {
@@ -197,7 +197,7 @@ describe('a watch in the shell that was overtaken', () => {
     const shell = fakeShell({ ROUNDHOUSE_NODE: address })
     shell.stdout.drained = async () => {
       await until('the node has ended it', () => index === last && watches.open_.size === 0)
-      // There and back over another connection: the status, which left before, has come.
+      // A round trip on another connection ensures that the status, which was sent earlier, has arrived.
       await client.exists('a')
     }
     try {

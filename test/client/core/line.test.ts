@@ -10,10 +10,10 @@ interface Member {
 
 const member = (name: number): Member => ({ name, isWaiting: false })
 
-describe('a line of ordered calls', () => {
+describe('a queue of ordered calls', () => {
   const [a, b, c] = [member(1), member(2), member(3)]
 
-  it('goes together while all goes well, and one by one from the first that comes back', () => {
+  it('sends calls together, and one at a time after the first one is returned for a retry', () => {
     const line = new Line<Member>(7)
     for (const each of [a, b]) {
       line.add(each)
@@ -36,7 +36,7 @@ describe('a line of ordered calls', () => {
     assert.equal(line.size, 1)
   })
 
-  it('lets nobody follow one that goes alone', () => {
+  it('sends nothing behind a call that must be sent alone', () => {
     const line = new Line<Member>(7)
     const [first, second] = [member(1), member(2)]
     line.add(first)
@@ -46,7 +46,7 @@ describe('a line of ordered calls', () => {
     assert.equal(line.mayGo(second, false), false)
   })
 
-  it('never has two under way out of order after one came back', () => {
+  it('never has two calls in flight out of order after a retry', () => {
     fc.assert(
       fc.property(fc.array(fc.nat(4), { maxLength: 300 }), steps => {
         const line = new Line<Member>(0)
@@ -63,7 +63,7 @@ describe('a line of ordered calls', () => {
             line.add(each)
             send(each)
           } else if (away.length > 0) {
-            // A node answers in order. When it refuses one, it refuses those behind it.
+            // A node responds in order. When it rejects a call, it also rejects the calls behind it.
             if (step === 2) {
               for (const each of away.splice(0)) {
                 line.cameBack(each)

@@ -3,12 +3,12 @@ import { describe, it } from 'node:test'
 import { commands } from '../../../src/client/commands/table.ts'
 import { connect } from '../../../src/client/entry.ts'
 
-/** As a program without types may call it. */
+/** Calls a command as untyped JavaScript could. */
 const words = (name: keyof typeof commands, ...args: unknown[]) =>
   (commands[name].args as (...args: unknown[]) => unknown[])(...args)
 
 describe('options of a command', () => {
-  it('are taken whatever their case, as Redis has them, and with units', () => {
+  it('are case-insensitive, and accept Redis spellings and units', () => {
     for (const options of [
       [{ nx: true, ex: 10 }],
       [{ NX: true, EX: 10 }],
@@ -22,12 +22,12 @@ describe('options of a command', () => {
     assert.deepEqual(words('zrange', 'z', 0, -1, { REV: true }), ['z', 0, -1, 'REV'])
   })
 
-  it('that are undefined are as if not given', () => {
+  it('are ignored if they are undefined', () => {
     assert.deepEqual(words('set', 'k', 'v', undefined), ['k', 'v'])
     assert.deepEqual(words('set', 'k', 'v', { ex: undefined, nx: false }), ['k', 'v'])
   })
 
-  it('are refused by name where they are not known, with those that are', () => {
+  it('are rejected by name if they are unknown, with a list of the valid ones', () => {
     const known =
       /^SET: unknown option ttl; the options are ex, px, exAt, pxAt, keepTtl, nx, xx, ifEqual, ifRevision$/
     assert.throws(() => words('set', 'k', 'v', { ttl: 10 }), { name: 'TypeError', message: known })
@@ -43,12 +43,12 @@ describe('options of a command', () => {
       assert.throws(() => words(name, ...args), { name: 'TypeError', message }, `${name} ${args}`)
   })
 
-  it('may be fields and values one after another', () =>
+  it('may be alternating fields and values', () =>
     assert.deepEqual(words('hset', 'h', 'a', '1', 'b', '2'), ['h', 'a', '1', 'b', '2']))
 })
 
-describe('what connect is given', () => {
-  it('is refused at once where it can’t be', async () => {
+describe('the argument of connect', () => {
+  it('is rejected immediately if it is invalid', async () => {
     for (const [given, message] of [
       ['127.0.0.1:80800', /"127\.0\.0\.1:80800" is not host:port/],
       ['127.0.0.1;8081', /is not host:port/],

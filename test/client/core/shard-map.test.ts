@@ -20,8 +20,8 @@ const mapOf = (leader: string, epoch = 1, states: readonly string[] = ['alive', 
     leaders: [leader, leader],
   })
 
-describe("the client's map", () => {
-  it('knows nothing but its seeds at first, and learns leaders slot by slot', () => {
+describe("the client's shard map", () => {
+  it('starts with only its seeds, and learns leaders slot by slot', () => {
     const map = new ShardMap(['a.outside:1'])
     assert.equal(map.isKnown, false)
     assert.deepEqual(map.addresses(), ['a.outside:1'])
@@ -32,7 +32,7 @@ describe("the client's map", () => {
     assert.equal(map.leaderOf(slot), 'b.outside:1')
   })
 
-  it('tells the leader of a shard, by the kind of address that was dialled', () => {
+  it('returns the leader of a shard by the kind of address that was dialed', () => {
     for (const kind of ['inside', 'outside']) {
       const map = new ShardMap([`a.${kind}:1`])
       assert.equal(map.take(mapOf('b'), map.mark()), true)
@@ -45,7 +45,7 @@ describe("the client's map", () => {
     }
   })
 
-  it('keeps a hint that is newer than the map on its way', () => {
+  it('keeps a hint that is newer than a map in flight', () => {
     const map = new ShardMap(['a.outside:1'])
     map.take(mapOf('a'), map.mark())
     const place = map.placeOf(key)
@@ -58,7 +58,7 @@ describe("the client's map", () => {
     assert.equal(map.leaderOf(place), 'c.outside:1')
   })
 
-  it('refuses a map of an earlier epoch, or of a node that has not joined', () => {
+  it('rejects a map from an earlier epoch or from a node that has not joined', () => {
     const map = new ShardMap(['a.outside:1'])
     map.take(mapOf('b', 5), 0)
     assert.equal(map.take(mapOf('a', 4), 0), false)
@@ -66,7 +66,7 @@ describe("the client's map", () => {
     assert.equal(map.leaderOf(map.placeOf(key)), 'b.outside:1')
   })
 
-  it('forgets a leader that does not lead, and nobody else', () => {
+  it('forgets only the leader that turned out to be stale', () => {
     const map = new ShardMap(['a.outside:1'])
     map.take(mapOf('b'), 0)
     const place = map.placeOf(key)
@@ -77,7 +77,7 @@ describe("the client's map", () => {
     assert.equal(map.leaderOf(1 - place), 'b.outside:1')
   })
 
-  it('does not ask nodes that are gone', () => {
+  it('does not query nodes that are gone', () => {
     const map = new ShardMap(['a.outside:1'])
     map.take(mapOf('a', 1, ['alive', 'dead', 'left']), 0)
     assert.deepEqual(map.addresses(), ['a.outside:1'])
@@ -85,7 +85,7 @@ describe("the client's map", () => {
 })
 
 describe('addresses', () => {
-  it('are a list or a text with commas, each once, with port 8080 if none is named', () => {
+  it('are an array or a comma-separated string, are deduplicated, and default to port 8080', () => {
     assert.deepEqual(parseAddresses('a:1, b:2,a:1'), ['a:1', 'b:2'])
     assert.deepEqual(parseAddresses(['a:1,b', '[::1]:9', '10.0.0.1']), [
       'a:1',
@@ -95,7 +95,7 @@ describe('addresses', () => {
     ])
   })
 
-  it('that are none are refused by name', () => {
+  it('are rejected by name if they are invalid', () => {
     for (const text of ['', 'a:0', 'a:70000', 'http://a:1', 'a b', '::1', 'a:1,,b:2'])
       assert.throws(() => parseAddresses(text), {
         name: 'TypeError',

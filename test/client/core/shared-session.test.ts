@@ -14,7 +14,7 @@ const minute = 60_000
 /** The start of a half hour. */
 const start = 1_800_000_000_000
 
-/** What a shard says to a write. */
+/** Returns the session table's decision on a write. */
 function write(table: SessionTable, number: SequenceNumber, logNowMs: number): string {
   const use = { id: number.id, sequence: number.sequence, ackedBelow: number.ackedBelow() }
   const check = table.check(use, logNowMs, 4)
@@ -23,8 +23,8 @@ function write(table: SessionTable, number: SequenceNumber, logNowMs: number): s
   return check.kind
 }
 
-describe('the session of writes that come alone', () => {
-  it('is one for all processes of a user on a machine, for half an hour', () => {
+describe('the shared session for one-off writes', () => {
+  it('is the same for all processes of a user on a machine for half an hour', () => {
     const one = sharedSequence(start, 'machine 1000')
     assert.deepEqual(sharedSequence(start + 30 * minute - 1, 'machine 1000').id, one.id)
     assert.notDeepEqual(sharedSequence(start + 30 * minute, 'machine 1000').id, one.id)
@@ -35,13 +35,13 @@ describe('the session of writes that come alone', () => {
 
   it('takes few rows in a shard, however many writes there are', () => {
     const table = new SessionTable(new MemoryRows())
-    // As many as a shard takes sessions, and more.
+    // More writes than a shard's session limit.
     for (let ms = start; ms < start + 180 * minute; ms += 1_000)
       assert.equal(write(table, sharedSequence(ms, 'm'), ms), 'new')
     assert.equal(table.count, 6)
   })
 
-  it('knows a write again that is sent again within its time', () => {
+  it('recognizes a write that is retried within its window', () => {
     const table = new SessionTable(new MemoryRows())
     for (const ms of [start, start + 29 * minute + 59_999]) {
       const first = sharedSequence(ms, 'm')
@@ -53,7 +53,7 @@ describe('the session of writes that come alone', () => {
     }
   })
 
-  it('gives no write of two the same sequence, and only safe integers', () => {
+  it('never gives two writes the same sequence, and uses only safe integers', () => {
     const sequences = Array.from(
       { length: 10_000 },
       () => sharedSequence(start + 30 * minute - 1, 'm').sequence,
@@ -64,7 +64,7 @@ describe('the session of writes that come alone', () => {
     assert.ok(first.sequence > 0 && first.ackedBelow() === 0)
   })
 
-  it('never lets through what comes after its time: it is stale', () => {
+  it('rejects a write that arrives after its window as stale', () => {
     const table = new SessionTable(new MemoryRows())
     const late = sharedSequence(start, 'm')
     assert.equal(write(table, sharedSequence(start + 2 * minute, 'm'), start + 2 * minute), 'new')
@@ -83,11 +83,11 @@ async function roundhouse(answers: FakeAnswers, ...args: string[]) {
   }
 }
 
-describe('a write that comes alone', () => {
+describe('a one-off write', () => {
   const full = refusal(status.RESOURCE_EXHAUSTED, 'SESSION_FULL', 'SESSION_FULL sessions in this shard')
   const withoutSession = ({ session }: { readonly session: Buffer }) => session.length === 0
 
-  it('carries the shared session, and one of its own where it is to be tried for long', async () => {
+  it('uses the shared session, or its own if it may be retried for a long time', async () => {
     const command = () => success(true)
     const [first, second, patient] = [
       await roundhouse({ command }, 'set', 'k', 'v'),
@@ -100,7 +100,7 @@ describe('a write that comes alone', () => {
     assert.deepEqual([patient!.sequence, patient!.ackedBelow], [1n, 1n])
   })
 
-  it('goes without a session where the table is full', async () => {
+  it('is sent without a session if the table is full', async () => {
     const { code, requests } = await roundhouse(
       { command: request => (withoutSession(request) ? success(true) : full) },
       'set',
@@ -110,7 +110,7 @@ describe('a write that comes alone', () => {
     assert.deepEqual([code, requests.map(withoutSession)], [0, [false, true]])
   })
 
-  it('is then sent no second time where the first is undecided', async () => {
+  it('is not retried without a session if its outcome is unknown', async () => {
     const undecided = refusal(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
     const { code, json, requests } = await roundhouse(
       { command: request => (withoutSession(request) ? undecided : full) },
@@ -121,7 +121,7 @@ describe('a write that comes alone', () => {
     assert.deepEqual([code, json.outcome, requests.length], [75, 'unknown', 2])
   })
 
-  it('is refused where parts of it may have been applied', async () => {
+  it('is rejected if it may have been partly applied', async () => {
     const { code, requests } = await roundhouse(
       { command: request => (withoutSession(request) ? count(2n) : full) },
       'run',

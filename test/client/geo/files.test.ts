@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { geoFormats } from '../../../src/client/geo/export.ts'
 import { Geo } from '../../../src/client/geo/geo.ts'
 
-/** Over one namespace in memory. */
+/** Opens the file API on one in-memory namespace. */
 function open() {
   const saved = new Map<string, string>()
   const geo = new Geo<string>(
@@ -23,11 +23,11 @@ async function joined(pieces: AsyncIterable<string>): Promise<string> {
   return text
 }
 
-describe('files of things in the client', () => {
+describe('geo files in the client', () => {
   const ids = ['007', '-5', "'-5", 'a,"b"\n', 'Köln', '=1+1', "'=1+1", '@SUM(A1)', '-1+A1', "'tis"]
 
   for (const format of geoFormats)
-    it(`come back as they were from ${format}`, async () => {
+    it(`round-trip through ${format}`, async () => {
       const [from, to] = [open(), open()]
       await from.geo.saveAll(
         'n',
@@ -39,7 +39,7 @@ describe('files of things in the client', () => {
       assert.doesNotMatch(text, /^(=|@|-1\+)/m, 'a spreadsheet finds no formula')
     })
 
-  it('are read as a spreadsheet saves them, and not saved where a line is bad, unless that is asked for', async () => {
+  it('are read as spreadsheets save them, and are saved despite an invalid line only on request', async () => {
     const { geo, saved } = open()
     const file = Buffer.from('\ufeffTrucks\r\nPlate;LAT;Lng\r\na;33,5;-112,2\r\nb;north;1\r\n', 'utf16le')
     await assert.rejects(

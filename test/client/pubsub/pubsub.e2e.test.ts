@@ -15,7 +15,7 @@ describe('pub/sub on real nodes', () => {
       const redis = await RedisConnection.open(Number(survivor.address.split(':')[1]))
       const call = (line: string) => redis.call(line.split(' '))
       try {
-        // A client takes the nodes in turn, so each node gets one of these.
+        // A client picks nodes round-robin, so each node gets one of these.
         let reconnects = 0
         const received: string[] = []
         const subscriptions = [1, 2, 3].map(() =>

@@ -12,7 +12,7 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 
 const numbers = (count: number, from = 0) => Array.from({ length: count }, (_, i) => `r${from + i}`)
 
-describe('streams of the client', () => {
+describe('streams in the client', () => {
   let cluster: Cluster
   let client: Client
   before(async () => {
@@ -24,7 +24,7 @@ describe('streams of the client', () => {
     await cluster.stop()
   })
 
-  /** What is there, or as many as are asked for. */
+  /** Reads the existing records, or the requested number of them. */
   async function read(
     stream: string,
     options: ConsumeOptions = {},
@@ -36,7 +36,7 @@ describe('streams of the client', () => {
   }
   const values = async (...args: Parameters<typeof read>) => (await read(...args)).map(({ value }) => value)
 
-  it('are made, listed, described, changed, truncated and deleted', async () => {
+  it('are created, listed, described, changed, truncated and deleted', async () => {
     const { streams } = client
     const made = await streams.create('made', { partitions: 2, retentionMs: 60_000 })
     assert.deepEqual(
@@ -66,7 +66,7 @@ describe('streams of the client', () => {
     await assert.rejects(values('made'), { code: 'NO_SUCH_STREAM' })
   })
 
-  it('give each record back with all that it has, as text or as bytes', async () => {
+  it('return each record with all of its fields, as text or bytes', async () => {
     await client.streams.create('whole')
     const beganMs = Date.now()
     const place = await client.produce('whole', {
@@ -96,7 +96,7 @@ describe('streams of the client', () => {
     }
   })
 
-  it('take calls that are not waited for in order, in few batches', async () => {
+  it('append unawaited calls in order, in few batches', async () => {
     await client.streams.create('ordered')
     const places = await Promise.all(numbers(5_000).map(value => client.produce('ordered', value)))
     assert.deepEqual(
@@ -108,11 +108,11 @@ describe('streams of the client', () => {
       records.map(({ value }) => value),
       numbers(5_000),
     )
-    // Records of one entry have one time.
+    // Records in the same entry share a timestamp.
     assert.ok(new Set(records.map(({ timestampMs }) => timestampMs)).size <= 10)
   })
 
-  it('put records of one key into one partition, where other producers find it, and spread the others', async () => {
+  it('put records with the same key in the same partition as other producers do, and spread the rest', async () => {
     await client.streams.create('keyed', { partitions: 4 })
     const keyed = await client.produce(
       'keyed',
@@ -132,7 +132,7 @@ describe('streams of the client', () => {
     assert.equal((await read('keyed')).length, 88)
   })
 
-  it('refuse what can’t be without harm to what came with it', async () => {
+  it('reject an invalid record without affecting the others in its batch', async () => {
     await client.streams.create('harm')
     const mixed = await Promise.allSettled([
       client.produce('harm', 'a'),
@@ -160,7 +160,7 @@ describe('streams of the client', () => {
     assert.throws(() => client.consume('harm', { from: 'yesterday' as 'latest' }), TypeError)
   })
 
-  it('are read from where one says, and on from where another consumer was', async () => {
+  it('are read from a given position, or from where another consumer stopped', async () => {
     await client.streams.create('from', { partitions: 2 })
     for (const partition of [0, 1]) await client.produce('from', numbers(10), { partition })
     const first = client.consume('from', { from: { 0: 8 } })
@@ -204,7 +204,7 @@ describe('streams of the client', () => {
     await assert.rejects(call, { name: 'AbortError' })
   })
 
-  it('take one signal for any number of calls, and nobody is warned of listeners', async () => {
+  it('share one signal among any number of calls without a listener leak warning', async () => {
     const warnings: Error[] = []
     const onWarning = (warning: Error) => warnings.push(warning)
     process.on('warning', onWarning)
@@ -215,13 +215,13 @@ describe('streams of the client', () => {
     assert.deepEqual(warnings, [])
   })
 
-  it('hold the node back, not the memory, when the consumer is slow', async () => {
+  it('apply backpressure to the node instead of buffering for a slow consumer', async () => {
     await client.streams.create('slow')
     const value = Buffer.alloc(64 * 1024, 1)
     for (let i = 0; i < 3; i++)
       await Promise.all(Array.from({ length: 64 }, () => client.produce('slow', value)))
     const consumer = client.buffers.consume('slow')
-    // What waits in this process: messages of at most 128 KiB (and one record).
+    // This process buffers messages of at most 128 KiB plus one record.
     let count = 0
     for await (const record of consumer) {
       assert.equal(record.offset, count++)
@@ -234,7 +234,7 @@ describe('streams of the client', () => {
     assert.equal(count, 192)
   })
 
-  it('share an entry with the keys of their hash tag, all or nothing', async () => {
+  it('are updated atomically with the keys that share their hash tag', async () => {
     await client.streams.create('orders{u1}')
     const both = [
       ['SET', '{u1}order:7', 'new', 'NX'],
@@ -255,7 +255,7 @@ describe('streams of the client', () => {
     await assert.rejects(client.atomic([]), TypeError)
   })
 
-  it('are produced to and followed while nodes stop and start: each record once and in order', async () => {
+  it('deliver each record once and in order while nodes stop and start', async () => {
     await client.streams.create('through', { partitions: 2 })
     const seen = [[], []] as string[][]
     const follower = client.consume('through', { follow: true })

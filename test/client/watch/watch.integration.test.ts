@@ -24,7 +24,7 @@ import { changed, told } from '../watch-messages.ts'
 const text = ({ kind, key, value }: WatchEvent<string>) =>
   `${kind} ${key}${value === null ? '' : `=${value}`}`
 
-/** As many events as are asked for. */
+/** Reads `count` events. */
 async function take(watcher: Watcher<string>, count: number): Promise<string[]> {
   const found: string[] = []
   for await (const event of watcher) {
@@ -34,7 +34,7 @@ async function take(watcher: Watcher<string>, count: number): Promise<string[]> 
   return found
 }
 
-describe('what a watch has received', () => {
+describe('the receive buffer of a watch', () => {
   const changes = (place: number, isCut: boolean, ...indexes: readonly [index: number, number: number][]) =>
     WatchResponse.fromPartial({
       news: {
@@ -50,13 +50,13 @@ describe('what a watch has received', () => {
   const shown = (state: WatchState, message: WatchResponse) =>
     state.take(message).map(({ index, number, place }) => `${index}.${number} ${place}`)
 
-  it('is whole entries, with the place after each', () => {
+  it('yields whole entries, each with the position after it', () => {
     const state = new WatchState({ 1: 3, 2: 7 })
     assert.deepEqual(shown(state, changes(9, false, [4, 0], [4, 1], [5, 0])), ['4.0 null', '4.1 4', '5.0 9'])
     assert.deepEqual(state.cursor, { 1: 9, 2: 7 })
   })
 
-  it('holds back an entry that goes on, and forgets its beginning when the call breaks off', () => {
+  it('holds back an incomplete entry, and discards it if the call is interrupted', () => {
     const state = new WatchState({ 1: 3 })
     assert.deepEqual(shown(state, changes(4, true, [4, 0], [5, 0])), ['4.0 4'])
     assert.deepEqual(shown(state, changes(4, true, [5, 1])), [])
@@ -68,14 +68,14 @@ describe('what a watch has received', () => {
   })
 })
 
-/** Calls that bring these messages and end with that status, one after another. */
+/** Scripts a sequence of calls, each of which delivers its messages and ends with its status. */
 function scripted(calls: readonly (readonly [messages: readonly WatchResponse[], cause: RoundhouseError])[]) {
   const requests: WatchRequest[] = []
   const watch = (request: WatchRequest) => {
     const [messages, cause] = calls[requests.length]!
     requests.push(request)
     const call = new Readable({ objectMode: true, read: () => {} })
-    // As grpc-js does: the status comes while messages wait.
+    // As in grpc-js, the status arrives while messages are still buffered.
     setImmediate(() => {
       for (const message of messages) call.push(message)
       call.push(null)
@@ -98,13 +98,13 @@ function scripted(calls: readonly (readonly [messages: readonly WatchResponse[],
   return { requests, watcher }
 }
 
-describe('a watch that was overtaken', () => {
+describe('a watch that fell behind', () => {
   const change = (index: number) => changed(index, 'string')
   const compacted = new RoundhouseError('COMPACTED', { shard: 0, after: 5, start: 8, cursor: '0:9,1:4' })
   const stopped = new RoundhouseError('SHUTTING_DOWN', {})
   const asked = (requests: readonly WatchRequest[]) =>
     requests.map(({ cursor, revision }) => revision ?? cursor)
-  /** What it gave, and what it ended with. */
+  /** Returns the events of the watch and the error that ended it. */
   const endOf = async (watcher: Watcher<string>) => {
     const given: string[] = []
     try {
@@ -126,7 +126,7 @@ describe('a watch that was overtaken', () => {
     assert.deepEqual(asked(requests), [{}])
   })
 
-  it('asks where to go on when that message was lost before the status', async () => {
+  it('requests a resume cursor if the last message was lost before the status', async () => {
     const { requests, watcher } = scripted([
       [[told('created', 3, 3), change(5)], compacted],
       [[], stopped],
@@ -136,7 +136,7 @@ describe('a watch that was overtaken', () => {
     assert.deepEqual(asked(requests), [{}, {}, {}])
   })
 
-  it('asks it also when it was overtaken before it began, from a cursor or a revision', async () => {
+  it('also requests one if its starting cursor or revision was already too old', async () => {
     for (const [from, first] of [
       [
         { 0: 1, 1: 2 },
@@ -153,7 +153,7 @@ describe('a watch that was overtaken', () => {
     }
   })
 
-  it('is told so when its node is gone after the message and before the status', async () => {
+  it('gets the error if its node fails between the message and the status', async () => {
     const { requests, watcher } = scripted([
       [[told('created', 3, 3), change(5), told('compacted', 9, 4)], stopped],
     ])
@@ -161,13 +161,13 @@ describe('a watch that was overtaken', () => {
     assert.deepEqual(asked(requests), [{}])
   })
 
-  it('is told so, however many messages lie between the node and its reader', async () => {
+  it('gets the error however many messages are buffered for its reader', async () => {
     const nodes = await FakeNodes.start(1)
     const [node] = nodes.nodes
     const { watches } = node!
     const client = await nodes.connect({ timeout: 20_000 })
     try {
-      // More than grpc-js takes for a reader who does not read, and less than the window of the connection.
+      // This is more than grpc-js buffers for a paused reader, and less than the connection window.
       const last = 60
       let index = 7
       watches.onNext = (): WatchResult | Error | null => {
@@ -183,7 +183,7 @@ describe('a watch that was overtaken', () => {
       await watcher.ready()
       await until('the node has ended it', () => index === last && watches.open_.size === 0)
       node!.onExecute = async () => count(0)
-      // Of the same connection: the status has come.
+      // A round trip on the same connection ensures that the status has arrived.
       await client.exists('a')
       const { given, cursor } = await endOf(watcher)
       assert.deepEqual(
@@ -202,7 +202,7 @@ describe('a watch that was overtaken', () => {
   })
 })
 
-describe('a watch of the client', () => {
+describe('a watch in the client', () => {
   let cluster: Cluster
   let client: Client
   before(async () => {
@@ -214,7 +214,7 @@ describe('a watch of the client', () => {
     await cluster.stop()
   })
 
-  it('shows what was acknowledged after it was ready, and its cursor leads on from there', async () => {
+  it('delivers the writes acknowledged after it was ready, and resumes from its cursor', async () => {
     await client.set('a', 'before')
     const watcher = client.watch({ key: 'a' })
     await watcher.ready()
@@ -236,7 +236,7 @@ describe('a watch of the client', () => {
     assert.deepEqual(await take(client.watch({ key: 'a', from: revision }), 1), ['set a=4'])
   })
 
-  it('tells what it knows of a change, in bytes where that is asked', async () => {
+  it('reports the details of a change, as bytes on request', async () => {
     const watcher = client.buffers.watch({ prefix: '{bytes}' })
     const lean = client.watch({ prefix: '{bytes}', values: false })
     await Promise.all([watcher.ready(), lean.ready()])
@@ -249,7 +249,7 @@ describe('a watch of the client', () => {
     assert.equal(first.revision, second.revision)
     assert.ok(Math.abs(first.timestampMs - Date.now()) < 60_000)
     assert.deepEqual(await take(lean, 1), ['set {bytes}a'])
-    // One change of the entry was not given out: its place is before it.
+    // One change of the entry was not delivered, so the cursor is before the entry.
     const again = client.watch({ prefix: '{bytes}', from: lean.cursor, values: false })
     assert.deepEqual(await take(again, 2), ['set {bytes}a', 'set {bytes}b'])
   })
@@ -273,7 +273,7 @@ describe('a watch of the client', () => {
     await assert.rejects(aborting, { name: 'AbortError', code: 'ABORTED' })
   })
 
-  it('refuses what can’t be', async () => {
+  it('rejects invalid options', async () => {
     assert.throws(() => client.watch({} as { key: string }), TypeError)
     assert.throws(() => client.watch({ key: 'a', from: 'yesterday' }), /the cursor of a watch/)
     assert.throws(() => client.watch({ prefix: 'a', from: 12 }), /the cursor of a watch/)
@@ -283,7 +283,7 @@ describe('a watch of the client', () => {
     })
   })
 
-  it('goes on by itself when its node was away, and is told when what it missed is gone', async () => {
+  it('resumes automatically after a node outage, and fails if the missed changes are gone', async () => {
     const old = client.watch({ prefix: 'on:' })
     await old.ready()
     const { cursor } = old
@@ -295,7 +295,7 @@ describe('a watch of the client', () => {
     await cluster.nodes[0]!.start()
     for (let i = 10; i < 20; i++) await client.set(`on:${i}`, i)
     assert.deepEqual((await seen).sort(), Array.from({ length: 20 }, (_, i) => `set on:${i}=${i}`).sort())
-    // Rings don't outlive their node.
+    // Change rings do not survive a node restart.
     const late = client.watch({ prefix: 'on:', from: cursor })
     const error = await take(late, 100).catch((error: unknown) => error)
     assert.ok(error instanceof CompactedError)
