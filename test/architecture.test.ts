@@ -87,7 +87,7 @@ const src = resolve(import.meta.dirname, '../src')
 const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter(name => /\.tsx?$/.test(name))
 const roomOf = (name: string) => name.split('/')[0]!
 
-/** Paths that `name` imports inside src, with whether the import is of types only. */
+/** Returns the paths inside src that `name` imports, and whether each import is type-only. */
 function importsOf(name: string): { target: string; typeOnly: boolean }[] {
   const text = readFileSync(join(src, name), 'utf8')
   const found = text.matchAll(/^(import|export)\s+(type\s)?[^'"]*?from\s+'(\.[^']+)'/gms)
@@ -98,7 +98,7 @@ function importsOf(name: string): { target: string; typeOnly: boolean }[] {
 }
 
 describe('architecture', () => {
-  it('has a floor for every room', () => {
+  it('has import rules for every folder', () => {
     assert.deepEqual(
       [...new Set(files.map(roomOf))].filter(room => !(room in floors)),
       [],
@@ -115,7 +115,7 @@ describe('architecture', () => {
     )
   })
 
-  it('imports only downwards; a type of a port is the one thing that may come from above', () => {
+  it('imports only downward, except for the types of ports', () => {
     const wrong = files.flatMap(name =>
       importsOf(name)
         .filter(({ target }) => roomOf(target) !== roomOf(name))
@@ -126,7 +126,7 @@ describe('architecture', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('loads for a get no other subcommand, no commands, and nothing that parses, logs or draws', () => {
+  it('loads no other subcommand, no commands and no heavy library for a get', () => {
     const loaded = new Set<string>()
     const load = (name: string) => {
       if (loaded.has(name)) return
@@ -142,7 +142,7 @@ describe('architecture', () => {
     assert.deepEqual(heavy, [])
   })
 
-  it('keeps the pure rooms pure', () => {
+  it('keeps the pure folders pure', () => {
     const wrong = files
       .filter(name => pure.some(folder => name.startsWith(folder)))
       .filter(name =>

@@ -1,9 +1,12 @@
-/** Command lines of the tools under `npm run`: what is not understood is named, and ends with 2 before anything began. */
+/**
+ * Parses the command lines of the `npm run` tools. An invalid argument is reported with exit status 2 before any work
+ * starts.
+ */
 import { type ParseArgsConfig, parseArgs } from 'node:util'
 
 type Options = NonNullable<ParseArgsConfig['options']>
 
-/** Prints the help and ends with 0 where it was asked for. */
+/** Prints the help and exits with status 0 if help is requested. */
 export function parseCommandLine<const Given extends Options>(help: string, options: Given) {
   try {
     const parsed = parseArgs({

@@ -29,7 +29,7 @@ function mistakesOf(run: () => unknown): readonly string[] {
 }
 
 describe('settings', () => {
-  it('stand in docs/reference/configuration.md as they are', () => assertShown('settings'))
+  it('match docs/reference/configuration.md', () => assertShown('settings'))
 
   it('have defaults for all but the node id', () => {
     const settings = read({})
@@ -68,7 +68,7 @@ describe('settings', () => {
     )
   })
 
-  it('take a flag before a variable, and an empty variable for none', () => {
+  it('prefer a flag to a variable, and treat an empty variable as unset', () => {
     assert.equal(read({ port: '1' }, { PORT: '2' }).port, 1)
     assert.equal(read({}, { PORT: '' }).port, 8080)
   })
@@ -86,7 +86,7 @@ describe('settings', () => {
     assert.match(mistakesOf(() => read({ 'advertise-addr': '0.0.0.0:1' }))[0]!, /0\.0\.0\.0 is not allowed/)
   })
 
-  it('report every mistake at once, each with its place and what is accepted', () => {
+  it('report every error at once, each with its source and the expected value', () => {
     const mistakes = mistakesOf(() =>
       readSettings(
         {
@@ -116,7 +116,7 @@ describe('settings', () => {
     ])
   })
 
-  it('refuse an election timeout within a heartbeat', () => {
+  it('reject an election timeout that is within one heartbeat', () => {
     assert.match(mistakesOf(() => read({ 'raft-heartbeat-interval': '20' }))[0]!, /must be greater than/)
   })
 
@@ -153,7 +153,7 @@ describe('settings from files', () => {
     }
   })
 
-  it('go flag, variable, .env, file, default: the first that has a value wins', () => {
+  it('have the precedence flag, variable, .env, file, default', () => {
     const places = ['flag', 'variable', 'dotenv', 'file'] as const
     for (let mask = 0; mask < 16; mask++) {
       const has = (place: (typeof places)[number]) => (mask & (1 << places.indexOf(place))) !== 0
@@ -177,7 +177,7 @@ describe('settings from files', () => {
     }
   })
 
-  it('are not what an empty variable hides in .env; an empty value in a file is none', () => {
+  it('ignore a .env value that an empty variable hides, and treat an empty value in a file as unset', () => {
     const files = {
       dotenv: file('.env', 'PORT=1\nZONE='),
       config: file('n.yaml', 'zone: y\nhost:\nseed: []\n'),
@@ -186,7 +186,7 @@ describe('settings from files', () => {
     assert.deepEqual([settings.port, settings.zone, settings.host], [8080, 'y', '0.0.0.0'])
   })
 
-  it('report every mistake at once, with file, line and key', () => {
+  it('report every error at once, with file, line and key', () => {
     const dotenv = file('.env', 'RAFT_ELECTION_TIMEOUT=fast\nCOMPOSE_FILE=x\n')
     const config = file(
       'n.json',
@@ -215,12 +215,12 @@ describe('settings from files', () => {
     )
   })
 
-  it('are wrong in a file also where a flag stands before them', () => {
+  it('are validated even if a flag overrides them', () => {
     const files = { dotenv: null, config: file('n.toml', 'port = "http"\n') }
     assert.equal(mistakesOf(() => readSettings({ 'node-id': 'n1', port: '1' }, {}, [], files)).length, 1)
   })
 
-  it('leave what other programs keep in .env alone, and note what looks like a slip', () => {
+  it('ignore the entries of other programs in .env, and warn about likely typos', () => {
     const dotenv = file('.env', 'PORT1=1\nNODE_IMAGE=x\nGOSIP_PEER_COUNT=3\nSEED_NODE_ID=n\n')
     assert.equal(readSettings({ 'node-id': 'n1' }, {}, [], { dotenv, config: null }).port, 8080)
     assert.deepEqual(notesOn(dotenv), [
@@ -231,7 +231,7 @@ describe('settings from files', () => {
     ])
   })
 
-  it('are not taken from another program’s .env where the default is as safe, and say so', () => {
+  it('fall back to the default with a warning if a value in .env is for another program and the default is as safe', () => {
     const text =
       'LOG_LEVEL=verbose\nHEARTBEAT_INTERVAL=30\nHOST=http://localhost:3000\nwhat is this\nPORT=1\n'
     const dotenv = file('.env', text)
@@ -243,7 +243,7 @@ describe('settings from files', () => {
     ])
   })
 
-  it('stop the start where another value would be less safe', () => {
+  it('prevent startup if the fallback would be less safe', () => {
     const lines = [
       ...['HOST=http://a', 'SHARD_COUNT=10', 'REPLICATION_FACTOR=two', 'ZONE=a b', 'DISK_RESERVE=all'],
       ...['TLS_KEY_PATH=key.pem', 'TLS_CERT_PATH cert.pem', 'DATA_DIR="open', 'NODE_DOWN_AFTER=1'],
@@ -253,7 +253,7 @@ describe('settings from files', () => {
       const start = () => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv, config: null })
       assert.equal(mistakesOf(start).length > 0, true, line)
     }
-    // Any other file is for this program alone.
+    // Any other file belongs to Roundhouse alone.
     for (const line of ['LOG_LEVEL=verbose', 'what is this']) {
       const config = file('n1.env', line)
       assert.equal(
@@ -263,7 +263,7 @@ describe('settings from files', () => {
     }
   })
 
-  it('may be written in capitals', () => {
+  it('may be written in uppercase', () => {
     const files = {
       'n.yaml': 'PORT: 1\nLog-Level: INFO\n',
       'n.json': '{"PORT": 1, "LOG_LEVEL": "Info"}',
@@ -282,7 +282,7 @@ describe('settings from files', () => {
     )
   })
 
-  it('are missing in a file that is empty, which is worth a word', () => {
+  it('cause a warning if the file is empty', () => {
     for (const text of ['', '\ufeff', '# port: 1\n', 'port:\n']) {
       const { mistakes, notes, count } = checkFile(file('n.yaml', text))
       assert.deepEqual([mistakes, notes, count], [[], ['n.yaml: the file contains no settings'], 0])
@@ -291,7 +291,7 @@ describe('settings from files', () => {
     assert.deepEqual(checkFile(file('.env', 'X=1\n')).notes, [])
   })
 
-  it('want a certificate and its key', () => {
+  it('require both a certificate and its key', () => {
     assert.deepEqual(checkFile(file('n.env', 'TLS_KEY_PATH=a.key')).mistakes, [
       'TLS: a.key: the key is configured without its certificate',
     ])
@@ -301,13 +301,13 @@ describe('settings from files', () => {
     assert.deepEqual(checkFile(file('n.yaml', 'tls_cert_path: a.crt\ntls_key_path: a.key')).mistakes, [])
   })
 
-  it('keep in YAML what was written: 1.10 is not 1.1, and no is a name', () => {
+  it('keep YAML values as written: 1.10 is not 1.1, and no is a name', () => {
     const config = file('n.yml', 'node_id: no\nzone: 1.10\nport: "9000"\n')
     const settings = readSettings({}, {}, [], { dotenv: null, config })
     assert.deepEqual([settings.nodeId, settings.zone, settings.port], ['no', '1.10', 9000])
   })
 
-  it('are checked alone, without what only a start needs', () => {
+  it('can be checked without the settings that only startup needs', () => {
     const { mistakes, notes, count } = checkFile(file('n.yaml', 'port: 1\nhost: h\n'))
     assert.deepEqual([mistakes, notes, count], [[], [], 2])
     assert.match(
@@ -316,7 +316,7 @@ describe('settings from files', () => {
     )
   })
 
-  it('are what was rendered, whatever the settings and the format', () => {
+  it('round-trip through every format', () => {
     const known = settingRows({ 'node-id': 'n1' }, {}, [], { dotenv: null, config: null })
     const keys = known.map(row => row.key)
     const some = fc
@@ -378,7 +378,7 @@ describe('settings from files', () => {
   })
 })
 
-describe('the names that other systems have', () => {
+describe('setting names from other systems', () => {
   it('are accepted as flags and as keys: --node-name --bind-addr --rpc-port --start-join-addrs', () => {
     const flags = {
       'node-name': 'n1',
@@ -403,7 +403,7 @@ describe('the names that other systems have', () => {
     for (const flag of Object.keys(flags)) assert.ok(names.includes(flag), flag)
   })
 
-  it('give the one port where there is no other, and stand behind a better place', () => {
+  it('set the only port if no other is given, and yield to a source of higher precedence', () => {
     const { host, port, secondPort } = read({ 'bind-addr': ':9000' }, { HOST: '10.0.0.1' })
     assert.deepEqual([host, port, secondPort], ['0.0.0.0', 9000, null])
     assert.equal(read({ host: '10.0.0.1' }, { BIND_ADDR: '10.0.0.2' }).host, '10.0.0.1')
@@ -413,7 +413,7 @@ describe('the names that other systems have', () => {
     )
   })
 
-  it('are refused beside their twins', () => {
+  it('are rejected together with their native equivalents', () => {
     assert.deepEqual(
       mistakesOf(() => read({ port: '1', 'rpc-port': '2' })),
       ['--rpc-port and --port are the same setting: use only one'],
@@ -421,7 +421,7 @@ describe('the names that other systems have', () => {
     assert.deepEqual(read({ seed: 'a:1', 'start-join-addrs': 'b:2' }).seed, ['a:1', 'b:2'])
   })
 
-  it('are the variables SEED_NODE, SEED_NODES and CLUSTER_DNS too', () => {
+  it('include the variables SEED_NODE, SEED_NODES and CLUSTER_DNS', () => {
     assert.deepEqual(read({}, { SEED_NODES: 'a:1,b' }).seed, ['a:1', 'b:8080'])
     assert.deepEqual(read({}, { SEED_NODE: 'a:1' }).seed, ['a:1'])
     assert.equal(read({}, { CLUSTER_DNS: 'roundhouse.svc', PORT: '9' }).clusterDns, 'roundhouse.svc:9')
@@ -429,7 +429,7 @@ describe('the names that other systems have', () => {
   })
 })
 
-describe('files of settings', () => {
+describe('settings files', () => {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-config-'))
   after(() => rmSync(directory, { recursive: true }))
 
@@ -445,7 +445,7 @@ describe('files of settings', () => {
     assert.equal(zoneOf({}, { CONFIG_FILE: '' }), '')
   })
 
-  it('that are not there, or are directories, are said to be', () => {
+  it('are reported if they are missing or are directories', () => {
     const missing = readFiles({ 'config-file': 'none.yaml' }, { CONFIG_FILE: '' }, directory)
     assert.deepEqual(
       mistakesOf(() => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv: null, config: missing.config })),
@@ -464,7 +464,7 @@ describe('durations and sizes', () => {
     assert.deepEqual(['512MiB', '4KiB', '1.5GiB', '17'].map(parseSize), [2 ** 29, 4096, 1.5 * 2 ** 30, 17])
   })
 
-  it('are refused without a unit or with a strange one', () => {
+  it('are rejected with a missing or unknown unit', () => {
     assert.deepEqual(
       ['10', '', '-1s', '1 s', 's', '1d', '1.s', '0.5ms'].map(parseDuration),
       Array.from({ length: 8 }, () => undefined),
@@ -475,7 +475,7 @@ describe('durations and sizes', () => {
     )
   })
 
-  it('read what they print', () => {
+  it('round-trip through their printed form', () => {
     fc.assert(fc.property(fc.nat(), ms => parseDuration(formatDuration(ms)) === ms))
     fc.assert(fc.property(fc.nat(), bytes => parseSize(formatSize(bytes)) === bytes))
   })
@@ -489,7 +489,7 @@ describe('addresses', () => {
     assert.equal(joinAddress('fd00::7', 80), '[fd00::7]:80')
   })
 
-  it('are refused when they could not be dialled', () => {
+  it('are rejected if they cannot be dialed', () => {
     for (const wrong of ['', ':80', 'a:', 'a:0', 'a:70000', 'a b:1', 'http://a:1', '::1', '[a]:1', 'a:1:2']) {
       assert.equal(splitAddress(wrong), undefined, wrong)
     }

@@ -1,4 +1,7 @@
-/** The main job on real node processes, so that `npm test` shows that the program works. The e2e tier has the details. */
+/**
+ * Runs the core workflow on real node processes, so that `npm test` shows that the program works. The e2e tier has the
+ * details.
+ */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type Client, connect } from '../src/client/entry.ts'

@@ -28,7 +28,7 @@ const recordsAtOnce = 250
 const atOnce = 4
 const writers = scale(3, 16)
 const writeEveryMs = 50
-/** Far from now: a backup is restored long before. */
+/** Far in the future, so that nothing expires before the restore. */
 const expiresAtMs = 4_000_000_000_000
 /** At full size, nodes have the default timers. */
 const options = isFull ? { flags: [], env: { JOURNAL_BUDGET: '1GiB' } } : {}
@@ -41,12 +41,12 @@ const targets = isFull
   : [{ nodes: 2, shardCount: 8 }]
 
 const chance = Buffer.from(new Prng(1).bytes(2 ** 20)).toString('base64')
-/** Others for each, and hardly to be compressed. */
+/** Returns text that is different for each index and barely compressible. */
 const textOf = (i: number, length: number) => {
   const from = (i * 7_919) % (chance.length - length)
   return `${i} ${chance.slice(from, from + length)}`.slice(0, length)
 }
-/** Each hundredth key is a hash, and the one after it expires. */
+/** Every hundredth key is a hash, and the key after it has an expiry. */
 const isHash = (i: number) => i % 100 === 0
 const isExpiring = (i: number) => i % 100 === 1
 const keyOf = (i: number) => `key:${i}`
@@ -120,7 +120,10 @@ async function compare(client: Client): Promise<void> {
   )
 }
 
-/** Numbers that rise, in keys and at the end of a stream: what a backup has of them lies between what was there before and after it. */
+/**
+ * Writes increasing numbers to keys and to a stream. The numbers in a backup must lie between those before and after
+ * it.
+ */
 class Writing {
   readonly acknowledged: number[] = Array.from({ length: writers + 1 }, () => 0)
   readonly times: number[] = []
@@ -184,7 +187,7 @@ describe('a cluster that was destroyed', () => {
   const kept = process.env.BACKUP_HOME
   let home: string
   let directory: string
-  /** Of what `Writing` wrote, in a file beside the backup. */
+  /** The file next to the backup that holds the bounds of what `Writing` wrote. */
   let bounds: string
   const withClient = async (cluster: Cluster, use: (client: Client) => Promise<void>) => {
     const addresses = cluster.nodes.map(({ address }) => address)
@@ -203,14 +206,14 @@ describe('a cluster that was destroyed', () => {
   })
   after(() => kept ?? removeDirectory(home))
 
-  it('was backed up while people wrote', async t => {
+  it('was backed up under concurrent writes', async t => {
     if (existsSync(bounds)) return t.skip('it was by an earlier run')
     await Cluster.with({ ...options, nodes: 3, shardCount: scale(4, 64) }, cluster =>
       withClient(cluster, async client => {
         const beganMs = performance.now()
         await fill(client)
         t.diagnostic(`filled in ${((performance.now() - beganMs) / 1_000).toFixed(1)} s`)
-        // What an interrupted run left is of another cluster.
+        // Files left by an interrupted run belong to a different cluster.
         rmSync(directory, { recursive: true, force: true })
         const writing = new Writing(client)
         await writing.start()

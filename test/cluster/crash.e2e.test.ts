@@ -8,11 +8,11 @@ import { Load, numberOf, textOf } from '../lib/cluster-load.ts'
 const soon = () => Date.now() + 20_000
 
 describe('three nodes', () => {
-  // Time enough for each call of a pipeline: what is looked at is their order.
+  // A generous timeout for each pipelined call, because only their order is under test.
   const shared = Cluster.shared({ flags: [...fastFlags, '--message-timeout', '60s'] })
 
   it(
-    'are one store through every node, and apply a write once however often it is sent',
+    'act as one store through every node, and apply a write once however often it is sent',
     shared(async ({ client, nodes, status }) => {
       const addresses = nodes.map(node => node.address)
       const session = client.session()
@@ -25,7 +25,7 @@ describe('three nodes', () => {
         }
       }
 
-      // Over all shards: scattered, gathered in request order, the missing one a hole.
+      // A multi-shard read is gathered in request order, with a gap for the missing key.
       const pairs = Array.from({ length: 50 }, (_, i) => [`m${i}`, `${i * i}`])
       await client.run(addresses[1]!, { command: 'MSET', key: pairs[0]![0]!, args: pairs.flat().slice(1) })
       const keys = [...pairs.map(([key]) => key!), 'never written']
@@ -41,7 +41,7 @@ describe('three nodes', () => {
       )
       assert.equal(numberOf(await client.run(addresses[0]!, { command: 'DBSIZE' })), 53)
 
-      // One sequence, sent to every node: at the same time, then again.
+      // Send the same sequence number to every node concurrently, and then again.
       const once = { command: 'INCR', key: 'once', session: client.session().id, sequence: 1 }
       const together = await Promise.all(
         [...addresses, ...addresses].map(address => client.run(address, once)),
@@ -65,7 +65,7 @@ describe('three nodes', () => {
   )
 
   it(
-    'answer a pipeline in its order, errors in their place',
+    'respond to a pipeline in order, with errors in position',
     shared(async cluster => {
       const stream = cluster.client.stream(cluster.node(2).address)
       const answers: CommandResponse[] = []
@@ -90,7 +90,7 @@ describe('three nodes', () => {
           assert.equal(answer.code, 'WRONG_TYPE')
           continue
         }
-        // Every command sees what those before it have done, reads too.
+        // Every command, including a read, sees the effects of the commands before it.
         if (command === 'INCR') counts.set(key, (counts.get(key) ?? 0) + 1)
         assert.equal(numberOf(answer), counts.get(key), `answer ${i}, ${command} ${key}`)
       }
@@ -124,7 +124,7 @@ describe('three nodes that crash', () => {
   })
 })
 
-/** INCR twenty keys; then GET each, and something that none of them takes; and so on. */
+/** A repeating pattern: INCR on twenty keys, then a GET of each, then a command that fails on each. */
 function pipelined(i: number): { command: string; key: string; args?: string[] } {
   const key = `p${i % 20}`
   const round = Math.floor(i / 20) % 3

@@ -1,4 +1,4 @@
-/** Three nodes whose connections are cut and left open, as by a cable or a firewall: nobody is told. */
+/** Partitions three nodes silently, as a pulled cable or a firewall does: the connections stay open. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import { Prng } from '../../src/lib/prng.ts'
@@ -6,10 +6,10 @@ import { Members } from '../chaos/members.ts'
 import { eventually } from '../lib/cluster-harness.ts'
 
 const cutMs = 9_000
-/** TCP alone goes on up to 6.4 s after such a cut. */
+/** TCP retransmission alone would take up to 6.4 s to recover from such a partition. */
 const backMsMax = 4_500
 
-describe('a node that was cut off for a while', () => {
+describe('a temporarily partitioned node', () => {
   let members: Members
   before(async () => {
     members = new Members({ nodes: 3, shardCount: 8, flags: [], random: new Prng(1), tell: () => {} })
@@ -17,7 +17,7 @@ describe('a node that was cut off for a while', () => {
   })
   after(() => members.close())
 
-  it('refuses at once meanwhile, and answers soon after', async t => {
+  it('fails fast during the partition, and responds soon after it heals', async t => {
     const [cut, ...others] = members.all
     const { client, network } = members
     const read = (timeoutMs: number) =>

@@ -19,7 +19,7 @@ import { SmallDisk } from '../lib/small-disk.ts'
 const soon = () => Date.now() + 20_000
 const mebibyte = 2 ** 20
 
-/** All nodes' fdatasync can be told to fail or to stall. */
+/** Lets the test make fdatasync fail or stall on any node. */
 const sickDisks = { NODE_OPTIONS: `--import ${new URL('./sick-disk.mjs', import.meta.url).href}` }
 const say = (node: NodeProcess, order: 'fail' | 'stall' | 'full') =>
   writeFileSync(`${node.dataDir}.sick`, order)
@@ -31,11 +31,11 @@ const loadOf = (
   more: Partial<ConstructorParameters<typeof Load>[1]> = {},
 ) => new Load(cluster.client, { prefix, keys: 200, writers: 8, readers: 2, pick: cluster.anyNode, ...more })
 
-describe('a sick disk', () => {
+describe('a failing disk', () => {
   const shared = Cluster.shared({ shardCount: 8, env: sickDisks })
 
   it(
-    'whose fdatasync fails ends the node with the file named; the others go on; a start without room says so, and one with a good disk brings it back',
+    'stops only its node when fdatasync fails, and names the file; a restart reports a full disk and succeeds on a healthy one',
     shared(async cluster => {
       const node = cluster.node(2)
       const load = loadOf(cluster, 'failed')
@@ -63,7 +63,7 @@ describe('a sick disk', () => {
           node.output.includes('"msg":"ready"', startedFrom) ? 'serves' : await ended(),
         )
       }
-      // A start has to write unless the journal is sealed. It is where the sync that failed happened to be a seal's.
+      // A start must write unless the journal is sealed, which it is if the failed sync happened to be that of a seal.
       let outcome = await failAndStartWithoutRoom()
       for (let again = 0; again < 3 && outcome === 'serves'; again++)
         outcome = await failAndStartWithoutRoom()
@@ -84,7 +84,7 @@ describe('a sick disk', () => {
   )
 
   it(
-    'that hangs moves the leadership to others within seconds, and heals without a restart',
+    'that hangs moves leadership to other nodes within seconds, and recovers without a restart',
     shared(async (cluster, t) => {
       const node = cluster.node(1)
       const load = loadOf(cluster, 'hung')
@@ -122,14 +122,16 @@ describe('a sick disk', () => {
   )
 })
 
-describe('bits that flip on the disk of a stopped node', () => {
-  it('are found after an unclean stop, never served, and what they broke comes anew from the others', async t => {
+describe('bit flips on the disk of a stopped node', () => {
+  it('are detected after an unclean stop, never served, and repaired from the other replicas', async t => {
     await Cluster.with({ shardCount: 8 }, async cluster => {
       const load = loadOf(cluster, 'rot', { keys: 400, valueBytes: 300 })
       await load.fill()
       const node = cluster.node(3)
       const addresses = cluster.nodes.map(each => each.address)
-      /** Stops the node so that all of its rows are in the state, damages it, and starts it as if it had been killed. */
+      /**
+       * Stops the node so that all rows are checkpointed, damages its files, and starts it as if it had been killed.
+       */
       const damage = async (harm: () => void): Promise<() => string> => {
         const from = node.output.length
         assert.deepEqual(await node.stop(), { code: 0, signal: null })
@@ -183,14 +185,14 @@ describe('bits that flip on the disk of a stopped node', () => {
       await load.stop()
       assert.deepEqual(load.violations, [])
 
-      // What replaced them is sound: nobody is blamed in the next life.
+      // The repaired data is intact, so the next start reports no corruption.
       const next = await damage(() => {})
       assert.deepEqual(quarantinedIn(next()), [])
     })
   })
 })
 
-/** Flips a bit at so many places in what the journal has written. */
+/** Flips a bit at `places` positions in the written part of the journal. */
 function flipJournal(node: NodeProcess, places: number): void {
   const random = new Prng(7)
   const directory = join(node.dataDir, 'journal')
@@ -203,7 +205,7 @@ function flipJournal(node: NodeProcess, places: number): void {
   writeFileSync(join(directory, name), bytes)
 }
 
-/** Flips a bit in a record, wherever a stream's file has it. */
+/** Flips a bit in every copy of a record in the stream files. */
 function flipRecord(node: NodeProcess, needle: string): void {
   const home = join(node.dataDir, 'streams')
   const files = readdirSync(home, { recursive: true, encoding: 'utf8' }).filter(name =>
@@ -221,14 +223,14 @@ function flipRecord(node: NodeProcess, needle: string): void {
   assert.equal(hits, 1, `${needle} is in a file`)
 }
 
-/** Flips a bit in the values of these keys, wherever the state has them: pages that are not in use any more have them, too. */
+/** Flips a bit in every copy of these keys' values in the state file, because unused pages hold copies too. */
 function flipRows(node: NodeProcess, keys: readonly string[]): void {
   const path = join(node.dataDir, 'state', 'data.mdb')
   const bytes = readFileSync(path)
   for (const key of keys) {
     let hits = 0
     for (let at = bytes.indexOf(key); at >= 0; at = bytes.indexOf(key, at + 1)) {
-      // A value is a number and spaces. Elsewhere a key stands to show the way.
+      // A value is a number padded with spaces. Other occurrences of the key are in branch pages.
       const place = at + key.length + 40
       if (bytes[place] !== 0x20) continue
       bytes[place] = 0x21
@@ -246,7 +248,7 @@ describe('full disks', () => {
   })
   const skip = disks.includes(null) ? 'this process may not mount a small file system' : false
 
-  it('of a minority hurt nobody; of a majority they stop writes that add, nothing else; all heal by themselves', {
+  it('are harmless on a minority, block only writes that add data on a majority, and recover automatically', {
     skip,
   }, async () => {
     const flags = ['--heartbeat-interval', '200ms', '--raft-tick', '25ms', '--disk-reserve', '8MiB']
@@ -294,7 +296,7 @@ describe('full disks', () => {
           ),
         )
       await refused('writes are refused', anyNode)
-      // By the leader of whatever shard, through whatever node.
+      // The write is rejected for any shard leader and through any node.
       for (const node of cluster.nodes) await refused(`refused by ${node.id}`, () => node.address)
       assert.equal(
         Number(textOf(await client.read(anyNode, { command: 'GET', key: 'full:3' }, soon()))) > 0,

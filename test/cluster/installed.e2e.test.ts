@@ -1,4 +1,4 @@
-/** What people get who install the package, from the registry or from a repository. */
+/** Tests the package as users install it, from the registry or from a repository. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { isFull, scale } from '../lib/scale.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const quiet = ['--prefer-offline', '--no-audit', '--no-fund', '--loglevel', 'error']
-/** npm and the compiler on a machine that has other things to do. */
+/** Time allowed for npm and the compiler on a busy machine. */
 const installMsMax = scale(300_000, 1_200_000)
 
 const directory = temporaryDirectory()
@@ -26,7 +26,7 @@ async function run(cwd: string, command: string, ...args: string[]): Promise<str
   return stdout
 }
 
-/** Of this process, without what npm and the test runner put there. */
+/** The environment of this process without the variables that npm and the test runner add. */
 const plainEnv = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !/^(npm_(?!config_)|NODE_|ROUNDHOUSE_|TEST_)/.test(name)),
 )
@@ -37,7 +37,10 @@ interface Package {
   readonly [field: string]: unknown
 }
 
-/** What `npm publish` would send; the sources are compiled beside it, so that no dist that is in use changes. */
+/**
+ * Builds the tarball that `npm publish` would upload. It compiles into a separate directory, so a dist in use is
+ * unaffected.
+ */
 async function pack(): Promise<{ readonly tarball: string; readonly own: Package }> {
   const folder = join(directory, 'package')
   const own = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as Package
@@ -51,7 +54,9 @@ async function pack(): Promise<{ readonly tarball: string; readonly own: Package
   return { tarball: join(directory, `roundhouse-${own.version}.tgz`), own }
 }
 
-/** An application whose lock file has the versions of this repository: they are in npm's cache, so no registry is needed. */
+/**
+ * Installs into an application locked to this repository's versions. They are in npm's cache, so no registry is needed.
+ */
 async function installPacked(app: string): Promise<void> {
   const { tarball, own } = await pack()
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')) as {
@@ -80,7 +85,10 @@ console.log(String(await client.get('by client')), String(await client.get('by s
 await client.close()
 `
 
-/** Starts a node by its subcommand, sets and gets by the shell and by the client, and stops it by the pid that a script has. */
+/**
+ * Starts a node, sets and gets a key through the CLI and the client, and stops the node by the PID that a script would
+ * have.
+ */
 async function tryIt(app: string): Promise<void> {
   const port = await freePort()
   const address = `127.0.0.1:${port}`
@@ -122,13 +130,13 @@ describe('the installed package', () => {
     return join(directory, name)
   }
 
-  it('runs a node, sets and gets by shell and client, and ends with npx', async () => {
+  it('runs a node, serves the CLI and the client, and exits with npx', async () => {
     const app = appOf('packed')
     await installPacked(app)
     await tryIt(app)
   })
 
-  it('does so from a repository', { skip: !isFull && 'npm run test:full' }, async () => {
+  it('also works when installed from a repository', { skip: !isFull && 'npm run test:full' }, async () => {
     const app = appOf('from-git')
     await installFromGit(app)
     await tryIt(app)

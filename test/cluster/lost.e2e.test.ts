@@ -9,7 +9,7 @@ import { programPath } from '../lib/cluster-program.ts'
 const soon = () => Date.now() + 20_000
 const patienceMs = 90_000
 
-/** Runs a subcommand of the program; the answer is its exit code and what it printed. */
+/** Runs a subcommand and returns its exit code and output. */
 async function cli(...args: readonly string[]): Promise<{ code: number | null; text: string }> {
   const child = spawn(process.execPath, [programPath(), ...args], { stdio: ['ignore', 'pipe', 'pipe'] })
   let text = ''
@@ -21,11 +21,11 @@ async function cli(...args: readonly string[]): Promise<{ code: number | null; t
   return { code, text }
 }
 
-describe('of three nodes', () => {
+describe('a three-node cluster', () => {
   const shared = Cluster.shared({ shardCount: 4, flags: ['--heartbeat-interval', '200ms'] })
 
   it(
-    'one whose directory is lost is rebuilt under its name by replace, and nothing that was acknowledged is missing',
+    'rebuilds a node with a lost directory under the same name with replace, and loses no acknowledged write',
     shared(async cluster => {
       const load = new Load(cluster.client, {
         ...{ prefix: 'lost', keys: 400, writers: 6, readers: 6 },
@@ -45,7 +45,7 @@ describe('of three nodes', () => {
       })
       const replaced = cli('replace', two.id, two.id, '--node', one.address)
       two.flags = [...two.flags, '--seed', one.address]
-      // Until it is given up its name is taken: the node says so and ends.
+      // The name stays taken until it is released, so the node reports that and exits.
       await eventually('node2 is let in again', patienceMs, async () => {
         two.start()
         const isIn = async () => {
@@ -68,7 +68,7 @@ describe('of three nodes', () => {
   )
 
   it(
-    'a machine that is lost is replaced by one of another name, which takes over what it held; nothing acknowledged is missing',
+    'replaces a lost machine with a differently named node that takes over its replicas, and loses no acknowledged write',
     shared(async cluster => {
       const { client } = cluster
       const session = client.session()
@@ -103,7 +103,7 @@ describe('of three nodes', () => {
   )
 
   it(
-    'one that is left goes on alone after recover --unsafe, with what it had, and takes in others again',
+    "continues on its last node with that node's data after recover --unsafe, and accepts new nodes",
     shared(async cluster => {
       const { client } = cluster
       const session = client.session()

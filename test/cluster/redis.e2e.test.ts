@@ -18,11 +18,11 @@ function open(t: TestContext, port: number): Redis {
   return redis
 }
 
-describe('clients of Redis Cluster, of three nodes', () => {
+describe('Redis Cluster clients of three nodes', () => {
   const shared = Cluster.shared({ portFlags: ['--redis-cluster-port'] })
 
   it(
-    'are sent to the node of a key, once all know each other',
+    'are redirected to the node of a key once all nodes know each other',
     shared(async cluster => {
       const ports = cluster.nodes.map(portOf).sort()
       const connection = await RedisConnection.open(ports[0]!)
@@ -42,7 +42,7 @@ describe('clients of Redis Cluster, of three nodes', () => {
   )
 
   it(
-    'may send a long pipeline on one key to any node: it is applied in its order',
+    'may send a long pipeline on one key to any node, which applies it in order',
     shared(async (cluster, t) => {
       const counts = Array.from({ length: 1_500 }, (_, i) => i + 1)
       for (const node of cluster.nodes) {
@@ -54,7 +54,7 @@ describe('clients of Redis Cluster, of three nodes', () => {
   )
 
   it(
-    'hear messages that others send elsewhere',
+    'receive messages that are published on other nodes',
     shared(async (cluster, t) => {
       const [one, two, three] = cluster.nodes.map(node => open(t, serverPortOf(node))) as [
         Redis,
@@ -76,7 +76,7 @@ describe('clients of Redis Cluster, of three nodes', () => {
   )
 
   it(
-    'are notified of all keys by any node, and on cluster ports by each of its own',
+    'are notified of all keys by any node, and of only its own keys on a cluster port',
     shared(async (cluster, t) => {
       const heard = { any: [] as string[], own: [] as string[] }
       const listen = async (port: number, name: keyof typeof heard) => {
@@ -100,7 +100,7 @@ describe('clients of Redis Cluster, of three nodes', () => {
   )
 
   it(
-    'redis-benchmark measures them',
+    'include redis-benchmark',
     shared(async (cluster, t) => {
       const version = await run('redis-benchmark', ['--version']).catch(() => null)
       if (version === null) return t.skip('redis-benchmark is not installed')
@@ -112,7 +112,7 @@ describe('clients of Redis Cluster, of three nodes', () => {
   )
 
   it(
-    'go on while a leader is killed: no error, and each has its last write',
+    'continue without errors while a leader is killed, and each keeps its last write',
     shared(async cluster => {
       const nodes = cluster.nodes.map(node => ({ host: '127.0.0.1', port: portOf(node) }))
       const redis = new RedisCluster(nodes)

@@ -9,10 +9,10 @@ const shardCount = scale(16, 64)
 const replicas = 3 * shardCount
 const keys = scale(1_000, 200_000)
 const balanceMs = scale(90_000, 900_000)
-/** DESIGN §2: a join moves at most this times the least that it could. */
+/** A join moves at most this multiple of the minimum number of replicas. */
 const moveFactorMax = 1.15
 
-/** At or below max(⌈mean⌉, ⌊1.10 × mean⌋), for replicas and for leaders. */
+/** Asserts that no node has more than max(⌈mean⌉, ⌊1.10 × mean⌋) replicas or leaders. */
 function assertWithinBounds({ nodes, shards }: StatusResponse): void {
   const bound = (total: number) => {
     const mean = total / nodes.length
@@ -32,7 +32,7 @@ function assertWithinBounds({ nodes, shards }: StatusResponse): void {
   }
 }
 
-/** Replicas that are where the shard had none before. */
+/** Counts the replicas on nodes that did not have that shard before. */
 function moved(before: StatusResponse, after: StatusResponse): number {
   return after.shards.reduce((sum, { voters, learners }, shard) => {
     const old = before.shards[shard]!
@@ -40,7 +40,7 @@ function moved(before: StatusResponse, after: StatusResponse): number {
   }, 0)
 }
 
-/** Waits for shards and leaders to be where they should; the answer is how it stands then. */
+/** Waits until replicas and leaders are balanced, and returns the status. */
 async function balanced(cluster: Cluster): Promise<StatusResponse> {
   await cluster.settled(balanceMs)
   return await eventually('leaders are within their bound', 30_000, async () => {
@@ -51,7 +51,7 @@ async function balanced(cluster: Cluster): Promise<StatusResponse> {
 }
 
 describe('a cluster under load', () => {
-  it('takes in a fourth node and lets an old one go, and no reader ever misses a key', async (t: TestContext) => {
+  it('adds a fourth node and removes an old one, and no reader ever misses a key', async (t: TestContext) => {
     await Cluster.with({ shardCount }, async cluster => {
       const load = new Load(cluster.client, {
         ...{

@@ -4,19 +4,22 @@ import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { Load } from '../lib/cluster-load.ts'
 
-/** A stopping node hands over and ends within this, on a quiet machine; tests don't assert times, they tell them. */
+/**
+ * On an idle machine, a stopping node transfers leadership and exits within this time. Tests report it but do not
+ * assert it.
+ */
 const stopMsPromised = 8_000
 const stopMsMax = 20_000
 
-/** DESIGN's promise for a dead leader is 3 s; a machine that also runs other things gets more before a test fails. */
+/** The failover target is 3 s. The test allows more because the machine may be busy. */
 const gapMsMax = 10_000
 
-describe('three nodes with the default times of Raft', () => {
-  // They are what the promises are about.
+describe('three nodes with the default Raft timeouts', () => {
+  // The documented guarantees apply to the default timeouts.
   const shared = Cluster.shared({ shardCount: 64, flags: [] })
 
   it(
-    'fail no call in a rolling restart, and leave leadership spread as it was',
+    'fail no call in a rolling restart, and keep leadership balanced',
     shared(async (cluster, t) => {
       const load = new Load(cluster.client, {
         ...{ prefix: 'rolling', keys: 300, writers: 8, readers: 8, counters: 4, incrementers: 4 },
@@ -26,7 +29,8 @@ describe('three nodes with the default times of Raft', () => {
       await load.writesMore(100)
       for (const node of cluster.nodes) {
         const stoppedMs = Date.now()
-        // While it stops it is still asked: its answer is a definite refusal, and the client goes elsewhere.
+        // The node still receives calls while it stops. It rejects them with a definite error, and the client tries
+        // another node.
         assert.deepEqual(await node.stop(), { code: 0, signal: null })
         const tookMs = Date.now() - stoppedMs
         t.diagnostic(`${node.id} handed over and ended in ${tookMs} ms (promised: ${stopMsPromised})`)
@@ -48,7 +52,7 @@ describe('three nodes with the default times of Raft', () => {
   )
 
   it(
-    'go on writing within seconds when the node that leads most is killed',
+    'resume writing within seconds when the node that leads the most shards is killed',
     shared(async (cluster, t) => {
       const load = new Load(cluster.client, {
         ...{ prefix: 'gap', keys: 500, writers: 8, readers: 4, counters: 4, incrementers: 4 },
@@ -62,7 +66,7 @@ describe('three nodes with the default times of Raft', () => {
       assert.ok(led.length >= 64 / 3)
       const killedMs = Date.now()
       const dead = victim.kill()
-      // One write to each of its shards, sent when nobody leads them.
+      // Send one write to each of its shards while they have no leader.
       const gaps = await Promise.all(
         led.map(async shard => {
           const key = keyIn(shard, shards.length)

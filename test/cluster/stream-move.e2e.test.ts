@@ -12,7 +12,7 @@ const bytes = scale(16, 1024) * 2 ** 20
 const recordBytes = 16 * 1024
 const moveMs = scale(120_000, 600_000)
 
-/** Of all that the node's own replica has: how many records, and one checksum over theirs. */
+/** Returns the record count and a combined checksum of the node's local replica. */
 async function replicaOf(address: string, stream: string): Promise<{ records: number; sum: number }> {
   const door = new LogClient(address, credentials.createInsecure())
   try {
@@ -33,7 +33,7 @@ async function replicaOf(address: string, stream: string): Promise<{ records: nu
 }
 
 describe('a large partition', () => {
-  it('moves to another node while it is produced to and consumed from, and nobody misses a record', async t => {
+  it('moves to another node while it is produced to and consumed from, and no consumer misses a record', async t => {
     await Cluster.with({ shardCount: 4 }, async cluster => {
       const client = await connect({
         addresses: cluster.nodes.map(({ address }) => address),
@@ -96,7 +96,7 @@ describe('a large partition', () => {
           }
         })()
 
-        // Of a test that fails elsewhere they are not the news.
+        // If the test fails elsewhere, these rejections must not hide that failure.
         for (const each of [producing, following, reading]) each.catch(() => {})
         const [joiner, leaver] = [(await cluster.add()).start(), cluster.node(2)]
         await eventually('it is a member', 60_000, async () =>

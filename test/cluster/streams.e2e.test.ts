@@ -26,7 +26,9 @@ const promised = <T>(begin: (done: (error: ServiceError | null, answer: T) => vo
 const numbers = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, i) => `record ${from + i}`)
 
-/** One producer with a session: what is not answered is sent again to the next node, under the same sequence. */
+/**
+ * A producer with a session. It resends a request that gets no response to the next node with the same sequence number.
+ */
 class Producer {
   private readonly doors: readonly LogClient[]
   private readonly session = randomBytes(16)
@@ -78,7 +80,9 @@ async function valuesOf(call: ClientReadableStream<ConsumeResponse>): Promise<st
   return found
 }
 
-/** All that one node's own replica has, to the last byte: what is equal for two of them is equal record for record. */
+/**
+ * Returns the exact content of a node's local replica. Equal results mean that two replicas match record for record.
+ */
 async function replicaOf(door: LogClient, stream: string): Promise<string[]> {
   const request = { stream, from: From.EARLIEST, idleMs: 0, batches: true, linearizable: false }
   const found: string[] = []
@@ -92,7 +96,7 @@ async function replicaOf(door: LogClient, stream: string): Promise<string[]> {
   return found
 }
 
-/** What all nodes' replicas have, once they have the same. */
+/** Waits until the replicas on all nodes are identical, and returns their content. */
 function sameEverywhere(doors: readonly LogClient[], stream: string, atLeast: number): Promise<string[]> {
   return eventually(`all replicas of ${stream} are equal`, 20_000, async () => {
     const [first, ...others] = await Promise.all(doors.map(door => replicaOf(door, stream)))
@@ -102,7 +106,7 @@ function sameEverywhere(doors: readonly LogClient[], stream: string, atLeast: nu
   })
 }
 
-/** Records one after another over one ProduceStream that nobody renews, until it is told to end. */
+/** Produces records over a single ProduceStream call, which is never reopened, until it is stopped. */
 class Pipe {
   readonly offsets: number[] = []
   readonly ended: Promise<ServiceError | null>
@@ -127,7 +131,7 @@ class Pipe {
     send()
   }
 
-  /** Resolves when so many more are acknowledged. */
+  /** Resolves when `count` more records are acknowledged. */
   async more(count: number): Promise<void> {
     const wanted = this.offsets.length + count
     let failure: ServiceError | null = null
@@ -146,7 +150,7 @@ class Pipe {
   }
 }
 
-/** Of a stream that was made just now, a node may not know who leads it. */
+/** Polls for the leader, because a node may not yet know the leader of a new stream. */
 function leaderOf(door: LogClient, stream = ''): Promise<number> {
   return eventually('its leader is known', 20_000, async () => {
     const { servers } = await promised<GetServersResponse>(done =>
@@ -161,7 +165,7 @@ describe('a stream on real nodes', () => {
   const shared = Cluster.shared({ shardCount: 8 })
 
   it(
-    'is produced to through one call while its leader is restarted, and is the same everywhere after a leader was cut off',
+    'accepts records over one call while its leader restarts, and converges after a leader is partitioned',
     shared(async (cluster, t) => {
       const doors = cluster.nodes.map(({ address }) => new LogClient(address, credentials.createInsecure()))
       const streams = new StreamsClient(cluster.node(1).address, credentials.createInsecure())
@@ -172,7 +176,7 @@ describe('a stream on real nodes', () => {
         const leader = await leaderOf(doors[0]!, 'pipe')
         const pipe = new Pipe(doors[(leader + 1) % 3]!, 'pipe')
         await pipe.more(50)
-        // Somebody follows through the node that stops: he is sent away, and does not hold it up.
+        // A consumer is connected to the stopping node. It is disconnected and does not delay the shutdown.
         const follower = doors[leader]!.consumeStream(ConsumeRequest.fromPartial({ stream: 'pipe' }))
         const sentAway = new Promise<ServiceError>(resolve => follower.once('error', resolve))
         follower.resume()
@@ -193,7 +197,7 @@ describe('a stream on real nodes', () => {
           pipe.offsets.map(String),
         )
 
-        // Cut off with records that it took and that nobody acknowledged.
+        // The leader is isolated while it holds records that were never acknowledged.
         await create('cut')
         const producer = new Producer(doors, 'cut')
         await producer.produce(numbers(0, 50))
@@ -269,7 +273,7 @@ describe('a stream on real nodes', () => {
             await eventually('it answers', 5_000, () => valuesOf(consumeAll(door)).catch(() => null)),
             numbers(0, 210),
           )
-        // The same with clean stops, of one and of all, and a second 100; then 200 records with nothing in them.
+        // Repeat with clean stops of one node and of all, and another 100 records. Then produce 200 empty records.
         await cluster.node(leader + 1).stop()
         await producer.produce(numbers(210, 300))
         cluster.node(leader + 1).start()
@@ -285,7 +289,7 @@ describe('a stream on real nodes', () => {
             values,
           )
         const all = await sameEverywhere(doors, '', 600)
-        // One loses its disk, and gets all of it again, record for record.
+        // One node loses its disk and recovers every record.
         const [one, wiped] = [cluster.node(1), cluster.node(3)]
         await wiped.kill()
         rmSync(wiped.dataDir, { recursive: true })

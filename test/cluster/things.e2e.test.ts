@@ -1,4 +1,4 @@
-/** Things with a position on three real nodes, as programs made for Loggerhead and others see them, also under trouble. */
+/** Tests geo objects on three real nodes through Loggerhead clients and other protocols, including under faults. */
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { connect as connectSocket } from 'node:net'
@@ -18,7 +18,7 @@ const settledMsMax = 40_000
 
 const things = 8
 const box = { south: -1, north: 1, west: 0, east: 1 }
-/** On a line through the box, whose edges count as inside. */
+/** Points on a line through the box, whose edges count as inside. */
 const longitudes = [-1, 0, 0.5, 1, 2]
 
 const portOf = ({ process: { flags } }: Member, port: keyof typeof portFlags) =>
@@ -27,7 +27,7 @@ const portOf = ({ process: { flags } }: Member, port: keyof typeof portFlags) =>
 const numbered = (count: number, text: (i: number) => string) =>
   Array.from({ length: count }, (_, i) => text(i))
 
-describe('things with a position, on three nodes', () => {
+describe('geo objects on three nodes', () => {
   let members: Members
   before(async () => {
     members = new Members({
@@ -53,7 +53,7 @@ describe('things with a position, on three nodes', () => {
     for (const each of opened.splice(0)) each.close()
   }
 
-  /** Where the things of `saveAll` are. */
+  /** The current longitude of the objects that `saveAll` wrote. */
   let longitude = 0
   const saveAll = async () => {
     longitude++
@@ -63,7 +63,7 @@ describe('things with a position, on three nodes', () => {
     assert.deepEqual([...new Set(answers)], ['1.0,saved'])
   }
 
-  /** Every node has them. */
+  /** Asserts that every node returns all objects. */
   const assertAllThere = async () => {
     const wanted = numbered(many, i => `1.0,n,t${i},${(i / 100).toFixed(6)},${longitude}.000000`).flatMap(
       line => [line, '1.0,done'],
@@ -72,14 +72,14 @@ describe('things with a position, on three nodes', () => {
     for (const each of members.all) assert.deepEqual(await open(each, 'read').askAll(gets), wanted, each.id)
   }
 
-  /** `npm run test:full` checks these once more when each node was killed, and there are five. */
+  /** `npm run test:full` repeats these checks after every node was killed and the cluster has five nodes. */
   const facts: (() => Promise<void>)[] = []
   const fact = (name: string, check: () => Promise<void>) => {
     facts.push(check)
     it(name, check)
   }
 
-  fact('are at once where one node was told, for whoever asks another', async () => {
+  fact('are visible on every node as soon as one node has saved them', async () => {
     await saveAll()
     await assertAllThere()
     closeAll()
@@ -103,7 +103,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  fact('have ids of any bytes but space and line end, and are not moved by what is no line', async () => {
+  fact('have IDs of any bytes except space and newline, and are not moved by an invalid line', async () => {
     const lines = {
       'SAVE odd a,b 1 2': 'saved',
       'SAVE odd crlf 3 4\r': 'saved',
@@ -127,7 +127,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  fact('are served after garbage and connections by the thousand, of which none is left', async () => {
+  fact('are still served after garbage input and 1,000 connections, none of which leaks', async () => {
     const random = new Prng(5)
     const [member] = members.all
     const openFiles = () => readdirSync(`/proc/${member!.process.pid}/fd`).length
@@ -142,12 +142,12 @@ describe('things with a position, on three nodes', () => {
           .on('error', () => {})
           .on('close', resolve)
           .resume()
-        // Some leave without a word.
+        // Some clients disconnect abruptly.
         socket.end(i % 10 === 0 ? garbage : begun[i % begun.length]!, () => i % 7 === 0 && socket.destroy())
       })
     for (let i = 0; i < connections; i += 50)
       await Promise.all(numbered(50, () => '').map((_, j) => talk(i + j)))
-    // Of a thousand; nodes open some files by themselves.
+    // The margin is small next to 1,000 connections. It allows for files that the nodes open themselves.
     await eventually('all are closed', 20_000, () => openFiles() < filesBefore + 20)
     const look = async () => ({
       atS: performance.now() / 1_000,
@@ -167,7 +167,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  fact('are in every answer exactly once while they move', async () => {
+  fact('appear in every response exactly once while they move', async () => {
     const moves = scale(200, 10_000)
     const writer = open(members.all[2]!, 'write')
     await writer.ask('SAVE one x 0 0')
@@ -186,7 +186,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  fact('that were moved for long, and questions for what is not there, leave nothing behind', async () => {
+  fact('leave nothing behind after many moves and queries for missing objects', async () => {
     const [member] = members.all
     const { address } = member!.process
     const stored = async () =>
@@ -204,7 +204,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  it('are told of exactly, in order, by fences and subscriptions, while nodes are cut off and killed', async () => {
+  it('are reported exactly and in order by fences and subscriptions while nodes are partitioned and killed', async () => {
     const [first, second, third] = members.all as [Member, Member, Member]
     const client = await connect({
       addresses: members.all.map(each => each.process.address),
@@ -212,13 +212,13 @@ describe('things with a position, on three nodes', () => {
     })
     try {
       await client.geo.createFence('cars', 'yard', { area: { box }, stream: 'yard' })
-      // Two clients of the one node that stays, whose subscriptions have the same name.
+      // Two clients of the surviving node use the same subscription name.
       const [listener, other] = [open(first, 'read'), open(first, 'read')]
       const writer = open(first, 'write')
       assert.deepEqual(await listener.ask('SUBPOLY cars s true -1 0 1 1'), ['1.0,subscribed'])
       assert.deepEqual(await other.ask('SUBPOLY cars s true 1 2 -1 2'), ['1.0,subscribed'])
       const moves = await moving(client, async moved => {
-        /** What `member` knows is older than what the others know when it is back. */
+        /** Takes `member` away for a while, so that its state is stale when it returns. */
         const without = async (member: Member, end: () => unknown, begin: () => void) => {
           for (const line of ['SAVE m gone 1 1', 'SAVE m moved 1 1'])
             assert.deepEqual(await writer.ask(line), ['1.0,saved'])
@@ -278,7 +278,7 @@ describe('things with a position, on three nodes', () => {
     }
   })
 
-  it('are all there after each node was killed, and for one that joins', async () => {
+  it('survive a kill of each node, and reach a node that joins', async () => {
     for (const member of [members.all[0]!, members.all[2]!]) {
       await members.down(member, 'kill')
       members.up(member)
@@ -290,7 +290,7 @@ describe('things with a position, on three nodes', () => {
     closeAll()
   })
 
-  it('are all that again after those kills, on five nodes', {
+  it('pass the same checks on five nodes after those kills', {
     skip: !isFull && 'npm run test:full',
   }, async () => {
     await members.add()
@@ -302,7 +302,7 @@ describe('things with a position, on three nodes', () => {
 type Place = readonly [latitude: number, longitude: number]
 const isInside = ([, longitude]: Place) => longitude >= box.west && longitude <= box.east
 
-/** Moves all things, each step after the one before is acknowledged, until `trouble` is over. */
+/** Moves all objects until `trouble` finishes. Each step waits for the previous one to be acknowledged. */
 async function moving(
   client: Client,
   trouble: (moved: () => number) => Promise<void>,
@@ -312,14 +312,14 @@ async function moving(
   let moved = 0
   const all = [...moves].map(async ([id, places], n) => {
     for (let step = 0; !isOver; step++) {
-      // The latitude tells one move from another.
+      // The latitude identifies the move.
       const place: Place = [step / 1e6, longitudes[(step * 7 + n * 3 + (step >> 3)) % longitudes.length]!]
       places.push(place)
       await client.geo.save('cars', id, { latitude: place[0], longitude: place[1] })
       moved++
     }
   })
-  // An area has each thing once, wherever it is.
+  // An area query returns each object once, wherever it is.
   const world = { south: -90, west: -180, north: 90, east: 180 }
   const asking = (async () => {
     while (!isOver) {

@@ -4,7 +4,7 @@ import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 import { Load, numberOf, textOf } from '../lib/cluster-load.ts'
 import { scale } from '../lib/scale.ts'
 
-/** How far a TTL may be off, ms. What a call takes on a busy machine comes on top, measured for each call. */
+/** Allowed TTL error. The measured duration of each call is added to it. */
 const ttlErrorMsMax = 100
 const soon = () => Date.now() + 20_000
 const frozenMs = scale(5_000, 60_000)
@@ -17,7 +17,7 @@ describe('three nodes', () => {
   })
 
   it(
-    'agree on what is left of a life to a tenth of a second, and route every key of 64 clients',
+    'agree on a TTL to within 100 ms, and route every key of 64 clients',
     shared(async (cluster, t) => {
       const { client, anyNode } = cluster
       const calls = { ttl: 0, routed: 0, refused: 0 }
@@ -26,7 +26,7 @@ describe('three nodes', () => {
         const sentMs = Date.now()
         await client.session().write(anyNode, { command: 'SET', key, args: ['v', 'PX', `${lifeMs}`] }, soon())
         const ackedMs = Date.now()
-        // Its end lies between these two.
+        // The expiry time lies between these two bounds.
         const earliestMs = sentMs + lifeMs
         const latestMs = ackedMs + lifeMs
         for (let isOver = false; !isOver; ) {
@@ -71,7 +71,7 @@ describe('three nodes', () => {
         return true
       })
 
-      // A client that asked not to be forwarded is told where to go, and the place is right.
+      // A client that disabled forwarding is redirected to the correct node.
       for (let i = 0; i < 100; i++) {
         const key = `client${i % 64}:${i % keysPerClient}`
         const command = { command: 'GET', key, noForward: true }
@@ -90,7 +90,7 @@ describe('three nodes', () => {
   )
 
   it(
-    'serve nothing stale when the one that led most shards was frozen, and it comes back by itself',
+    'serve no stale data after the node that led the most shards is frozen, and that node recovers by itself',
     shared(async (cluster, t) => {
       const load = new Load(cluster.client, {
         ...{ prefix: 'freeze', keys: 600, writers: 8, readers: 8, counters: 4, incrementers: 4 },
@@ -101,12 +101,12 @@ describe('three nodes', () => {
       await load.writesMore(50)
       const frozen = await cluster.busiestLeader()
       frozen.freeze()
-      // The others elect their leaders and go on: what the frozen node knows becomes old.
+      // The others elect new leaders and continue, so the frozen node's state becomes stale.
       const frozenAtMs = Date.now()
       await load.writesMore(600)
       while (Date.now() < frozenAtMs + frozenMs) await load.writesMore(100)
       t.diagnostic(`frozen for ${Date.now() - frozenAtMs} ms`)
-      // These lie in its sockets when it wakes up and still takes itself for the leader.
+      // These requests wait in its sockets until it resumes, still believing that it is the leader.
       const waiting = Array.from({ length: 200 }, (_, i) =>
         load.read((i * 3) % load.keys, () => frozen.address),
       )

@@ -72,7 +72,7 @@ describe('three nodes with TLS', () => {
     for (const node of status.nodes) assert.equal(node.certificate_expires, expiryOf(node.node_id))
   })
 
-  it('are a cluster that serves clients with a certificate, from every node', async () => {
+  it('form a cluster in which every node serves clients that have a certificate', async () => {
     for (const [place, key] of ['a', 'b', 'c', 'd'].entries())
       assert.equal((await roundhouse(variables('root'), 'set', key, `value ${place}`)).code, 0)
     for (const node of nodes)
@@ -83,11 +83,11 @@ describe('three nodes with TLS', () => {
     const { cert, key, ca } = home.of('root')
     const flags = ['--tls-cert-path', cert, '--tls-key-path', key, '--tls-ca-path', ca]
     assert.equal((await roundhouse({}, 'get', 'a', ...flags)).out, 'value 0\n')
-    // A container's health check has its node's own certificate.
+    // A container's health check uses the node's own certificate.
     assert.equal((await roundhouse(variables('node1'), 'health', '--node', nodes[0]!.address)).code, 0)
   })
 
-  it('tell who has no certificate, the wrong one, or none that TLS needs, what is missing', async () => {
+  it('explain the problem to a client with no certificate, the wrong certificate or no TLS', async () => {
     const refused = async (env: Record<string, string>, pattern: RegExp, ...args: string[]) => {
       const { code, out, err } = await roundhouse(env, ...args)
       assert.deepEqual([code, out], [1, ''], err)
@@ -118,7 +118,7 @@ describe('three nodes with TLS', () => {
     assert.deepEqual([code, /the certificate is configured without its key/.test(err)], [2, true])
   })
 
-  it('refuse a node that comes with another’s certificate, and it says why it does not start', async () => {
+  it("reject a node that presents another node's certificate, and that node reports why it cannot start", async () => {
     const impostor = await makeNode('node4', 'node3')
     impostor.start()
     assert.equal((await impostor.ended).code, 2)
@@ -128,7 +128,7 @@ describe('three nodes with TLS', () => {
     )
   })
 
-  it('take renewed certificates while they serve, and form again with them after a restart', async () => {
+  it('reload renewed certificates while serving, and form the cluster with them after a restart', async () => {
     const names = ['node1', 'node2', 'node3', 'root', 'admin']
     for (const name of names) rmSync(home.file(`${name}.crt`))
     home.make()
@@ -147,7 +147,7 @@ describe('three nodes with TLS', () => {
 })
 
 describe('a node without TLS', () => {
-  it('is told apart from one with it by a client that has certificates', async () => {
+  it('is recognized as such by a client that has certificates', async () => {
     const home = new CertificateDirectory('client:root')
     const directory = temporaryDirectory()
     const node = new NodeProcess('plain1', await freePort(), join(directory, 'plain1'), ['--bootstrap'])

@@ -9,10 +9,10 @@ import { textOf } from '../lib/cluster-load.ts'
 import { freePort, NodeProcess } from '../lib/cluster-node.ts'
 
 const soon = () => Date.now() + 20_000
-/** A node that can't start says so and ends, within ms. */
+/** Time within which a node that cannot start must report that and exit. */
 const refusalMsMax = 20_000
 
-/** Starts a node that must refuse: the code in its log and the exit status 1. */
+/** Starts a node that must exit with status 1, and returns the error from its log. */
 async function refusal(node: NodeProcess): Promise<{ code: string; msg: string }> {
   const before = node.output.length
   node.start()
@@ -30,7 +30,7 @@ async function refusal(node: NodeProcess): Promise<{ code: string; msg: string }
   return errors[0]!
 }
 
-/** Sends bytes to a port and waits for the other side to end the connection, or a second. */
+/** Sends bytes to a port, and waits up to a second for the peer to close the connection. */
 function send(port: number, bytes: Uint8Array): Promise<void> {
   return new Promise(resolve => {
     const socket = connect(port, '127.0.0.1', () => socket.write(bytes))
@@ -42,7 +42,7 @@ function send(port: number, bytes: Uint8Array): Promise<void> {
 }
 
 describe('nodes that must not start', () => {
-  it('say why and end, and the cluster beside them does not notice', async () => {
+  it('report why and exit, without affecting the running cluster', async () => {
     await Cluster.with({ shardCount: 4 }, async cluster => {
       const { client, anyNode } = cluster
       await client.session().write(anyNode, { command: 'SET', key: 'k', args: ['v'] }, soon())
@@ -89,8 +89,8 @@ describe('nodes that must not start', () => {
       three.start()
       await cluster.settled()
 
-      // The volume is lost: the name alone is not enough to come back under, not even for the node that once made the
-      // cluster, and it makes no second one.
+      // The volume is lost. The name alone is not enough to rejoin, even for the node that bootstrapped the cluster,
+      // and that node does not bootstrap a second one.
       await one.kill()
       rmSync(one.dataDir, { recursive: true })
       one.flags = [...one.flags, '--seed', `${cluster.node(2).address},${three.address}`]
@@ -104,8 +104,8 @@ describe('nodes that must not start', () => {
   })
 })
 
-describe('a node in trouble', () => {
-  it('lives through garbage on its port, requests that are wrong, and a client that leaves', async () => {
+describe('a node under stress', () => {
+  it('survives garbage on its port, invalid requests and a client that disconnects', async () => {
     await Cluster.with({ nodes: 1, shardCount: 4 }, async cluster => {
       const { client } = cluster
       const { port, address } = cluster.node(1)
@@ -151,8 +151,8 @@ describe('a node in trouble', () => {
     })
   })
 
-  it('refuses what is too much while its followers do not answer, and takes it when they do', async t => {
-    // Elections wait, so that the leader stays one for as long as this takes.
+  it('rejects excess writes while its followers are unresponsive, and accepts them once they respond', async t => {
+    // A long election timeout keeps the leader in place for the whole test.
     const flags = ['--heartbeat-interval', '200ms', '--raft-election-timeout', '600']
     await Cluster.with({ shardCount: 1, flags }, async cluster => {
       const { client } = cluster
@@ -175,7 +175,7 @@ describe('a node in trouble', () => {
         `of 100 writes of 512 KiB ${count('exhausted')} refused, ${count('outcome_unknown')} unknown`,
       )
       assert.equal(count('done'), 0)
-      // 16 MiB may wait to be committed, no more; a slow machine does not come to ask for all of it in time.
+      // At most 16 MiB may be uncommitted. A slow machine may not send all requests in time.
       assert.ok(count('exhausted') >= 30, outcomes.join(' '))
       assert.equal(count('exhausted') + count('outcome_unknown'), 100)
       const { rssBytes } = await client.stats(leader.address)

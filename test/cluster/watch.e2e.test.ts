@@ -6,7 +6,7 @@ import { Cluster, eventually, fastFlags } from '../lib/cluster-harness.ts'
 const writers = 8
 const timeoutMs = 60_000
 
-/** What it gives, checked as it comes: each shard in order, and an entry’s changes behind each other. */
+/** Collects events, and checks that each shard is in order and that the changes of an entry are contiguous. */
 async function follow(watcher: Watcher<string>, seen: Map<string, string[]>): Promise<void> {
   const last = new Map<number, WatchEvent<string>>()
   for await (const event of watcher) {
@@ -25,14 +25,14 @@ async function follow(watcher: Watcher<string>, seen: Map<string, string[]>): Pr
   }
 }
 
-describe('watches of real nodes', () => {
-  it('miss nothing and show nothing twice when the node they come from and leaders are killed', async t => {
+describe('watches on real nodes', () => {
+  it('miss and repeat nothing when their node and the leaders are killed', async t => {
     await Cluster.with({ shardCount: 8, flags: fastFlags }, async cluster => {
       const client = await connect({ addresses: cluster.nodes.map(node => node.address), timeout: timeoutMs })
       try {
         const watchers = [
           client.watch({ prefix: 'w:' }),
-          // Its shard's leader is where it watches first.
+          // This watch first connects to the leader of its shard.
           client.watch({ key: 'w:0' }),
         ]
         const seen = watchers.map(() => new Map<string, string[]>())
@@ -40,7 +40,7 @@ describe('watches of real nodes', () => {
         const following = watchers.map((each, i) => follow(each, seen[i]!))
         const written = new Map<string, string[]>()
         let isWriting = true
-        // One writer a key: what it wrote, in its order, is what there is to see of the key.
+        // Each key has one writer, so a watch must see exactly that writer's values in order.
         const writing = Array.from({ length: writers }, async (_, writer) => {
           const key = `w:${writer}`
           const all: string[] = []

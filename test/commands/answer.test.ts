@@ -23,8 +23,8 @@ const replies: fc.Arbitrary<Reply> = fc.oneof(
   fc.tuple(items, bytes).map(([items, cursor]): Reply => ({ kind: 'list', items, cursor })),
 )
 
-describe('a kept answer', () => {
-  it('of replies comes back as it was', () =>
+describe('a stored response', () => {
+  it('round-trips its replies', () =>
     fc.assert(
       fc.property(fc.array(replies, { maxLength: 4 }), fc.maxSafeNat(), (replies, revision) => {
         const answer: Answer = { kind: 'replies', replies, revision }
@@ -32,7 +32,7 @@ describe('a kept answer', () => {
       }),
     ))
 
-  it('is CORRUPT, and nothing worse, when its bytes are not whole', () =>
+  it('fails only with CORRUPT when its bytes are damaged', () =>
     fc.assert(
       fc.property(replies, fc.nat(), fc.nat(255), (reply, at, byte) => {
         const whole = encodeAnswer({ kind: 'replies', replies: [reply], revision: 7 })
@@ -47,7 +47,7 @@ describe('a kept answer', () => {
       }),
     ))
 
-  it('of an error comes back with its facts', () => {
+  it('round-trips an error with its details', () => {
     const error = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
     const back = decodeAnswer(encodeAnswer({ kind: 'refused', error, operation: 2, revision: 9 }))
     assert.ok(back.kind === 'refused' && isError(back.error, 'WRONG_TYPE'))
@@ -57,7 +57,7 @@ describe('a kept answer', () => {
     )
   })
 
-  it('over 4 KiB comes back as success, one a reply', () => {
+  it('over 4 KiB is replaced by one success per reply', () => {
     const large: Reply = { kind: 'value', value: new Uint8Array(4096) }
     const bytes = encodeAnswer({ kind: 'replies', replies: [large, large], revision: 300 })
     assert.equal(bytes.byteLength, 4)

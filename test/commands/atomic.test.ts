@@ -24,7 +24,7 @@ describe('an atomic entry', () => {
     assert.deepEqual(kinds, ['success', 'count', '1'])
   })
 
-  it('applies none when one is refused, or when a condition is not met', () => {
+  it('applies no command if one is rejected or a condition fails', () => {
     const shard = new Shard()
     shard.call('SET', '{u}a', 'text')
     for (const guard of [
@@ -41,7 +41,7 @@ describe('an atomic entry', () => {
     assert.equal(shard.call('GET', '{u}b'), '1')
   })
 
-  it('keeps state and streams together: an append is there with the write beside it, or not at all', () => {
+  it('applies a key write and a stream append together or not at all', () => {
     const shard = new Shard()
     const key = 'orders{u}/0'
     const append = (value: string) => ({
@@ -57,14 +57,14 @@ describe('an atomic entry', () => {
     assert.equal((end() as [string, string])[1], '3')
   })
 
-  it('is refused at the door when its keys are not of one slot, and names both', () => {
+  it('is rejected at parse time if its keys are in different slots, and names both', () => {
     assert.throws(() => parseCall('ATOMIC', ['a', 'SET', '2', 'b', '1'].map(fromUtf8)), {
       code: 'CROSS_SHARD',
       message: /"a" is in 15495, "b" in 3300/,
     })
   })
 
-  it('takes commands on keys that are whole, and nothing else', () => {
+  it('accepts only complete commands that operate on keys', () => {
     for (const args of [
       ['k', 'SET', '3', 'k', 'v'],
       ['k', 'SET', 'x', 'k', 'v'],
@@ -85,7 +85,7 @@ describe('an atomic entry', () => {
       )
   })
 
-  it('refuses what came by another way: reads of records, which see files and not entries', () => {
+  it('rejects stream reads that bypass the parser, because they see files and not entries', () => {
     const shard = new Shard()
     const key = 'k'
     const place = [key, '7', '0'].map(fromUtf8)
@@ -98,7 +98,7 @@ describe('an atomic entry', () => {
     assert.equal((shard.call('STREAM.INFO', key, '7', '0') as [string, string])[1], '0')
   })
 
-  it('answers no more than one reply may hold', () => {
+  it('returns no more than the reply size limit', () => {
     const shard = new Shard()
     shard.call('SET', 'k', 'x'.repeat(1024 * 1024))
     const get = { command: 'GET', args: [fromUtf8('k')] }
@@ -107,7 +107,7 @@ describe('an atomic entry', () => {
     assert.ok(refused.kind === 'refused' && refused.error.code === 'REPLY_TOO_LARGE')
   })
 
-  it('has arguments and a reply that come back as they were', () => {
+  it('round-trips its arguments and its reply', () => {
     const operations = [
       { command: 'SET', args: ['k', 'v'].map(fromUtf8) },
       { command: 'GET', args: [fromUtf8('k')] },

@@ -11,12 +11,12 @@ import { Shard, sessionId } from './shard.ts'
 
 const everything = { kind: 'prefix', prefix: '' } as const
 
-/** A shard whose machine notes changes. */
+/** A shard whose state machine records changes. */
 class Watched extends Shard {
   readonly changes = new ChangeRing()
   override readonly machine = new StateMachine(this.rows, commands, this.changes)
 
-  /** What the entries since then did: `set a=1`, `delete b`. */
+  /** Returns the changes after `index`, such as `set a=1` or `delete b`. */
   since(index: number): string[] {
     return this.found(index).map(
       ({ kind, key, value, type }) =>
@@ -28,7 +28,7 @@ class Watched extends Shard {
     return this.changes.read(index, this.entries.length, everything, Number.POSITIVE_INFINITY).changes
   }
 
-  /** What one call does. */
+  /** Runs one call and returns its changes. */
   done(name: string, ...args: string[]): string[] {
     const before = this.entries.length
     this.call(name, ...args)
@@ -37,7 +37,7 @@ class Watched extends Shard {
 }
 
 describe('the changes of a shard', () => {
-  it('are one for each key that an entry changed, with what a string was set to', () => {
+  it('list each key that an entry changed, with the new value of a string', () => {
     const shard = new Watched()
     assert.deepEqual(shard.done('SET', 'a', '1'), ['set a=1'])
     assert.deepEqual(shard.done('INCR', 'a'), ['set a=2'])
@@ -57,7 +57,7 @@ describe('the changes of a shard', () => {
     assert.deepEqual(shard.done('DEL', 'a', 'nothing'), ['delete a'])
   })
 
-  it('are none where nothing was changed', () => {
+  it('are empty if nothing changed', () => {
     const shard = new Watched()
     shard.call('SET', 'a', '1')
     shard.call('SADD', 's', 'm')
@@ -79,14 +79,14 @@ describe('the changes of a shard', () => {
     assert.deepEqual(shard.since(before), [])
   })
 
-  it('are one for a write that is repeated', () => {
+  it('list a retried write once', () => {
     const shard = new Watched()
     const session = { id: sessionId(shard.nowMs), sequence: 1, ackedBelow: 0 }
     for (let i = 0; i < 3; i++) shard.applyOperations([shard.operation('SET', 'a', '1')], session)
     assert.deepEqual(shard.since(0), ['set a=1'])
   })
 
-  it('tell expiry from deletion, when the sweep comes or a write meets what is over', () => {
+  it('distinguish expiry from deletion, whether the sweep or a write finds the expired key', () => {
     const shard = new Watched()
     for (const key of ['swept', 'deleted', 'replaced']) shard.call('SET', key, '1', 'PX', '10')
     shard.call('HSET', 'fields', 'f', '1', '1')
@@ -99,7 +99,7 @@ describe('the changes of a shard', () => {
     assert.deepEqual(shard.since(before), ['expire deleted', 'set replaced=2'])
     const swept = shard.entries.length
     shard.sweep()
-    // A field that goes by itself is no change of its key.
+    // The expiry of a field is not a change of its key.
     assert.deepEqual(shard.since(swept).sort(), ['expire fields hash', 'expire swept'])
     const later = shard.entries.length
     shard.call('SET', 'k', '1')
@@ -110,7 +110,7 @@ describe('the changes of a shard', () => {
     )
   })
 
-  it('begin where the rows do when they were replaced', () => {
+  it('restart at the current revision when the rows are replaced', () => {
     const shard = new Watched()
     shard.call('SET', 'a', '1')
     shard.call('SET', 'b', '1')
@@ -122,7 +122,7 @@ describe('the changes of a shard', () => {
     assert.equal(restarted.start, again.revision)
   })
 
-  it('are all that there was to see: who follows them has the keys', () => {
+  it('are complete, so a watcher can reconstruct the keys', () => {
     const keys = ['{k}a', '{k}b', '{k}c', '{k}d']
     const key = fc.constantFrom(...keys)
     const text = fc.constantFrom('1', '2', 'x')
@@ -146,7 +146,7 @@ describe('the changes of a shard', () => {
       { weight: 1, arbitrary: fc.record({ passMs: fc.integer({ min: 1, max: 30 }) }) },
       { weight: 1, arbitrary: fc.constant({ sweep: true }) },
     )
-    /** Type and content of each key, by reading. */
+    /** Reads the type and content of each key. */
     const dump = (shard: Shard) =>
       new Map(
         keys.flatMap(name => {

@@ -19,7 +19,7 @@ function list(shard: Shard, name: string, ...args: string[]): ListReply {
   return result.reply
 }
 
-/** Offsets and texts of all that a reader gets who begins at an offset. */
+/** Returns the offset and text of every record that a reader gets from this offset on. */
 function readFrom(shard: Shard, from: number, bytes = 200): [offset: number, text: string][] {
   const found: [number, string][] = []
   for (let next = from; ; ) {
@@ -38,7 +38,7 @@ function readFrom(shard: Shard, from: number, bytes = 200): [offset: number, tex
   }
 }
 
-/** As a leader does it: one step; false: there was none to do. */
+/** Runs one compaction step as a leader does. Returns false if there was nothing to do. */
 function step(shard: Shard, beforeMs = Number.MAX_SAFE_INTEGER, deletedBeforeMs = 0): boolean {
   const { items, cursor } = list(shard, 'STREAM.COMPACTABLE', String(beforeMs), String(deletedBeforeMs))
   const [from, to, isDue] = toUtf8(cursor!).split(' ')
@@ -70,7 +70,7 @@ describe('a compacted partition', () => {
     assert.deepEqual((shard.call('STREAM.INFO', ...place) as string[])[4], '4')
   })
 
-  it('shows younger records until they are old enough', () => {
+  it('keeps superseded records until they are old enough', () => {
     const shard = new Shard()
     append(shard, record('a', '1'))
     shard.nowMs += 1_000
@@ -84,7 +84,7 @@ describe('a compacted partition', () => {
     )
   })
 
-  it('lets a deletion go after a while, but never its last record', () => {
+  it('eventually drops a tombstone, unless it is the last record', () => {
     const shard = new Shard()
     append(shard, record('a', '1'), record('a', ''), record('b', ''))
     step(shard)
@@ -107,7 +107,7 @@ describe('a compacted partition', () => {
     assert.deepEqual({ ...shard.dump(), cclock: '' }, { ...before, cclock: '' })
   })
 
-  it('leaves no row behind when its stream is gone', () => {
+  it('leaves no rows behind when its stream is deleted', () => {
     const shard = new Shard()
     append(shard, record('a', '1'), record('b', ''), record('c', '1'))
     step(shard)
@@ -116,7 +116,7 @@ describe('a compacted partition', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'cstreams'])
   })
 
-  it('is copied with its gaps, once, and goes on without', () => {
+  it('is copied once with its gaps, and later appends are contiguous', () => {
     const shard = new Shard()
     const put = (from: number, ...records: [offset: number, record: Bytes][]) => {
       const parts = records.flatMap(([offset, bytes]) => [String(offset), '100', bytes])
@@ -139,7 +139,7 @@ describe('a compacted partition', () => {
     assert.equal(shard.call('STREAM.SEEK', ...place, '101'), 21)
   })
 
-  it('refuses what no leader has read', () => {
+  it('rejects a compaction step that no leader could have proposed', () => {
     const shard = new Shard()
     append(shard, record('a', '1'))
     for (const wrong of [
@@ -150,7 +150,7 @@ describe('a compacted partition', () => {
       assert.throws(() => shard.call('STREAM.COMPACT', ...place, ...wrong), refusal('INVALID_ARGUMENT'))
   })
 
-  it('comes to the last records, whatever is appended, trimmed, deleted and copied in between', () => {
+  it('converges to the latest records under any mix of appends, trims, deletes and copies', () => {
     const key = fc.constantFrom('a', 'b', 'c', `long ${'k'.repeat(600)}`, null)
     const value = fc.constantFrom('', '1', 'long'.repeat(30))
     const action = fc.oneof(

@@ -22,7 +22,7 @@ const envelopes: fc.Arbitrary<Envelope> = fc.record(
   plain,
 )
 
-/** Whether these bytes are an envelope; anything but an expected error is a fault. */
+/** Whether these bytes decode as an envelope. An unexpected kind of error fails the test. */
 function decodes(bytes: Uint8Array): boolean {
   try {
     decodeEnvelope(bytes)
@@ -34,14 +34,14 @@ function decodes(bytes: Uint8Array): boolean {
 }
 
 describe('an envelope', () => {
-  it('comes back as it went in', () =>
+  it('round-trips', () =>
     fc.assert(
       fc.property(envelopes, envelope =>
         assert.deepEqual(decodeEnvelope(encodeEnvelope(envelope)), envelope),
       ),
     ))
 
-  it('has the bytes that are drawn', () => {
+  it('matches its documented byte layout', () => {
     const id = Uint8Array.from({ length: 16 }, (_, i) => i)
     const operations = [{ command: 'SET', args: [fromLatin1('k'), fromLatin1('vv')] }]
     const bytes = encodeEnvelope({
@@ -65,7 +65,7 @@ describe('an envelope', () => {
     )
   })
 
-  it('has one spelling: whatever decodes encodes to the same bytes', () =>
+  it('has a canonical encoding: whatever decodes encodes to the same bytes', () =>
     fc.assert(
       fc.property(envelopes, fc.nat(), fc.nat(255), (envelope, at, byte) => {
         const bytes = encodeEnvelope(envelope)
@@ -74,7 +74,7 @@ describe('an envelope', () => {
       }),
     ))
 
-  it('is refused when it is cut short or followed by anything', () =>
+  it('is rejected if it is truncated or has trailing bytes', () =>
     fc.assert(
       fc.property(envelopes, fc.nat(), (envelope, at) => {
         const bytes = encodeEnvelope(envelope)
@@ -83,7 +83,7 @@ describe('an envelope', () => {
       }),
     ))
 
-  it('of a version or with a flag that is not known says so', () => {
+  it('reports an unknown version or flag', () => {
     const bytes = encodeEnvelope({ timestampMs: 1, session: null, operations: [] })
     assert.throws(
       () => decodeEnvelope(Uint8Array.from([2, ...bytes.subarray(1)])),
@@ -95,7 +95,7 @@ describe('an envelope', () => {
     )
   })
 
-  it('that promises more than it holds costs no more than it holds', () =>
+  it('costs no more than its actual size if its declared length is larger', () =>
     assert.throws(
       () => decodeEnvelope(Uint8Array.from([1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f])),
       refusal('CORRUPT'),

@@ -10,18 +10,18 @@ import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
 import { plain, Shard, sessionId } from './shard.ts'
 
-/** Runs the lines as a transaction: what each answered, a refusal by its code; or what kept all of them from being applied. */
+/** Runs the lines as a transaction. Returns each reply or error code, or else the reason that nothing was applied. */
 function exec(shard: Shard, lines: readonly string[], session: SessionUse | null = null) {
   const operations = lines.map(line => shard.operation(...(line.split(' ') as [string])))
   const envelope = { timestampMs: shard.nowMs, session, operations, level: 4, isIndependent: true }
   const applied = shard.apply(encodeEnvelope(envelope))
   if (applied.kind === 'refused') return applied.error.code
-  // As it comes over the wire.
+  // Round-trip the replies through their network encoding.
   return repliesOf(atomicReply(applied.replies)).map(reply => refusalIn(reply)?.code ?? plain(reply))
 }
 
 describe('a transaction', () => {
-  it('goes on after a command that is refused, and keeps nothing of that one', () => {
+  it("continues after a rejected command, and discards that command's writes", () => {
     const shard = new Shard()
     shard.call('SET', '{t}s', 'text')
     const answers = exec(shard, [
@@ -38,7 +38,7 @@ describe('a transaction', () => {
     assert.deepEqual([shard.call('GET', '{t}a'), shard.call('DBSIZE')], ['1', 4])
   })
 
-  it('is not applied at all once a watched key has changed, come or gone', () => {
+  it('is not applied if a watched key was changed, created or deleted', () => {
     const shard = new Shard()
     const revision = (key: string) => shard.call('KEY.REVISION', key)
     assert.equal(revision('{t}k'), 0)
@@ -56,7 +56,7 @@ describe('a transaction', () => {
     )
   })
 
-  it('answers the same when it is repeated', () => {
+  it('returns the same replies when it is retried', () => {
     const shard = new Shard()
     const session = { id: sessionId(shard.nowMs), sequence: 1, ackedBelow: 1 }
     shard.call('SET', '{t}s', 'text')
@@ -150,8 +150,8 @@ describe('a guard on a missing key', () => {
   })
 })
 
-describe('a pop that is repeated', () => {
-  it('answers the element again, whatever its size', () => {
+describe('a retried pop', () => {
+  it('returns the same element, whatever its size', () => {
     const shard = new Shard()
     const session = { id: sessionId(shard.nowMs), sequence: 1, ackedBelow: 1 }
     shard.call('RPUSH', 'l', 'a'.repeat(100_000), 'b')

@@ -35,7 +35,7 @@ class Fenced extends Shard {
     this.call('FENCE.SET', String(++this.version), JSON.stringify(fences))
   }
 
-  /** Those that came since the last look: `fence event id lat lon`, and `at` as ms since the beginning. */
+  /** Returns the events since the last call as `fence event id lat lon`, with `at` in ms since the start. */
   news(): string[] {
     const keyspace = new Keyspace(this.rows)
     const { records, end } = keyspace.partitions.read({ stream: 1, partition: 0 }, this.seen, 100_000, 1e9)
@@ -50,7 +50,7 @@ class Fenced extends Shard {
 }
 
 describe('fences', () => {
-  it('tell what enters, moves within and leaves, in the entry that does it', () => {
+  it('report objects that enter, move within and leave, in the same entry as the write', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'depot', depot), fence(2, 'yard', yard), fence(3, 'other', depot, { namespace: 'g' }))
     shard.call('GEO.SAVE', 'f', 'truck', '50', '0')
@@ -65,7 +65,7 @@ describe('fences', () => {
     assert.deepEqual(shard.news(), ['yard exit truck 5 5 +5'])
   })
 
-  it('tell only what they are to detect, and nothing when they are gone', () => {
+  it('report only the selected events, and nothing after they are deleted', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'strip', strip, { detect: ['exit'] }))
     for (const longitude of ['180', '-175', '175', '0']) shard.call('GEO.SAVE', 'f', 'ship', '0', longitude)
@@ -76,7 +76,7 @@ describe('fences', () => {
     assert.deepEqual(shard.news(), [])
   })
 
-  it('give an expired thing its exit at the time when it was due, whoever meets it first', () => {
+  it('date the exit of an expired object at its expiry time, whichever command finds it first', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'depot', depot))
     for (const id of ['swept', 'saved', 'deleted']) shard.call('GEO.SAVE', 'f', id, '0', '0', 'PX', '100')
@@ -91,7 +91,7 @@ describe('fences', () => {
     ])
   })
 
-  it('say inside of what was there before them, or that it entered where that is asked for', () => {
+  it('report existing objects as inside, or as entered on request', () => {
     const shard = new Fenced()
     for (const id of ['a', 'b', 'c']) shard.call('GEO.SAVE', 'f', id, '0', '0')
     shard.call('GEO.SAVE', 'f', 'gone', '0', '0', 'PX', '100')
@@ -106,12 +106,12 @@ describe('fences', () => {
     assert.deepEqual(shard.news(), ['late inside b 1 0 +100', 'all inside b 1 0 +100'])
   })
 
-  it('greet many things in steps, each once and before all else that happens to it', () => {
+  it('report many existing objects in steps, each once and before its other events', () => {
     const shard = new Fenced()
     const count = 2 * fenceLimits.initialObjectsMax + 10
     for (let i = 0; i < count; i++) shard.call('GEO.SAVE', 'f', `t${i}`, '0', '0')
     shard.set(fence(1, 'all', depot, { isInitial: true }))
-    // Behind the first step in the order of ids.
+    // This ID sorts after those of the first step.
     shard.call('GEO.SAVE', 'f', 't999', '50', '0')
     shard.call('GEO.DELETE', 'f', 't998')
     shard.call('GEO.SAVE', 'f', 't9999', '0', '0')
@@ -126,7 +126,7 @@ describe('fences', () => {
       assert.deepEqual(all, ['t999', 't998'].includes(id) ? ['enter', 'exit'] : ['enter'], id)
   })
 
-  it('refuse an entry with too many events as a whole; sweeps and drops take several entries', () => {
+  it('reject an entire entry with too many events, and spread sweeps and drops over several entries', () => {
     const shard = new Fenced()
     const all = Array.from({ length: 200 }, (_, i) => fence(i + 1, `f${i}`, depot, { detect: ['exit'] }))
     for (let i = 0; i < 60; i++) shard.call('GEO.SAVE', 'f', `t${i}`, '0', '0')
@@ -141,7 +141,7 @@ describe('fences', () => {
     assert.deepEqual([shard.news().length, sweeps > 1], [60 * 200, true])
   })
 
-  it('of an older version change nothing, and one whose stream is gone is silent', () => {
+  it('ignore an older version, and emit nothing if their stream is deleted', () => {
     const shard = new Fenced()
     shard.set(fence(1, 'depot', depot))
     shard.set()
@@ -155,7 +155,7 @@ describe('fences', () => {
     assert.throws(() => shard.call('FENCE.SET', '9', '[{"id":1}]'), refusal('INVALID_ARGUMENT'))
   })
 
-  it('tell of each thing what follows from where it is, whatever happens', () => {
+  it('report events that match the position of each object after any history', () => {
     const random = new Prng(5)
     const shard = new Fenced()
     const shapes: readonly Shape[] = [depot, yard, strip]
@@ -166,7 +166,7 @@ describe('fences', () => {
     ]
     for (let i = 0; i < 20; i++) shard.call('GEO.SAVE', 'f', `t${i}`, '1', '1')
     shard.set(...shapes.map((shape, i) => fence(i + 1, String(i), shape, { isInitial: true })))
-    /** Where things are, and whom the events say to be inside. */
+    /** The positions of the objects, and the objects that are inside according to the events. */
     const things = new Map<string, readonly [number, number, number]>()
     for (let i = 0; i < 20; i++) things.set(`t${i}`, [1, 1, 0])
     const inside = new Set<string>()

@@ -7,10 +7,10 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { plain, refusal, Shard, toBytes } from './shard.ts'
 
-/** Several shards, and calls that find their way among them as the router sends them. */
+/** Several shards, with calls routed among them as the router does. */
 class Cluster {
   readonly shards: readonly Shard[]
-  /** Run before each round of a call that goes from shard to shard. */
+  /** Runs before each round of a multi-shard call. */
   between = () => {}
 
   constructor(shards = 4) {
@@ -47,7 +47,7 @@ class Cluster {
     return applied.replies[0]!
   }
 
-  /** All pages of an area. */
+  /** Reads all pages of an area query. */
   within(...args: string[]): string[] {
     const ids: string[] = []
     for (let cursor = '0'; ; ) {
@@ -60,8 +60,8 @@ class Cluster {
   }
 }
 
-describe('located things', () => {
-  it('are in namespaces, which are listed by name with how many things each has', () => {
+describe('geo objects', () => {
+  it('belong to namespaces, which are listed by name with their object counts', () => {
     const cluster = new Cluster()
     for (const id of ['a', 'b', 'c', 'd', 'e']) cluster.call('GEO.SAVE', 'trucks', id, '1', '2')
     cluster.call('GEO.SAVE', 'ships', 'a', '1', '2')
@@ -73,7 +73,7 @@ describe('located things', () => {
     ])
   })
 
-  it('are where they were saved last, to the last bit', () => {
+  it('keep their last saved position exactly', () => {
     const shard = new Shard()
     assert.equal(shard.call('GEO.SAVE', 'fleet', 'truck', '33.5', '-112.2'), true)
     shard.call('GEO.SAVE', 'fleet', 'truck', '0.1', '-0.30000000000000004')
@@ -83,7 +83,7 @@ describe('located things', () => {
     assert.deepEqual([shard.call('GEO.COUNT', 'fleet'), shard.call('GEO.COUNT', 'flee')], [1, 0])
   })
 
-  it('leave no row behind, and questions make none', () => {
+  it('leave no rows behind, and queries create none', () => {
     const shard = new Shard()
     shard.call('GEO.SAVE', 'a', 'x', '1', '1', 'EX', '10')
     shard.call('GEO.SAVE', 'a', 'x', '2', '2')
@@ -93,7 +93,7 @@ describe('located things', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock'])
   })
 
-  it('are gone when their time is over, and then swept', () => {
+  it('disappear when they expire, and are swept later', () => {
     const shard = new Shard()
     shard.call('GEO.SAVE', 'a', 'x', '1', '1', 'EX', '10')
     shard.call('GEO.SAVE', 'a', 'y', '1', '1')
@@ -108,7 +108,7 @@ describe('located things', () => {
     assert.equal(shard.machine.nextExpiry(), null)
   })
 
-  it('refuse what is no position', () => {
+  it('are rejected with an invalid position', () => {
     const shard = new Shard()
     for (const [latitude, longitude] of [
       ['NaN', '0'],
@@ -125,11 +125,11 @@ describe('located things', () => {
     assert.throws(() => shard.call('GEO.WITHIN', 'a', 'CIRCLE', '0', '0', '-1'), refusal('INVALID_ARGUMENT'))
   })
 
-  it('are found as a list of all would find them', () => {
+  it('are found exactly as by a full scan', () => {
     const cluster = new Cluster()
     const random = new Prng(7)
     const model = new Map<string, readonly [latitude: number, longitude: number]>()
-    // Half of them on the lines where cells meet.
+    // Half of the objects lie on cell boundaries.
     const draw = (max: number) =>
       random.below(2) === 0
         ? (random.below(17) - 8) * (max / 8)
@@ -160,7 +160,7 @@ describe('located things', () => {
     assert.equal(plain(cluster.call('GEO.COUNT', 'a')), model.size)
   })
 
-  it('come exactly once over all pages, while they move within the area', () => {
+  it('appear exactly once across all pages while they move within the area', () => {
     const cluster = new Cluster()
     const random = new Prng(3)
     const ids = Array.from({ length: 100 }, (_, i) => `t${i}`)
@@ -175,7 +175,7 @@ describe('located things', () => {
       )
   })
 
-  it('of a shard are as they were at one revision over all pages, whatever becomes of them meanwhile', () => {
+  it('are read at one revision per shard across all pages, despite concurrent changes', () => {
     for (const [west, east] of [
       ['0', '10'],
       ['-180', '180'],
@@ -196,7 +196,7 @@ describe('located things', () => {
     }
   })
 
-  it('are nearest first, over all shards', () => {
+  it('are returned nearest first across all shards', () => {
     const cluster = new Cluster()
     for (let i = 0; i < 200; i++)
       cluster.call('GEO.SAVE', 'a', `t${i}`, '0', String(i / 10 - 185 < -180 ? i / 10 + 175 : i / 10 - 185))
@@ -208,7 +208,7 @@ describe('located things', () => {
     assert.deepEqual(near('0', '0', 'WITHIN', '1000'), [])
   })
 
-  it('of a namespace are dropped in steps; one that is saved meanwhile stays', () => {
+  it('are dropped in steps with their namespace, and one that is saved meanwhile remains', () => {
     const shard = new Shard()
     for (let i = 0; i < 2_500; i++) shard.call('GEO.SAVE', 'a', `t${i}`, '1', '1')
     shard.call('GEO.SAVE', 'b', 't', '1', '1')

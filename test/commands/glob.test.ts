@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { Glob } from '../../src/commands/shared/glob.ts'
 
-/** The same pattern as a regular expression: none of the cases here holds a `]` or an open class. */
+/** Converts a pattern to a regular expression. No case here contains a `]` or an unclosed class. */
 function regular(pattern: string): RegExp {
   const text = pattern.replace(/\\(.)|\[(\^?)([^\]]*)\]|[\s\S]/g, (all, escaped, not, chars) => {
     if (escaped !== undefined) return `\\${escaped}`
@@ -14,7 +14,7 @@ function regular(pattern: string): RegExp {
 }
 
 describe('a pattern', () => {
-  it('matches as a regular expression of its meaning does', () => {
+  it('matches like the equivalent regular expression', () => {
     const part = fc.constantFrom(
       'a',
       'b',
@@ -42,20 +42,20 @@ describe('a pattern', () => {
     )
   })
 
-  it('takes the odd forms as Redis does', () => {
+  it('handles edge cases as Redis does', () => {
     const match = (pattern: string, text: string) => new Glob(pattern).matches(text)
     assert.ok(match('[b-a]', 'a') && match('[a', 'a') && match('a\\', 'a\\') && match('[\\]]', ']'))
     assert.ok(match('user:[0-9]*:*', 'user:17:name') && !match('user:[0-9]*:*', 'user:x:name'))
     assert.ok(!match('', 'a') && match('', '') && match('**', '') && !match('?', ''))
   })
 
-  it('knows what every match begins with', () =>
+  it('yields the prefix that all matches share', () =>
     assert.deepEqual(
       ['user:*', 'a\\*b?', '*', 'plain', '[a]b'].map(pattern => new Glob(pattern).prefix),
       ['user:', 'a*b', '', 'plain', ''],
     ))
 
-  it('takes no more steps than pattern times text', () => {
+  it('takes at most pattern length times text length steps', () => {
     const glob = new Glob('*a'.repeat(20) + 'b')
     assert.equal(glob.matches('a'.repeat(1000)), false)
     assert.ok(glob.steps <= 41 * 1000, `${glob.steps} steps`)

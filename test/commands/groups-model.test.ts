@@ -13,15 +13,15 @@ import { readMembership } from './membership.ts'
 import { plain, Shard } from './shard.ts'
 
 /**
- * Consumers that keep to the protocol, some of them dead, paused or doubled, against one group, on one moving clock with
- * sweeps on time and late. What is asked of every history:
+ * Runs consumers that follow the protocol against one group. Some are dead, paused or duplicated. They share one
+ * advancing clock, and sweeps run on time or late. Every history must satisfy these properties:
  *
- * - in one generation commits of a partition are taken from one consumer only;
- * - of consumers that the group counts as members no two read a partition at a time;
- * - committed offsets never go back but by a reset; generations never go back at all;
- * - once those who are alive have acknowledged, every partition that somebody reads is owned once, evenly, nobody
- *   starving;
- * - another machine that is given the same entries has the same rows.
+ * - Within a generation, only one consumer's commits of a partition are accepted.
+ * - No two members of the group read the same partition at the same time.
+ * - Committed offsets decrease only by a reset, and generations never decrease.
+ * - Once the live consumers have acknowledged, every subscribed partition has one owner, the assignment is even, and no
+ *   consumer starves.
+ * - Another state machine that applies the same entries has the same rows.
  */
 const timeoutMs = 10_000
 const streamSizes = [5, 3]
@@ -30,7 +30,7 @@ const groupName = 'g'
 class World extends Shard {
   readonly strategy: string
   readonly consumers: Consumer[] = []
-  /** partition and generation → who committed. */
+  /** Maps a partition and generation to the consumer that committed. */
   readonly committers = new Map<string, Consumer>()
   private offsets = new Map<string, number>()
   private generation = 0
@@ -40,7 +40,7 @@ class World extends Shard {
     this.strategy = strategy
   }
 
-  /** null = refused with one of `codes`. */
+  /** Returns null if the call is rejected with one of `codes`. */
   ask(codes: readonly string[], name: string, ...args: string[]): Membership | null | true {
     const { command, args: parsed } = parseCall(
       name,
@@ -60,7 +60,7 @@ class World extends Shard {
     return told
   }
 
-  /** The due sweep of a shard that has a leader. */
+  /** Advances the clock and runs the due sweeps, as a shard with a leader does. */
   advance(ms: number): void {
     const until = this.nowMs + ms
     for (;;) {
@@ -121,12 +121,12 @@ class World extends Shard {
 const gone = ['NO_SUCH_MEMBER', 'NO_SUCH_GROUP']
 const over = [...gone, 'STALE_GENERATION']
 
-/** A client as S1's node is: it hears of generations from answers, which may get lost, and acts when it comes to it. */
+/** A model client. It learns generations from responses, which may be lost, and acts on them after a delay. */
 class Consumer {
   readonly world: World
   readonly id: string
   readonly reads: readonly number[]
-  /** 0 = it is not a member, or does not think so. */
+  /** Zero if the consumer is not a member, or believes that it is not. */
   adopted = 0
   joinedAt = 0
   reading = new Set<string>()
@@ -138,13 +138,13 @@ class Consumer {
     this.reads = reads
   }
 
-  /** What it may have, had, or is about to have, as far as it was told. */
+  /** The partitions that it has been told it owns, owned or is about to own. */
   get known(): string[] {
     const told = [...(this.told?.assigned ?? []), ...(this.told?.revoked ?? [])]
     return [...this.reading, ...told.map(({ stream, partition }) => `${stream}/${partition}`)]
   }
 
-  /** The group has it for a member in this life of it. */
+  /** Whether the group counts this incarnation of the consumer as a member. */
   isCountedIn(group: DescribedGroup | null): boolean {
     const member = group?.members.find(({ member }) => member === this.id)
     if (member === undefined || this.adopted === 0) return false
@@ -188,7 +188,7 @@ class Consumer {
     this.hear(this.world.ask(over, 'GROUP.HEARTBEAT', groupName, this.id, `${this.adopted}`), isLost)
   }
 
-  /** Stops what is revoked, starts what is new. */
+  /** Stops reading revoked partitions and starts reading new ones. */
   adopt(): void {
     if (this.told === null) return
     this.adopted = this.told.generation
@@ -201,7 +201,7 @@ class Consumer {
     this.forget()
   }
 
-  /** What it reads by what it believes; or, as a broken one would, anything under any generation. */
+  /** Commits what it believes it owns or, like a faulty client, any partition under any generation. */
   commit(partition: string, offset: number, generation = this.adopted): void {
     if (this.adopted === 0) return
     const [stream, number] = partition.split('/') as [string, string]
@@ -264,7 +264,7 @@ const steps = fc.array(
   { maxLength: 300, size: 'max' },
 )
 
-/** The streams that each of the five reads. */
+/** The streams that each of the five consumers reads. */
 const interests = fc.oneof(
   fc.constant([
     [0, 1],
@@ -292,7 +292,7 @@ function take(world: World, alive: Consumer[], step: Step): boolean {
       consumer.beat(false)
       return false
     case 'round':
-      // Everybody does what it should, and reads on.
+      // Every live consumer follows the protocol and continues reading.
       for (const each of [...alive, ...alive]) {
         each.beat(false)
         each.adopt()
@@ -300,7 +300,7 @@ function take(world: World, alive: Consumer[], step: Step): boolean {
       }
       return false
     case 'wake': {
-      // One that was taken for dead goes on where it stood.
+      // A consumer that was presumed dead resumes where it stopped.
       const before = world.consumers.filter(({ id }) => id === consumer.id)
       const old = before[value % before.length]!
       for (const partition of [...old.reading]) old.commit(partition, value)
@@ -330,7 +330,7 @@ function take(world: World, alive: Consumer[], step: Step): boolean {
     }
     case 'crash':
     case 'double': {
-      // The old one stays in the world: paused, it may wake and act on what it believed. A double comes back at once.
+      // The old instance remains: if paused, it may wake and act on stale state. A duplicate returns immediately.
       const next = new Consumer(world, consumer.id, consumer.reads)
       world.consumers.push(next)
       alive[who] = next
@@ -400,7 +400,7 @@ function settle(world: World, alive: readonly Consumer[]): void {
 
 describe('any history of a consumer group', () => {
   for (const strategy of ['range', 'sticky'])
-    it(`holds by ${strategy}: one owner, offsets that only grow, all read in the end, replicas alike`, () =>
+    it(`has single owners, monotonic offsets, eventual delivery and identical replicas with ${strategy}`, () =>
       fc.assert(
         fc.property(interests, steps, (reads, history) => {
           const world = new World(strategy)

@@ -16,9 +16,9 @@ interface Told {
   readonly revoked: string
 }
 
-/** A shard with a group `billing` of members who read stream 7. */
+/** A shard with a group `billing` whose members read stream 7. */
 class Fixture extends Shard {
-  /** The partitions as text: `0 1 2`, of other streams `9/0`. */
+  /** Formats partitions as `0 1 2`, and those of other streams as `9/0`. */
   private told(name: string, ...args: string[]): Told {
     const applied = this.applyOperations([this.operation(name, ...args)])
     if (applied.kind === 'refused') throw applied.error
@@ -66,7 +66,7 @@ class Fixture extends Shard {
     return this.group.members.map(({ member }) => member).join(' ')
   }
 
-  /** As the leader does: time goes on, and what is due then is swept on time. */
+  /** Advances the clock and runs each sweep on time, as a leader does. */
   wait(ms: number): void {
     const until = this.nowMs + ms
     for (;;) {
@@ -83,7 +83,7 @@ describe('a member of a consumer group', () => {
   it('has all partitions while it is alone', () =>
     assert.deepEqual(new Fixture().join('a'), { generation: 1, assigned: '0 1 2 3', revoked: '' }))
 
-  it('keeps what stays its own, and gives up the rest before another has it', () => {
+  it('keeps its remaining partitions, and releases the others before they are reassigned', () => {
     const shard = new Fixture()
     shard.join('a')
     assert.deepEqual(shard.join('b'), { generation: 2, assigned: '', revoked: '' })
@@ -95,7 +95,7 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.group.state, 'stable')
   })
 
-  it('commits all the while: under its old generation what it gives up, under either what it keeps', () => {
+  it('commits during a rebalance: revoked partitions under its old generation, retained ones under either', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -115,7 +115,7 @@ describe('a member of a consumer group', () => {
     ])
   })
 
-  it('leaves its partitions to the others at once', () => {
+  it('releases its partitions to the others immediately when it leaves', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -127,7 +127,7 @@ describe('a member of a consumer group', () => {
     assert.throws(() => shard.commit('a', 2, 0, 1), refusal('NO_SUCH_MEMBER'))
   })
 
-  it('is taken out when it is silent for its timeout, and no sooner', () => {
+  it('is removed after its timeout without a heartbeat, and no sooner', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b', { timeout: 60 * second })
@@ -141,7 +141,7 @@ describe('a member of a consumer group', () => {
     assert.throws(() => shard.commit('a', 1, 0, 5), refusal('NO_SUCH_MEMBER'))
   })
 
-  it('is taken out when it acknowledges a revocation to nobody’s profit for five minutes', () => {
+  it('is removed if it does not release revoked partitions for five minutes', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -154,11 +154,11 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.beat('b', 2).assigned, '0 1 2 3')
   })
 
-  it('is given time to be heard when the shard could not hear it', () => {
+  it('gets a grace period after the shard was unavailable', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
-    // No leader for an hour: the sweep is an hour late.
+    // The shard has no leader for an hour, so the sweep is an hour late.
     shard.nowMs += 3_600 * second
     shard.sweep()
     assert.equal(shard.members, 'a b')
@@ -166,7 +166,7 @@ describe('a member of a consumer group', () => {
     shard.beat('a', 1)
     shard.wait(5 * second)
     assert.equal(shard.members, 'a')
-    // And once only: late sweeps alone keep nobody.
+    // The grace period applies only once: late sweeps alone do not keep a member.
     shard.join('b')
     shard.nowMs += 3_600 * second
     shard.sweep()
@@ -175,7 +175,7 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.members, '')
   })
 
-  it('begins anew when it joins again: what is sent under its name from before is old', () => {
+  it('starts over when it rejoins, and earlier requests under its name are stale', () => {
     const shard = new Fixture()
     shard.join('a')
     assert.deepEqual(shard.join('a'), { generation: 2, assigned: '0 1 2 3', revoked: '' })
@@ -185,7 +185,7 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.commit('a', 2, 0, 5), true)
   })
 
-  it('gives up what it held when it joins again', () => {
+  it('releases its partitions when it rejoins', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -193,7 +193,7 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.beat('b', 3).assigned, '2 3')
   })
 
-  it('keeps a revoked partition that comes back to it before it was given up', () => {
+  it('keeps a revoked partition that is reassigned to it before its release', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -203,7 +203,7 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.commit('a', 2, 3, 5), true)
   })
 
-  it('acknowledges an older revocation while newer generations are made', () => {
+  it('acknowledges an older revocation while newer generations are created', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -213,7 +213,7 @@ describe('a member of a consumer group', () => {
     assert.equal(shard.beat('b', 2).assigned, '2 3')
   })
 
-  it('that says a generation that never was is refused', () => {
+  it('is rejected if it sends a generation that never existed', () => {
     const shard = new Fixture()
     shard.join('a')
     assert.throws(() => shard.beat('a', 2), {
@@ -223,7 +223,7 @@ describe('a member of a consumer group', () => {
     assert.throws(() => shard.commit('a', 2, 0, 1), refusal('STALE_GENERATION'))
   })
 
-  it('reads what it asks for, of several streams', () => {
+  it('reads the streams that it subscribes to', () => {
     const shard = new Fixture()
     shard.join('a', {
       reads: [
@@ -236,14 +236,14 @@ describe('a member of a consumer group', () => {
     assert.deepEqual(shard.beat('a', 1), { generation: 2, assigned: '0 1 9/0', revoked: '9/1' })
     shard.beat('a', 2)
     assert.equal(shard.beat('b', 2).assigned, '9/1')
-    // It reads the second stream no more.
+    // It unsubscribes from the second stream.
     assert.equal(shard.join('a', { reads: [[orders, 2]], strategy: 'range' }).assigned, '0 1')
     assert.equal(shard.beat('b', 3).assigned, '9/0 9/1')
   })
 })
 
 describe('a commit', () => {
-  it('never takes an offset back, and says nothing of it', () => {
+  it('silently ignores an offset below the committed one', () => {
     const shard = new Fixture()
     shard.join('a')
     for (const offset of [5, 9, 7, 0]) shard.commit('a', 1, 0, offset)
@@ -263,7 +263,7 @@ describe('a commit', () => {
     assert.deepEqual({ ...shard.dump(), cclock: '' }, { ...before, cclock: '' })
   })
 
-  it('is refused in a group or of a member that is not there', () => {
+  it('is rejected for an unknown group or member', () => {
     const shard = new Fixture()
     assert.throws(() => shard.commit('a', 1, 0, 1), refusal('NO_SUCH_GROUP'))
     shard.join('b')
@@ -275,7 +275,7 @@ describe('a commit', () => {
 })
 
 describe('a reset', () => {
-  it('sets offsets where it likes, and forgets them', () => {
+  it('sets offsets to any value, or clears them', () => {
     const shard = new Fixture()
     shard.reset('7', '0', '50', '7', '1', '3')
     shard.reset('7', '0', '20', '7', '1', 'none')
@@ -287,7 +287,7 @@ describe('a reset', () => {
     )
   })
 
-  it('is refused while a member has the partition, and forced by taking such members out', () => {
+  it('is rejected while a member owns the partition, and removes such members if forced', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('b')
@@ -302,7 +302,7 @@ describe('a reset', () => {
 })
 
 describe('a consumer group', () => {
-  it('keeps its offsets for 30 days without members, then goes', () => {
+  it('keeps its offsets for 30 days without members, and is then deleted', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.commit('a', 1, 0, 5)
@@ -317,7 +317,7 @@ describe('a consumer group', () => {
     assert.deepEqual(left, [])
   })
 
-  it('never uses a generation twice, though it was deleted between', () => {
+  it('never reuses a generation, even after it was deleted', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.join('a')
@@ -329,7 +329,7 @@ describe('a consumer group', () => {
     assert.deepEqual(shard.offsets, [])
   })
 
-  it('takes its strategy from whom it is empty for, and refuses another', () => {
+  it('takes its strategy from its first member, and rejects a different one', () => {
     const shard = new Fixture()
     shard.join('a', { strategy: 'range' })
     assert.throws(() => shard.join('b', { strategy: 'sticky' }), refusal('GROUP_STRATEGY'))
@@ -338,7 +338,7 @@ describe('a consumer group', () => {
     assert.equal(shard.group.strategy, 'sticky')
   })
 
-  it('is listed by name, and with a stream by who reads it or has an offset of it', () => {
+  it('is listed by name, and for a stream if it reads that stream or has an offset in it', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.call('GROUP.RESET', 'audit', '9', '0', '1')
@@ -354,7 +354,7 @@ describe('a consumer group', () => {
     ])
   })
 
-  it('is described with members, what they have, and offsets', () => {
+  it('is described with its members, their assignments and its offsets', () => {
     const shard = new Fixture()
     shard.join('a')
     shard.commit('a', 1, 2, 5)
@@ -388,7 +388,7 @@ describe('a consumer group', () => {
     })
   })
 
-  it('is no key, and shares its name with one', () => {
+  it('is not a key, and may share its name with one', () => {
     const shard = new Fixture()
     shard.call('SET', 'billing', 'x')
     shard.join('a')
@@ -399,14 +399,14 @@ describe('a consumer group', () => {
 })
 
 describe('limits of groups', () => {
-  it('are 256 members a group', () => {
+  it('allow 256 members per group', () => {
     const shard = new Fixture()
     for (let member = 0; member < limits.groupMembersMax; member++) shard.join(`m${member}`)
     assert.throws(() => shard.join('one more'), refusal('GROUP_FULL'))
     assert.equal(shard.join('m7').assigned, '')
   })
 
-  it('are 4,096 partitions that a group reads', () => {
+  it('allow 4,096 partitions per group', () => {
     const shard = new Fixture()
     shard.join('a', { reads: [[orders, 4_000]] })
     const before = shard.dump()
@@ -415,7 +415,7 @@ describe('limits of groups', () => {
     shard.join('b', { reads: [[9, 96]] })
   })
 
-  it('are 1,000 groups a shard', () => {
+  it('allow 1,000 groups per shard', () => {
     const shard = new Fixture()
     for (let group = 0; group < limits.groupsMax; group++)
       shard.call('GROUP.RESET', `g${group}`, '1', '0', '0')
@@ -425,7 +425,7 @@ describe('limits of groups', () => {
   })
 })
 
-describe('the door for calls of groups', () => {
+describe('the parser of group calls', () => {
   const refused: [code: string, ...call: string[]][] = [
     ['EMPTY_KEY', 'GROUP.JOIN', '', 'm', '30000', 'range', '1', '1'],
     ['EMPTY_KEY', 'GROUP.JOIN', 'g', '', '30000', 'range', '1', '1'],
@@ -451,7 +451,7 @@ describe('the door for calls of groups', () => {
     ['INVALID_ARGUMENT', 'GROUP.LIST', 'orders'],
   ]
   for (const [code, name, ...args] of refused)
-    it(`refuses ${name} ${args
+    it(`rejects ${name} ${args
       .join(' ')
       .slice(0, 40)
       .replaceAll(/[^ -~]/g, '?')} with ${code}`, () => {

@@ -11,7 +11,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     assert.equal(shard.call('HLEN', 'h'), 2)
   })
 
-  it('HSET answers success, as GOKV does, with the count beside it', () => {
+  it('HSET returns success, as GOKV does, along with the count', () => {
     const shard = new Shard()
     const applied = shard.applyOperations([shard.operation('HSET', 'h', 'f', '1')])
     assert.deepEqual(applied.kind === 'replies' && applied.replies, [
@@ -19,7 +19,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     ])
   })
 
-  it('HGET of one field is a value, of several a list in their order', () => {
+  it('HGET returns a value for one field, and a list in request order for several', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1', 'b', '2')
     assert.equal(shard.call('HGET', 'h', 'c'), null)
@@ -34,7 +34,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     ])
   })
 
-  it('HGETALL and HKEYS list fields in the order of their bytes, and nothing of a missing hash', () => {
+  it('HGETALL and HKEYS list fields in byte order, and nothing for a missing hash', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'b', '2', '', '0', 'a', '1')
     assert.deepEqual(shard.call('HGETALL', 'h'), [
@@ -53,7 +53,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     )
   })
 
-  it('hashes whose names begin alike share no field', () => {
+  it('hashes whose names have a common prefix share no fields', () => {
     const shard = new Shard()
     shard.call('HSET', 'a', 'bc', '1')
     shard.call('HSET', 'ab', 'c', '2')
@@ -61,7 +61,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     assert.deepEqual(shard.call('HGETALL', 'ab'), [['c', '2']])
   })
 
-  it('refuse a string', () => {
+  it('reject a string key', () => {
     const shard = new Shard()
     shard.call('SET', 's', 'v')
     for (const call of [
@@ -81,7 +81,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     assert.equal(shard.call('GET', 's'), 'v')
   })
 
-  it('HGETALL and HKEYS answer as many fields as a reply holds', () => {
+  it('HGETALL and HKEYS return as many fields as fit in a reply', () => {
     const shard = new Shard()
     const fields = (from: number, to: number) =>
       Array.from({ length: to - from }, (_, i) => [`f${from + i}`, 'v']).flat()
@@ -95,7 +95,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
     assert.equal(shard.call('DEL', 'h'), 1)
   })
 
-  it('HGETALL refuses to answer more than 8 MiB', () => {
+  it('HGETALL rejects a reply over 8 MiB', () => {
     const shard = new Shard()
     for (let i = 0; i < 9; i++) shard.call('HSET', 'h', `f${i}`, new Uint8Array(1024 * 1024))
     assert.throws(() => shard.call('HGETALL', 'h'), refusal('REPLY_TOO_LARGE'))
@@ -103,7 +103,7 @@ describe('HSET, HGET, HGETALL, HKEYS and HLEN', () => {
 })
 
 describe('HDEL', () => {
-  it('deletes fields and counts those that were there; the last one takes the key along', () => {
+  it('deletes fields, counts those that existed, and deletes the key with the last one', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1', 'b', '2')
     assert.equal(shard.call('HDEL', 'h', 'a', 'x', 'a'), 1)
@@ -120,7 +120,7 @@ describe('HDEL', () => {
     assert.equal(shard.call('TYPE', 'h'), 'none')
   })
 
-  it('leaves nothing behind but what the sweep takes', () => {
+  it('leaves no rows behind after the sweep', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1', 'b', '2')
     shard.call('HSET', 'h', 'c', '3', '100')
@@ -133,7 +133,7 @@ describe('HDEL', () => {
 })
 
 describe('the time to live of a field', () => {
-  it('is the odd last argument, in seconds, of that field', () => {
+  it('is given in seconds by an optional last argument', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1')
     assert.equal(shard.call('HSET', 'h', 'b', '2', '10'), 1)
@@ -151,7 +151,7 @@ describe('the time to live of a field', () => {
     assert.equal(shard.call('TTL', 'h'), -1)
   })
 
-  it('0 is none; setting a field again without one takes it away', () => {
+  it('is cleared by 0, or by setting the field again without one', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1', '0')
     shard.call('HSET', 'h', 'b', '2', '10')
@@ -163,7 +163,7 @@ describe('the time to live of a field', () => {
     ])
   })
 
-  it('a hash whose last live field expired is missing', () => {
+  it('removes the hash when its last field expires', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1', '10')
     shard.call('HSET', 'h', 'b', '2', '20')
@@ -179,7 +179,7 @@ describe('the time to live of a field', () => {
     assert.deepEqual([shard.call('GET', 'h'), shard.call('DBSIZE')], ['now a string', 1])
   })
 
-  it('a field set anew after it expired is new', () => {
+  it('makes a field count as new when it is set after expiring', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'keep', '0')
     shard.call('HSET', 'h', 'a', '1', '10')
@@ -189,7 +189,7 @@ describe('the time to live of a field', () => {
     assert.equal(shard.call('HGET', 'h', 'a'), '2')
   })
 
-  it('is seen by HLEN before the sweep, for however many fields', () => {
+  it('affects HLEN before the sweep, for any number of fields', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'stays', 'v')
     for (let i = 0; i <= 10_000; i++) shard.call('HSET', 'h', `f${i}`, 'v', '1')
@@ -200,7 +200,7 @@ describe('the time to live of a field', () => {
     assert.equal(shard.call('HLEN', 'h'), 1)
   })
 
-  it('is refused when it is no number of seconds, or stands after several fields', () => {
+  it('is rejected if it is not a number of seconds or follows several fields', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('HSET', 'h', 'a', '1', 'soon'), refusal('NOT_INTEGER'))
     assert.throws(() => shard.call('HSET', 'h', 'a', '1', '-1'), refusal('INVALID_EXPIRE'))
@@ -209,7 +209,7 @@ describe('the time to live of a field', () => {
 })
 
 describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
-  it('HMGET answers values in the order asked for, nothing for a missing one', () => {
+  it('HMGET returns values in request order, and nil for a missing field', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'a', '1', 'b', '')
     assert.deepEqual(shard.call('HMGET', 'h', 'b', 'x', 'a', 'b'), ['', null, '1', ''])
@@ -255,7 +255,7 @@ describe('HMGET, HVALS, HEXISTS, HSETNX and HINCRBY', () => {
     assert.throws(() => shard.call('HINCRBY', 'h', 'n', '1.5'), refusal('NOT_INTEGER'))
   })
 
-  it('refuse a string and other numbers of arguments', () => {
+  it('reject a string key and a wrong number of arguments', () => {
     const shard = new Shard()
     shard.call('SET', 's', 'v')
     for (const call of [

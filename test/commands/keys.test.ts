@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { refusal, Shard } from './shard.ts'
 
 describe('DEL, EXISTS, TYPE and DBSIZE', () => {
-  it('DEL deletes keys of any type and counts those that were there', () => {
+  it('DEL deletes keys of any type and counts those that existed', () => {
     const shard = new Shard()
     shard.call('SET', 's', 'v')
     shard.call('HSET', 'h', 'f', 'v')
@@ -17,7 +17,7 @@ describe('DEL, EXISTS, TYPE and DBSIZE', () => {
     assert.equal(shard.call('EXISTS', 'a', 'a', 'b'), 2)
   })
 
-  it('TYPE says string, hash or none', () => {
+  it('TYPE returns string, hash or none', () => {
     const shard = new Shard()
     shard.call('SET', 's', 'v')
     shard.call('HSET', 'h', 'f', 'v')
@@ -43,7 +43,7 @@ describe('DEL, EXISTS, TYPE and DBSIZE', () => {
 })
 
 describe('MEMORY USAGE', () => {
-  it('adds up names and values, and takes some elements for all', () => {
+  it('sums names and values, and extrapolates from a sample of elements', () => {
     const shard = new Shard()
     const usage = (...args: string[]) => shard.call('MEMORY', 'USAGE', ...args)
     shard.call('SET', 's', 'value')
@@ -61,7 +61,7 @@ describe('MEMORY USAGE', () => {
 })
 
 describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
-  it('EXPIRE takes seconds, PEXPIRE milliseconds, and a missing key none', () => {
+  it('EXPIRE takes seconds, PEXPIRE takes milliseconds, and both ignore a missing key', () => {
     const shard = new Shard()
     shard.call('MSET', 'a', '1', 'b', '1')
     assert.equal(shard.call('EXPIRE', 'a', '5'), 1)
@@ -71,14 +71,14 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
     assert.deepEqual([shard.call('TTL', 'a'), shard.call('TTL', 'b')], [5, 2])
   })
 
-  it('TTL and PTTL answer -1 without expiry and -2 without key', () => {
+  it('TTL and PTTL return -1 without an expiry and -2 for a missing key', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1')
     assert.deepEqual([shard.call('TTL', 'a'), shard.call('PTTL', 'a')], [-1, -1])
     assert.deepEqual([shard.call('TTL', 'b'), shard.call('PTTL', 'b')], [-2, -2])
   })
 
-  it('a key is there until the millisecond it expires at', () => {
+  it('a key exists until the millisecond of its expiry', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1')
     shard.call('PEXPIRE', 'a', '10')
@@ -99,7 +99,7 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
     assert.equal(shard.call('DBSIZE'), 0)
   })
 
-  it('PERSIST takes an expiry away', () => {
+  it('PERSIST removes an expiry', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1', 'PX', '10')
     assert.equal(shard.call('PERSIST', 'a'), 1)
@@ -110,7 +110,7 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
     assert.equal(shard.machine.nextExpiry(), null)
   })
 
-  it('NX wants a key without expiry, XX with one; GT only moves it later, LT sooner, none being the latest', () => {
+  it('NX requires no expiry, XX requires one, GT only extends and LT only shortens, with no expiry as infinite', () => {
     const cases: [current: string | null, option: string, answer: number][] = [
       [null, 'NX', 1],
       ['100', 'NX', 0],
@@ -133,7 +133,7 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
     }
   })
 
-  it('refuse options that contradict each other and times that are none', () => {
+  it('reject conflicting options and invalid times', () => {
     const shard = new Shard()
     const expire = (...args: string[]) => shard.call('EXPIRE', 'a', ...args)
     assert.throws(() => expire('1', 'NX', 'GT'), refusal('SYNTAX'))
@@ -157,7 +157,7 @@ describe('EXPIRE, PEXPIRE, PERSIST, TTL and PTTL', () => {
 })
 
 describe('EXPIREAT and PEXPIREAT', () => {
-  it('take a time since 1970, in seconds or milliseconds, and the options of EXPIRE', () => {
+  it('accept a Unix time in seconds or milliseconds, and the options of EXPIRE', () => {
     const shard = new Shard()
     shard.call('MSET', 'a', '1', 'b', '1', 'c', '1')
     assert.equal(shard.call('EXPIREAT', 'a', `${shard.nowMs / 1000 + 5}`), 1)
@@ -169,7 +169,7 @@ describe('EXPIREAT and PEXPIREAT', () => {
     assert.equal(shard.call('EXISTS', 'c'), 0)
   })
 
-  it('refuse a time that is no integer or further away than can be counted', () => {
+  it('reject a time that is not an integer or is out of range', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('EXPIREAT', 'a', 'now'), refusal('NOT_INTEGER'))
     assert.throws(
@@ -188,7 +188,7 @@ describe('EXPIREAT and PEXPIREAT', () => {
   })
 })
 
-/** A key of each type under `{t}type`, all that expire with 100 ms to go. */
+/** Returns a shard with a key of each type, named `{t}type`. Those that expire have 100 ms left. */
 function typed(): Shard {
   const shard = new Shard()
   shard.call('SET', '{t}string', 'v')
@@ -211,7 +211,7 @@ const contents: Record<string, (shard: Shard, key: string) => unknown> = {
 }
 
 describe('RENAME', () => {
-  it('gives value and expiry another key, whatever the type, and what that held is gone', () => {
+  it('moves the value and expiry of any type, and overwrites the destination', () => {
     for (const type of types) {
       const shard = typed()
       const before = contents[type]!(shard, `{t}${type}`)
@@ -235,7 +235,7 @@ describe('RENAME', () => {
     assert.deepEqual([shard.call('HGETALL', '{t}to'), shard.machine.nextExpiry()], [[['f', '1']], null])
   })
 
-  it('to the same name changes nothing but needs the key', () => {
+  it('to the same name changes nothing but requires the key to exist', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('RENAME', 'a', 'a'), /^RoundhouseError: ERR no such key/)
     shard.call('SET', 'a', 'v')
@@ -243,7 +243,7 @@ describe('RENAME', () => {
     assert.equal(shard.call('GET', 'a'), 'v')
   })
 
-  it('refuses a missing or expired key, and two slots with both named', () => {
+  it('rejects a missing or expired key, and keys in different slots with both named', () => {
     const shard = typed()
     shard.nowMs += 100
     assert.throws(() => shard.call('RENAME', '{t}string', '{t}to'), /^RoundhouseError: ERR no such key/)
@@ -258,7 +258,7 @@ describe('RENAME', () => {
 })
 
 describe('COPY', () => {
-  it('copies value and expiry, whatever the type; then the two go their own ways', () => {
+  it('copies the value and expiry of any type, and the copy is independent', () => {
     for (const type of types) {
       const shard = typed()
       const before = contents[type]!(shard, `{t}${type}`)
@@ -274,7 +274,7 @@ describe('COPY', () => {
     }
   })
 
-  it('a copied sorted set is changed as any other', () => {
+  it('creates a sorted set that can be modified like any other', () => {
     const shard = new Shard()
     shard.call('ZADD', '{t}a', ...Array.from({ length: 3000 }, (_, i) => [`${i}`, `m${i}`]).flat())
     shard.call('COPY', '{t}a', '{t}b')
@@ -286,7 +286,7 @@ describe('COPY', () => {
     )
   })
 
-  it('leaves out the fields that expired', () => {
+  it('omits expired fields', () => {
     const shard = typed()
     shard.call('PERSIST', '{t}hash')
     shard.nowMs += 10_000
@@ -294,7 +294,7 @@ describe('COPY', () => {
     assert.deepEqual([shard.call('HGETALL', '{t}to'), shard.call('HLEN', '{t}to')], [[['f', '1']], 1])
   })
 
-  it('overwrites with REPLACE only; a missing source is 0', () => {
+  it('overwrites only with REPLACE, and returns 0 for a missing source', () => {
     const shard = typed()
     assert.equal(shard.call('COPY', '{t}string', '{t}list'), 0)
     assert.equal(shard.call('COPY', '{t}string', '{t}list', 'replace'), 1)
@@ -305,7 +305,7 @@ describe('COPY', () => {
     assert.equal(shard.call('COPY', '{t}string', '{t}list', 'REPLACE'), 0)
   })
 
-  it('refuses one key for both, two slots, other options, and more than a command may move', () => {
+  it('rejects identical keys, different slots, unknown options and values that are too large to copy', () => {
     const shard = new Shard()
     assert.throws(
       () => shard.call('COPY', 'a', 'a'),

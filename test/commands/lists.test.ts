@@ -8,7 +8,7 @@ const mebibyte = new Uint8Array(1024 * 1024)
 const rows = (shard: Shard, prefix: string) =>
   Object.keys(shard.dump()).filter(row => row[0] === prefix).length
 
-/** RPUSH in entries of 10,000. */
+/** Returns a shard with a list of this length, pushed 10,000 elements per entry. */
 function filled(length: number): Shard {
   const shard = new Shard()
   for (let i = 0; i < length; i += 10_000)
@@ -17,7 +17,7 @@ function filled(length: number): Shard {
 }
 
 describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
-  it('push one after another at their end and answer the length', () => {
+  it('push elements one by one at their end and return the length', () => {
     const shard = new Shard()
     assert.equal(shard.call('RPUSH', 'l', 'a', 'b'), 2)
     assert.equal(shard.call('LPUSH', 'l', 'c', 'd'), 4)
@@ -25,7 +25,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
     assert.deepEqual([shard.call('LLEN', 'l'), shard.call('LLEN', 'x')], [4, 0])
   })
 
-  it('pop one element, or a list of so many, the outermost first', () => {
+  it('pop one element or a given count, the outermost first', () => {
     const shard = new Shard()
     shard.call('RPUSH', 'l', 'a', 'b', 'c', 'd', 'e')
     assert.equal(shard.call('LPOP', 'l'), 'a')
@@ -35,7 +35,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
     assert.deepEqual(shard.call('LPOP', 'l', '99'), ['b'])
   })
 
-  it('a missing list pops nothing, with a count too; the last element takes the key with it', () => {
+  it('pop nothing from a missing list, even with a count, and delete the key with the last element', () => {
     const shard = new Shard()
     assert.deepEqual([shard.call('LPOP', 'l'), shard.call('RPOP', 'l', '3')], [null, null])
     shard.call('LPUSH', 'l', 'a')
@@ -47,7 +47,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('keep the expiry of the list, and an expired one is as good as none', () => {
+  it('keep the expiry of the list, and treat an expired list as missing', () => {
     const shard = new Shard()
     shard.call('RPUSH', 'l', 'a', 'b')
     shard.call('PEXPIRE', 'l', '100')
@@ -62,7 +62,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
     assert.deepEqual(shard.call('LRANGE', 'l', '0', '-1'), ['x'])
   })
 
-  it('refuse a count that is no integer from 0 up', () => {
+  it('reject a count that is not a non-negative integer', () => {
     const shard = new Shard()
     shard.call('RPUSH', 'l', 'a')
     assert.throws(
@@ -74,7 +74,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
     assert.throws(() => shard.call('LPUSH', 'l'), refusal('WRONG_ARITY'))
   })
 
-  it('pop 10,000 elements and 8 MiB at most, and leave the list as it is otherwise', () => {
+  it('pop at most 10,000 elements and 8 MiB, and leave the list unchanged beyond that', () => {
     const shard = filled(10_001)
     assert.throws(() => shard.call('LPOP', 'l', '10001'), refusal('REPLY_TOO_LARGE'))
     assert.equal(shard.call('LLEN', 'l'), 10_001)
@@ -86,7 +86,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
 })
 
 describe('LRANGE, LINDEX and LTRIM', () => {
-  it('count from the front, or from the back down from -1, and cut what lies outside', () => {
+  it('index from the front, or from the back with negative numbers, and clamp ranges', () => {
     const shard = new Shard()
     shard.call('RPUSH', 'l', 'a', 'b', 'c', 'd')
     const cases: [start: string, stop: string, found: string][] = [
@@ -116,14 +116,14 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     assert.equal(shard.call('LTRIM', 'x', '0', '1'), true)
   })
 
-  it('LRANGE answers 8 MiB at most, in however many elements', () => {
+  it('LRANGE returns at most 8 MiB, in any number of elements', () => {
     const shard = filled(10_001)
     assert.equal((shard.call('LRANGE', 'l', '0', '-1') as unknown[]).length, 10_001)
     for (let i = 0; i < 9; i++) shard.call('RPUSH', 'wide', mebibyte)
     assert.throws(() => shard.call('LRANGE', 'wide', '0', '-1'), refusal('REPLY_TOO_LARGE'))
   })
 
-  it('LTRIM of many elements leaves them to the sweep, and pushes over them hold', () => {
+  it('LTRIM leaves a large removal to the sweep, which preserves later pushes', () => {
     const shard = filled(30_000)
     shard.call('LTRIM', 'l', '10000', '10002')
     assert.equal(rows(shard, 'l'), 30_000)
@@ -138,7 +138,7 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     assert.equal(rows(shard, 'l'), 6)
   })
 
-  it('a list that was trimmed leaves nothing behind when it goes before the sweep', () => {
+  it('a trimmed list leaves nothing behind if it is deleted before the sweep', () => {
     const shard = filled(5_000)
     shard.call('LTRIM', 'l', '4000', '4000')
     shard.call('LPOP', 'l')
@@ -147,7 +147,7 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('a list of any size is deleted by few rows, and its rows by the sweep, 8 MiB at a time', () => {
+  it('deleting a list of any size writes few rows, and the sweep removes the rest 8 MiB at a time', () => {
     const shard = new Shard()
     for (let i = 0; i < 20; i++) shard.call('RPUSH', 'l', mebibyte)
     const before = rows(shard, 'l')
@@ -158,7 +158,7 @@ describe('LRANGE, LINDEX and LTRIM', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('refuse what is no integer', () => {
+  it('reject non-integer arguments', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('LRANGE', 'l', 'a', '1'), refusal('NOT_INTEGER'))
     assert.throws(() => shard.call('LTRIM', 'l', '0', '1.5'), refusal('NOT_INTEGER'))
@@ -176,7 +176,7 @@ describe('LSET', () => {
     assert.deepEqual(shard.call('LRANGE', 'l', '0', '-1'), ['x', 'b', 'z'])
   })
 
-  it('refuses a missing key and an index outside', () => {
+  it('rejects a missing key and an out-of-range index', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('LSET', 'l', '0', 'x'), /^RoundhouseError: ERR no such key/)
     shard.call('RPUSH', 'l', 'a')
@@ -196,7 +196,7 @@ describe('LSET', () => {
 })
 
 describe('LREM', () => {
-  it('removes the first so many, the last so many, or all that are equal', () => {
+  it('removes the first N, the last N or all matching elements', () => {
     const removed = (count: string) => {
       const shard = new Shard()
       shard.call('RPUSH', 'l', 'a', 'b', 'a', 'c', 'a')
@@ -215,7 +215,7 @@ describe('LREM', () => {
     assert.deepEqual([shard.call('LREM', 'l', '0', 'a'), shard.call('EXISTS', 'l')], [1, 0])
   })
 
-  it('looks no further than it must, and refuses to visit more than 10,000 elements or 32 MiB', () => {
+  it('scans no further than necessary, and rejects a scan of more than 10,000 elements or 32 MiB', () => {
     const shard = filled(20_000)
     assert.equal(shard.call('LREM', 'l', '1', '9000'), 1)
     assert.equal(shard.call('LREM', 'l', '-1', '19999'), 1)
@@ -228,8 +228,8 @@ describe('LREM', () => {
   })
 })
 
-describe('commands of lists', () => {
-  it('refuse keys of other types', () => {
+describe('list commands', () => {
+  it('reject keys of other types', () => {
     const shard = new Shard()
     shard.call('SADD', 's', 'a')
     const calls = [

@@ -12,7 +12,7 @@ const whole = (type: WholeValue['type'], elements: string[], others: Partial<Who
   encodeWhole({ type, how: 'replace', expiresAtMs: null, ...others, elements: elements.map(fromUtf8) })
 
 describe('KEY.RAISE', () => {
-  it('lets revisions go on above one, also after a restart, and never takes them back', () => {
+  it('raises the revision above a given value, survives a restart, and never lowers it', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1')
     shard.call('KEY.RAISE', '1000')
@@ -53,7 +53,7 @@ describe('KEY.LOAD', () => {
     for (const read of reads) assert.deepEqual(loaded.call(...read), written.call(...read), read.join(' '))
   })
 
-  it('replaces a key or keeps it, adds to one that is there, and writes none that is over', () => {
+  it('replaces, keeps or extends an existing key, and skips an expired one', () => {
     const shard = new Shard()
     shard.call('SET', 'a', 'old')
     const soon = { expiresAtMs: shard.nowMs + 1_000 }
@@ -68,7 +68,7 @@ describe('KEY.LOAD', () => {
     assert.equal(shard.call('EXISTS', 'a'), 0)
   })
 
-  it('refuses what is no whole value', () => {
+  it('rejects an incomplete value', () => {
     const shard = new Shard()
     for (const wrong of [
       fromUtf8('text'),
@@ -84,7 +84,7 @@ describe('KEY.LOAD', () => {
     assert.throws(() => shard.call('KEY.LOAD', 'a'), refusal('WRONG_ARITY'))
   })
 
-  it('reads back the one form that a value has, and nothing else', () => {
+  it('decodes only the canonical encoding of a value', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 24 }), fc.nat(5), fc.nat(2), (rest, type, how) => {
         const bytes = Uint8Array.of(type, how, ...rest)

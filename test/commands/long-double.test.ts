@@ -15,7 +15,7 @@ function sum(a: string, b: string): string {
 }
 
 describe('sums of decimal numbers', () => {
-  it('are those that Redis 7 answered', () => {
+  it('match the results of Redis 7', () => {
     for (const [a, b, answer] of [
       ['10.50', '0.1', '10.6'],
       ['10.6', '5.0e3', '5010.60000000000000009'],
@@ -28,7 +28,7 @@ describe('sums of decimal numbers', () => {
       assert.equal(sum(a, b), answer, `${a} + ${b}`)
   })
 
-  it('are made of nothing but numbers', () => {
+  it('accept only numbers as operands', () => {
     for (const text of ['', '.', 'x', '1x', ' 1', '1e', '1e99999', '0x10', 'nan'])
       assert.equal(parseLongDouble(fromLatin1(text)), undefined, text)
     assert.equal(parseLongDouble(fromLatin1('-inf')), 'infinite')
@@ -36,6 +36,6 @@ describe('sums of decimal numbers', () => {
 })
 
 describe('a double', () => {
-  it('is written down to 17 digits behind the point', () =>
+  it('is formatted with up to 17 decimal places', () =>
     assert.equal(longDoubleText(fromDouble(13.361389338970184)), '13.36138933897018433'))
 })

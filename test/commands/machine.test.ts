@@ -10,7 +10,7 @@ import { emptyBytes } from '../../src/lib/bytes.ts'
 import { plain, refusal, Shard, sessionId, toBytes } from './shard.ts'
 
 describe('the state machine', () => {
-  it('answers each operation of an entry and its revision', () => {
+  it('returns a reply for each operation of an entry, and the revision', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1')
     const applied = shard.applyOperations([shard.operation('INCR', 'a'), shard.operation('SET', 'b', 'x')])
@@ -21,7 +21,7 @@ describe('the state machine', () => {
     )
   })
 
-  it('lets the operations of an entry see each other’s writes, reads too', () => {
+  it('lets the operations of an entry, including reads, see each other’s writes', () => {
     const shard = new Shard()
     const applied = shard.applyOperations([
       shard.operation('HSET', 'h', 'a', '1', 'b', '2'),
@@ -48,14 +48,14 @@ describe('the state machine', () => {
     assert.equal(shard.machine.revision, 2)
   })
 
-  it('applies Raft’s empty entry as one that changes nothing but the revision', () => {
+  it('changes only the revision for Raft’s empty entry', () => {
     const shard = new Shard()
     const applied = shard.apply(emptyBytes)
     assert.deepEqual(applied, { kind: 'replies', replies: [], revision: 1, isDuplicate: false })
     assert.equal(shard.machine.revision, 1)
   })
 
-  it('throws at an entry it does not understand, and has changed nothing', () => {
+  it('throws on an entry that it cannot decode, and changes nothing', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1')
     const before = shard.dump()
@@ -71,7 +71,7 @@ describe('the state machine', () => {
     assert.deepEqual([shard.machine.revision, shard.machine.logClockMs], [1, shard.nowMs])
   })
 
-  it('has changed nothing when a command breaks an invariant', () => {
+  it('changes nothing when a command breaks an invariant', () => {
     const breaks: Command = {
       ...commands.get('SET')!,
       run(keyspace, [key, value]) {
@@ -85,13 +85,13 @@ describe('the state machine', () => {
     assert.deepEqual(shard.dump(), {})
   })
 
-  it('refuses an entry at or below the last one', () => {
+  it('rejects an entry at or below the last applied index', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1')
     assert.throws(() => shard.machine.apply(1, shard.entries[0]!), { name: 'BrokenInvariant' })
   })
 
-  it('goes on from its rows as if it had never stopped', () => {
+  it('resumes from its rows as if it had never stopped', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1', 'EX', '10')
     const again = new StateMachine(shard.rows, commands)
@@ -101,7 +101,7 @@ describe('the state machine', () => {
     )
   })
 
-  it('forgets what it knew when its rows are replaced under it', () => {
+  it('drops its cached state when its rows are replaced', () => {
     const [from, to] = [new Shard(), new Shard()]
     to.call('SET', 'a', 'old', 'PX', '5')
     to.machine.nextExpiry()
@@ -117,7 +117,7 @@ describe('the state machine', () => {
     )
   })
 
-  it('knows other commands by another table', () => {
+  it('supports other commands through a different table', () => {
     const raw: Command = {
       ...commands.get('ECHO')!,
       name: 'REMEMBER',
@@ -138,7 +138,7 @@ describe('the state machine', () => {
 })
 
 describe('the log clock', () => {
-  it('is the highest stamp applied and never goes back', () => {
+  it('is the highest applied timestamp and never goes back', () => {
     const shard = new Shard()
     const start = shard.nowMs
     shard.call('SET', 'a', '1', 'PX', '10')
@@ -150,7 +150,7 @@ describe('the log clock', () => {
     assert.equal(shard.call('GET', 'a'), null)
   })
 
-  it('alone judges a stale read', () => {
+  it('alone decides expiry for a stale read', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1', 'PX', '10')
     shard.nowMs += 60_000
@@ -158,7 +158,7 @@ describe('the log clock', () => {
     assert.equal(result.kind === 'reply' && plain(result.reply), '1')
   })
 
-  it('is wanted by a linearizable read whose answer hangs on an expiry between it and the wall clock', () => {
+  it('must advance for a linearizable read that depends on an expiry between it and the wall clock', () => {
     const shard = new Shard()
     shard.call('MSET', 'a', '1', 'b', '1')
     shard.call('PEXPIRE', 'a', '10')
@@ -187,7 +187,7 @@ describe('the log clock', () => {
     assert.equal(shard.entries.length, 2)
   })
 
-  it('is no business of a read that waited for a slower wall clock', () => {
+  it('takes precedence over a slower wall clock in a read', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1', 'PX', '10')
     const result = shard.read('PTTL', ['a'], shard.nowMs - 5000)
@@ -195,7 +195,7 @@ describe('the log clock', () => {
   })
 })
 
-describe('a session’s write', () => {
+describe('a write with a session', () => {
   const write = (shard: Shard, sequence: number, ...call: [string, ...string[]]) =>
     shard.applyOperations([shard.operation(...call)], {
       id: sessionId(shard.nowMs - 1000),
@@ -203,7 +203,7 @@ describe('a session’s write', () => {
       ackedBelow: 1,
     })
 
-  it('is applied once: its copies get the first reply and revision and change nothing', () => {
+  it('is applied once, and retries get the first reply and revision', () => {
     const shard = new Shard()
     const first = write(shard, 1, 'INCR', 'a')
     const rows = { ...shard.dump(), cclock: '' }
@@ -213,7 +213,7 @@ describe('a session’s write', () => {
     assert.equal(shard.call('GET', 'a'), '1')
   })
 
-  it('that was refused stays refused, even where it would succeed now', () => {
+  it('stays rejected on a retry, even if it would succeed now', () => {
     const shard = new Shard()
     shard.call('HSET', 'k', 'f', 'v')
     const first = write(shard, 1, 'INCR', 'k')
@@ -227,7 +227,7 @@ describe('a session’s write', () => {
     assert.equal(shard.call('EXISTS', 'k'), 0)
   })
 
-  it('is refused for its session alone when that is stale, unknown or full', () => {
+  it('is rejected if its session is stale, unknown or full', () => {
     const shard = new Shard()
     const stale = shard.applyOperations([shard.operation('INCR', 'a')], {
       id: sessionId(shard.nowMs),
@@ -244,7 +244,7 @@ describe('a session’s write', () => {
     assert.equal(shard.call('GET', 'a'), null)
   })
 
-  it('without a session is applied as often as it comes', () => {
+  it('is applied every time if the session is omitted', () => {
     const shard = new Shard()
     shard.call('INCR', 'a')
     assert.equal(shard.apply(shard.entries[0]!).isDuplicate, false)
@@ -280,7 +280,7 @@ describe('the sweep', () => {
     assert.equal(due(), limits.sessionIdleMs)
   })
 
-  it('takes about 1,000 rows at a time, in the order of expiry, and leaves no row behind', () => {
+  it('removes about 1,000 rows at a time in expiry order, and leaves none behind', () => {
     const shard = new Shard()
     for (let i = 0; i < 1500; i++) shard.call('SET', `k${i}`, 'v', 'PX', `${1 + i}`)
     const fields = Array.from({ length: 3000 }, (_, i) => [`f${i}`, 'v']).flat()

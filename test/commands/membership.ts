@@ -1,7 +1,7 @@
 import type { Membership } from '../../src/keyspace/groups/groups.ts'
 import type { Partition } from '../../src/keyspace/groups/rows.ts'
 
-/** What JOIN and HEARTBEAT answered, read again by who asked; generation 0 where there was no membership. */
+/** Parses the reply of JOIN or HEARTBEAT as a caller does. The generation is 0 if there is no membership. */
 export function readMembership(items: readonly (readonly [key: string, value: string])[]): Membership {
   let generation = 0
   const found: Record<string, Partition[]> = { assigned: [], revoked: [] }

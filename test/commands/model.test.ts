@@ -9,8 +9,8 @@ import { decodeHeader, prefixes } from '../../src/keyspace/rows/rows.ts'
 import { type Plain, plain, Shard, sessionId } from './shard.ts'
 
 /**
- * Random calls against a shard and against a Map that does what the calls' descriptions say, on one moving clock. The
- * Map drops what expired the moment it expires; the shard keeps it until the sweep, which comes at random times.
+ * Runs random calls against a shard and against a Map that implements their specification, on one advancing clock. The
+ * Map drops a value as soon as it expires. The shard keeps it until the sweep, which runs at random times.
  */
 type Fields = Map<string, { value: string; expiresAt: number }>
 type Value =
@@ -70,7 +70,7 @@ class Model {
     return this.typed(key, 'string')?.text
   }
 
-  /** The value, made and stored where it is missing; an empty one goes when the call is over. */
+  /** Returns the value, creating it if it is missing. An empty value is removed when the call ends. */
   private made<Kind extends Value>(key: string, empty: Kind): Kind {
     const found = this.typed(key, empty.type) as Kind | undefined
     if (found === undefined) this.keys.set(key, { value: empty, expiresAt: never })
@@ -81,7 +81,7 @@ class Model {
     return this.typed(key, 'hash')?.fields
   }
 
-  /** The reply, or the code of the refusal. */
+  /** Returns the reply or the error code. */
   call(name: string, args: string[]): Plain {
     this.expire()
     try {
@@ -358,16 +358,16 @@ class Model {
 
 const text = (text: string): Value => ({ type: 'string', text })
 
-/** From `start` to `stop`, both included, either from the end where it is below 0. */
+/** Returns the items from `start` to `stop` inclusive. A negative index counts from the end. */
 function cut<Item>(items: readonly Item[], start: string, stop: string): Item[] {
   const at = (index: number) => (index < 0 ? items.length + index : index)
   return items.filter((_, i) => i >= at(Number(start)) && i <= at(Number(stop)))
 }
 
-/** In one slot, so that they can be renamed to each other. */
+/** The keys share a slot, so that they can be renamed to each other. */
 const names = ['{k}a', '{k}b', '{k}c', '{k}l', '{k}s', '{k}z']
 const key = fc.constantFrom(...names.slice(0, 3))
-/** Mostly one of its own, so that it lives long enough to grow. */
+/** Usually picks the key of the matching type, so that the key lives long enough to grow. */
 const mostly = (name: string) =>
   fc.oneof({ weight: 1, arbitrary: key }, { weight: 3, arbitrary: fc.constant(name) })
 const listKey = mostly('{k}l')
@@ -386,7 +386,7 @@ const option = fc.constantFrom(
   ['XX', 'GET', 'PX', '500'],
 )
 const pexpireOption = fc.constantFrom([], ['NX'], ['XX'], ['GT'], ['LT'])
-/** Long ones, so that a sorted set of a few has a tree of several levels. */
+/** Long members make even a small sorted set a tree of several levels. */
 const member = fc.constantFrom('', 'a', 'b', ...[1, 2, 3, 4, 5, 6, 7, 8, 9].map(n => `${n}`.repeat(500)))
 const score = fc.constantFrom('-1', '0', '0.5', '1', '7')
 const index = fc.constantFrom('0', '1', '2', '-1', '-2', '-9', '9')
@@ -480,7 +480,7 @@ const step = fc.oneof(
 )
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never
 
-/** Calls that show all that a key of that type holds. */
+/** Returns the calls that read the whole content of a key of this type. */
 function contents(key: string, type: Value['type'] | undefined): string[][] {
   switch (type) {
     case undefined:
@@ -574,7 +574,7 @@ class Run {
     assert.deepEqual({ ...this.shard.dump(), cclock: '' }, before)
   }
 
-  /** What the rows of a hash say of themselves is so. */
+  /** Checks that the counts stored for each hash match its rows. */
   checkCounts(): void {
     const end = '\u00ff'.repeat(20)
     const count = (prefix: string) => [...this.shard.rows.range(prefix, prefix + end)].length
@@ -594,7 +594,7 @@ class Run {
     assert.equal(this.shard.call('DBSIZE'), keys)
   }
 
-  /** Sweeps until the machine says that there is nothing to sweep. */
+  /** Sweeps until the state machine reports that nothing is due. */
   settle(): void {
     for (let sweeps = 0; (this.shard.machine.nextExpiry() ?? never) <= this.shard.nowMs; sweeps++) {
       assert.ok(this.shard.sweep() > 0)
@@ -612,7 +612,7 @@ function taken(steps: readonly Step[]): Run {
 }
 
 describe('a shard under random calls', () => {
-  it('answers as a Map would that forgets at the millisecond; sweeps and repeated writes are invisible', () =>
+  it('behaves like a Map with exact expiry, and sweeps and retried writes are invisible', () =>
     fc.assert(
       fc.property(steps, steps => {
         const run = taken(steps)
@@ -625,7 +625,7 @@ describe('a shard under random calls', () => {
       { numRuns: 1500 },
     ))
 
-  it('leaves no row behind when all keys are deleted and the hour of its sessions is over', () =>
+  it('leaves no rows behind once all keys are deleted and its sessions have expired', () =>
     fc.assert(
       fc.property(steps, steps => {
         const run = taken(steps)
@@ -638,7 +638,7 @@ describe('a shard under random calls', () => {
       { numRuns: 400 },
     ))
 
-  it('has the same rows on every replica, also on one that restarts between entries', () =>
+  it('has the same rows on every replica, even one that restarts between entries', () =>
     fc.assert(
       fc.property(steps, steps => {
         const { shard } = taken(steps)

@@ -19,13 +19,13 @@ describe('the level of an entry', () => {
     ['NEWER', { ...command, since: 4 }],
   ])
 
-  it('is that of its youngest command', () => {
+  it('is that of its newest command', () => {
     assert.equal(levelOf([{ command: 'OLD' }], table), 1)
     assert.equal(levelOf([{ command: 'OLD' }, { command: 'NEW' }, { command: 'OLD' }], table), 3)
     assert.equal(levelOf([{ command: 'NEW' }, { command: 'NEWER' }], table), 4)
   })
 
-  it('is 3 with more arguments than the first releases took', () => {
+  it('is 3 if it has more arguments than the first releases accepted', () => {
     const withArguments = (count: number) => [{ command: 'OLD', args: Array(count).fill(emptyBytes) }]
     assert.deepEqual(
       [20_001, 20_002].map(count => levelOf(withArguments(count), table)),

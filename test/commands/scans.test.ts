@@ -15,7 +15,7 @@ import { fromLatin1, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { refusal, Shard, toBytes } from './shard.ts'
 
-/** Shards with the keys that belong there; plans are followed as a router does. */
+/** Shards that each hold their own keys. Plans are executed as the router does. */
 class Shards {
   readonly all: Shard[]
   private readonly random = new Prng(3)
@@ -49,7 +49,7 @@ class Shards {
     return paged(this.follow('SCAN', cursor, ...options))
   }
 
-  /** All pages from the beginning to the end. */
+  /** Reads all pages of a scan. */
   scan(...options: string[]): string[] {
     return pages(cursor => this.page(cursor, ...options)).flat()
   }
@@ -86,7 +86,7 @@ function elements(shard: Shard, name: string, key: string, cursor: string, ...op
 const numbers = (count: number) => Array.from({ length: count }, (_, i) => `${i}`)
 
 describe('SCAN', () => {
-  it('goes through all shards and meets each key once, of every type', () => {
+  it('visits all shards and returns each key once, whatever its type', () => {
     const shards = new Shards(8)
     const keys = numbers(300).map(i => `key:${i}`)
     for (const [i, key] of keys.entries()) shards.of(key).call(i % 2 === 0 ? 'SET' : 'RPUSH', key, 'v')
@@ -96,7 +96,7 @@ describe('SCAN', () => {
     assert.deepEqual(shards.scan('TYPE', 'stream'), [])
   })
 
-  it('meets whatever is there from the first page to the last, while keys come and go and expire', () => {
+  it('returns every key that exists throughout the scan, while others are created, deleted and expired', () => {
     const key = fc.tuple(fc.constantFrom('', 'a', 'user:'), fc.nat(60)).map(([prefix, n]) => `${prefix}${n}k`)
     const change = fc.record({ key, kind: fc.constantFrom('add', 'delete', 'expire') })
     fc.assert(
@@ -130,7 +130,7 @@ describe('SCAN', () => {
     )
   })
 
-  it('leaves out what expired, swept or not', () => {
+  it('omits expired keys, swept or not', () => {
     const shards = new Shards(1)
     shards.all[0]!.call('SET', 'a', '1', 'PX', '10')
     shards.all[0]!.call('SET', 'b', '1')
@@ -141,14 +141,14 @@ describe('SCAN', () => {
     assert.deepEqual(shards.scan(), ['b', 'c'])
   })
 
-  it('that would leave out a key by the wall clock only wants the log clock first', () => {
+  it('advances the log clock before it omits a key that has expired only by the wall clock', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '1', 'PX', '10')
     assert.equal(shard.read('SCAN', ['0.'], shard.nowMs + 9).kind, 'reply')
     assert.equal(shard.read('SCAN', ['0.'], shard.nowMs + 10).kind, 'clock-wanted')
   })
 
-  it('MATCH picks by pattern, and visits no key that does not begin like it', () => {
+  it('filters by MATCH, and visits only keys with the prefix of the pattern', () => {
     const shards = new Shards(1)
     for (const i of numbers(2000)) shards.all[0]!.call('SET', `other:${i}`, 'v')
     for (const i of numbers(15)) shards.all[0]!.call('SET', `user:${i}`, 'v')
@@ -157,13 +157,13 @@ describe('SCAN', () => {
     assert.deepEqual(shards.scan('MATCH', 'user:7'), ['user:7'])
     assert.deepEqual(shards.page('0', 'MATCH', '*:nothing', 'COUNT', '100').keys, [])
     assert.notEqual(shards.page('0', 'MATCH', '*:nothing', 'COUNT', '100').cursor, '0')
-    // A cursor in front of, within and behind what the pattern begins with.
+    // Try a cursor before, within and after the prefix of the pattern.
     const at = (name: string) => toUtf8(writeKeyCursor({ shard: 0, after: fromUtf8(name) }))
     const behind = (name: string) => shards.page(at(name), 'MATCH', 'user:1*', 'COUNT', '20').keys.length
     assert.deepEqual(['a', 'user:11', 'user:14', 'z'].map(behind), [6, 3, 0, 0])
   })
 
-  it('COUNT is how many keys a page visits, 10 by itself and 10,000 at most', () => {
+  it('visits COUNT keys per page, 10 by default and at most 10,000', () => {
     const shards = new Shards(1)
     for (let i = 0; i < 12_000; i += 3000)
       shards.all[0]!.call('MSET', ...numbers(3000).flatMap(n => [`k${i + Number(n)}`, 'v']))
@@ -171,7 +171,7 @@ describe('SCAN', () => {
     assert.equal(shards.page('0', 'COUNT', '9223372036854775807').keys.length, 10_000)
   })
 
-  it('ends a page early where values are large, and where a pattern costs much', () => {
+  it('ends a page early if values are large or the pattern is expensive', () => {
     const shards = new Shards(1)
     for (const i of numbers(12)) shards.all[0]!.call('SET', i, new Uint8Array(1024 * 1024))
     assert.equal(shards.page('0', 'COUNT', '100').keys.length, 4)
@@ -183,13 +183,13 @@ describe('SCAN', () => {
     assert.ok(found.length > 1 && found.flat().length === 0, `${found.length} pages`)
   })
 
-  it('passes up to 256 shards a page while they have too little', () => {
+  it('visits up to 256 shards per page while they have too few keys', () => {
     const shards = new Shards(1024)
     assert.equal(pages(cursor => shards.page(cursor)).length, 4)
     assert.equal(shards.asked, 1024)
   })
 
-  it('refuses a cursor that is none, a shard that is none, and options that are none', () => {
+  it('rejects an invalid cursor, shard or option', () => {
     const shards = new Shards(4)
     for (const cursor of ['', 'x', '1', '-1.', '01.', '1.a', '1.=', '1.a+b', '4.', '99999.', '1.YR'])
       assert.throws(() => shards.page(cursor), /ERR invalid cursor/, cursor)
@@ -203,7 +203,7 @@ describe('SCAN', () => {
     )
   })
 
-  it('a cursor names a key in any bytes', () =>
+  it('encodes a key of any bytes in its cursor', () =>
     fc.assert(
       fc.property(fc.nat(4095), fc.uint8Array({ minLength: 1 }), (shard, bytes) => {
         const key = fromLatin1(String.fromCharCode(...bytes))
@@ -221,7 +221,7 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
   }
   const remove: Record<string, string> = { HSCAN: 'HDEL', SSCAN: 'SREM', ZSCAN: 'ZREM' }
 
-  it('answer fields with values, members, and members with scores', () => {
+  it('return fields with values, members, and members with scores', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'b', '2', 'a', '1')
     shard.call('SADD', 's', 'b', 'a')
@@ -245,7 +245,7 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
     assert.deepEqual(elements(shard, 'HSCAN', 'none', '0', 'COUNT', '5').keys, [])
   })
 
-  it('meet whatever is there throughout, once, while elements come, go and change', () => {
+  it('return each element that exists throughout exactly once, while others are added, removed and changed', () => {
     const name = fc.nat(40).map(n => (n === 0 ? '' : `m${n}`))
     const change = fc.record({ name, isRemoval: fc.boolean() })
     fc.assert(
@@ -277,7 +277,7 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
     )
   })
 
-  it('MATCH picks, a page visits so many as COUNT says and 128 at least, and expired fields are left out', () => {
+  it('filter by MATCH, visit COUNT but at least 128 elements per page, and omit expired fields', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', ...numbers(30).flatMap(n => [`f${n}`, 'v']))
     shard.call('HSET', 'h', 'f0', 'v', '1')
@@ -298,14 +298,14 @@ describe('HSCAN, SSCAN and ZSCAN', () => {
     )
   })
 
-  it('end a page early where values are large', () => {
+  it('end a page early if values are large', () => {
     const shard = new Shard()
     for (const i of numbers(9)) shard.call('HSET', 'h', i, new Uint8Array(1024 * 1024))
     const { keys, cursor } = elements(shard, 'HSCAN', 'h', '0', 'COUNT', '100')
     assert.deepEqual([keys.length, cursor === '0'], [4, false])
   })
 
-  it('refuse other types, other cursors, other options', () => {
+  it('reject other types, invalid cursors and unknown options', () => {
     const shard = new Shard()
     shard.call('SET', 's', 'v')
     for (const name of ['HSCAN', 'SSCAN', 'ZSCAN']) {
@@ -326,7 +326,7 @@ describe('RANDOMKEY', () => {
     return reply.kind === 'value' ? toUtf8(reply.value) : null
   }
 
-  it('answers nothing where there is no key, also when all have expired', () => {
+  it('returns nil if there are no keys or all have expired', () => {
     const shards = new Shards(4)
     assert.equal(draw(shards), null)
     shards.of('a').call('SET', 'a', 'v', 'PX', '1')
@@ -335,7 +335,7 @@ describe('RANDOMKEY', () => {
     assert.equal(draw(shards), null)
   })
 
-  it('finds the only key, in whichever shard it is', () => {
+  it('finds the only key in any shard', () => {
     for (const key of numbers(30)) {
       const shards = new Shards(16)
       shards.of(key).call('SET', key, 'v')
@@ -343,7 +343,7 @@ describe('RANDOMKEY', () => {
     }
   })
 
-  it('draws every key of a small database, and none that expired', () => {
+  it('can return every key of a small database, but no expired one', () => {
     const shards = new Shards(2)
     for (const key of numbers(20)) shards.of(key).call('SET', key, 'v')
     shards.of('3').call('DEL', '3')
@@ -357,7 +357,7 @@ describe('RANDOMKEY', () => {
     )
   })
 
-  it('draws from all over a large one', () => {
+  it('samples the whole of a large database', () => {
     const shard = new Shard()
     for (const prefix of ['a', 'session:long:prefix:', 'z'])
       for (let i = 0; i < 3000; i += 1000)
@@ -370,7 +370,7 @@ describe('RANDOMKEY', () => {
       assert.ok(drawn.filter(key => key.startsWith(start)).length > 100, `keys that begin with ${start}`)
   })
 
-  it('takes no argument but the seed between nodes', () => {
+  it('accepts no argument except the seed that nodes pass to each other', () => {
     assert.throws(() => parseCall('RANDOMKEY', [toBytes('x')]), refusal('SYNTAX'))
     assert.throws(() => parseCall('RANDOMKEY', ['1', '2'].map(toBytes)), refusal('WRONG_ARITY'))
     assert.equal(commands.get('RANDOMKEY')!.access, 'read')

@@ -5,7 +5,7 @@ import { refusal, Shard } from './shard.ts'
 const names = (reply: unknown) => (reply as [string, unknown][]).map(([name]) => name)
 
 describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
-  it('SADD adds and SREM removes, each counting those that made a difference', () => {
+  it('SADD adds and SREM removes, and each counts the members that changed', () => {
     const shard = new Shard()
     assert.equal(shard.call('SADD', 's', 'b', 'a', 'b'), 2)
     assert.equal(shard.call('SADD', 's', 'a', 'c'), 1)
@@ -14,13 +14,13 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
     assert.deepEqual([shard.call('SISMEMBER', 's', 'b'), shard.call('SISMEMBER', 's', 'a')], [1, 0])
   })
 
-  it('SMEMBERS lists members in the order of their bytes, the empty one too', () => {
+  it('SMEMBERS lists members in byte order, including the empty one', () => {
     const shard = new Shard()
     shard.call('SADD', 's', 'b', '', 'a')
     assert.deepEqual(names(shard.call('SMEMBERS', 's')), ['', 'a', 'b'])
   })
 
-  it('a missing set has no members; the last one takes the key with it', () => {
+  it('a missing set has no members, and removing the last member deletes the key', () => {
     const shard = new Shard()
     assert.deepEqual(
       [shard.call('SMEMBERS', 's'), shard.call('SCARD', 's'), shard.call('SREM', 's', 'a')],
@@ -32,7 +32,7 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('keep the expiry, and an expired set is as good as none', () => {
+  it('keep the expiry, and treat an expired set as missing', () => {
     const shard = new Shard()
     shard.call('SADD', 's', 'a')
     shard.call('PEXPIRE', 's', '100')
@@ -45,7 +45,7 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
     assert.deepEqual(names(shard.call('SMEMBERS', 's')), ['a'])
   })
 
-  it('SMEMBERS answers what a reply holds; the others go on with more', () => {
+  it('SMEMBERS is limited by the reply size, but the others work on larger sets', () => {
     const shard = new Shard()
     const members = Array.from({ length: 10_000 }, (_, i) => `m${i}`)
     shard.call('SADD', 's', ...members)
@@ -61,7 +61,7 @@ describe('SADD, SREM, SMEMBERS, SISMEMBER and SCARD', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('refuse keys of other types, and no member', () => {
+  it('reject keys of other types and a missing member argument', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', 'v')
     for (const call of [

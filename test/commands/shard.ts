@@ -22,7 +22,10 @@ export type Plain =
   | bigint
   | readonly (null | string | readonly [string, string | null])[]
 
-/** What a leader does with calls, without Raft: one machine, a clock that the test moves, entries kept for replaying. */
+/**
+ * Runs calls as a leader does, without Raft. It has one state machine and a manual clock, and records entries for
+ * replay.
+ */
 export class Shard {
   readonly rows = new MemoryRows()
   readonly machine: StateMachine
@@ -33,7 +36,7 @@ export class Shard {
     this.machine = new StateMachine(this.rows, table)
   }
 
-  /** Runs a call as text and answers its reply as plain values; throws what it is refused with. */
+  /** Runs a call and returns its reply as plain values. Throws if the call is rejected. */
   call(name: string, ...args: (string | Bytes)[]): Plain {
     const { command } = parseCall(name, args.map(toBytes))
     if (command.access === 'write') {
@@ -78,7 +81,7 @@ export class Shard {
     return Number(reply.count)
   }
 
-  /** All rows, text for text. */
+  /** Returns all rows as strings. */
   dump(): Record<string, string> {
     const rows: Record<string, string> = {}
     for (const [key, value] of this.rows.range('', '\u00ff')) rows[key] = Buffer.from(value).toString('hex')
@@ -90,7 +93,7 @@ export function toBytes(text: string | Bytes): Bytes {
   return typeof text === 'string' ? fromUtf8(text) : text
 }
 
-/** nil → null; a list of values → its texts; a list of keys and values → pairs. */
+/** Converts nil to null, a list of values to strings, and a list of keys and values to pairs. */
 export function plain(reply: Reply): Plain {
   switch (reply.kind) {
     case 'nil':
@@ -109,12 +112,12 @@ export function plain(reply: Reply): Plain {
   }
 }
 
-/** For assert.throws: an expected error of this code. */
+/** Returns an assert.throws matcher for an error with this code. */
 export function refusal(code: string): { name: string; code: string } {
   return { name: 'RoundhouseError', code }
 }
 
-/** An id made at `createdMs`, told apart by `tail`. */
+/** Returns a session ID created at `createdMs` and distinguished by `tail`. */
 export function sessionId(createdMs: number, tail = 1): Bytes {
   const id = new Uint8Array(16)
   for (let i = 5, ms = createdMs; i >= 0; i--, ms = Math.floor(ms / 256)) id[i] = ms % 256

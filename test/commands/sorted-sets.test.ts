@@ -14,7 +14,7 @@ function abcde(): Shard {
 }
 
 describe('ZADD', () => {
-  it('adds members and sets scores, and counts the new ones, with CH the changed ones too', () => {
+  it('adds members, sets scores, and counts the new members, or with CH also the changed ones', () => {
     const shard = new Shard()
     assert.equal(shard.call('ZADD', 'z', '1', 'a', '2', 'b'), 2)
     assert.equal(shard.call('ZADD', 'z', '3', 'a', '2', 'b', '0', 'c'), 1)
@@ -27,13 +27,13 @@ describe('ZADD', () => {
     ])
   })
 
-  it('the last score of a member named twice counts', () => {
+  it('uses the last score of a repeated member', () => {
     const shard = new Shard()
     assert.equal(shard.call('ZADD', 'z', '1', 'a', '2', 'a'), 1)
     assert.deepEqual([shard.call('ZSCORE', 'z', 'a'), shard.call('ZCARD', 'z')], ['2', 1])
   })
 
-  it('NX adds only, XX updates only, GT and LT move a score one way and add all the same', () => {
+  it('only adds with NX, only updates with XX, and moves scores one way with GT or LT while still adding', () => {
     const shard = new Shard()
     shard.call('ZADD', 'z', '5', 'a')
     assert.equal(shard.call('ZADD', 'z', 'NX', 'CH', '9', 'a', '1', 'b'), 1)
@@ -51,7 +51,7 @@ describe('ZADD', () => {
     assert.equal(shard.call('EXISTS', 'none'), 0)
   })
 
-  it('INCR adds to one score and answers it, or nothing where the rule forbids', () => {
+  it('with INCR returns the new score, or nil if a condition prevents the update', () => {
     const shard = new Shard()
     assert.equal(shard.call('ZADD', 'z', 'INCR', '1.5', 'a'), '1.5')
     assert.equal(shard.call('ZADD', 'z', 'INCR', '2', 'a'), '3.5')
@@ -61,7 +61,7 @@ describe('ZADD', () => {
     assert.equal(shard.call('ZADD', 'z', 'LT', 'INCR', '-2', 'a'), '1.5')
   })
 
-  it('refuses what Redis refuses, before it is an entry', () => {
+  it('rejects what Redis rejects, before an entry is proposed', () => {
     const shard = new Shard()
     const add = (...args: string[]) => shard.call('ZADD', 'z', ...args)
     assert.throws(() => add('NX', 'XX', '1', 'a'), {
@@ -84,14 +84,14 @@ describe('ZADD', () => {
 })
 
 describe('ZSCORE, ZINCRBY, ZCARD, ZREM and ZRANK', () => {
-  it('ZSCORE and ZRANK answer nothing for what is not there', () => {
+  it('ZSCORE and ZRANK return nil for a missing member', () => {
     const shard = abcde()
     assert.deepEqual([shard.call('ZSCORE', 'z', 'c'), shard.call('ZRANK', 'z', 'c')], ['3', 2])
     assert.deepEqual([shard.call('ZSCORE', 'z', 'x'), shard.call('ZRANK', 'z', 'x')], [null, null])
     assert.deepEqual([shard.call('ZSCORE', 'x', 'c'), shard.call('ZRANK', 'x', 'c')], [null, null])
   })
 
-  it('equal scores stand in the order of the members’ bytes', () => {
+  it('members with equal scores are in byte order', () => {
     const shard = new Shard()
     shard.call('ZADD', 'z', '0', 'b', '-0', 'a', '0', 'B', '0', '')
     assert.equal(names(shard.call('ZRANGE', 'z', '0', '-1')), ' B a b')
@@ -99,7 +99,7 @@ describe('ZSCORE, ZINCRBY, ZCARD, ZREM and ZRANK', () => {
     assert.equal(shard.call('ZSCORE', 'z', 'a'), '0')
   })
 
-  it('ZINCRBY adds, from 0 for what is missing, infinities too, and refuses what is no number', () => {
+  it('ZINCRBY starts at 0 for a missing member, accepts infinities, and rejects non-numbers', () => {
     const shard = new Shard()
     assert.equal(shard.call('ZINCRBY', 'z', '2.5', 'a'), '2.5')
     assert.equal(shard.call('ZINCRBY', 'z', '-4', 'a'), '-1.5')
@@ -115,7 +115,7 @@ describe('ZSCORE, ZINCRBY, ZCARD, ZREM and ZRANK', () => {
     )
   })
 
-  it('ZREM counts those that were there; the last one takes the key and all rows with it', () => {
+  it('ZREM counts the members that existed, and deletes the key and all rows with the last one', () => {
     const shard = abcde()
     assert.equal(shard.call('ZREM', 'z', 'b', 'x', 'b'), 1)
     assert.equal(shard.call('ZCARD', 'z'), 4)
@@ -127,7 +127,7 @@ describe('ZSCORE, ZINCRBY, ZCARD, ZREM and ZRANK', () => {
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('keep the expiry, and an expired sorted set is as good as none', () => {
+  it('keep the expiry, and treat an expired sorted set as missing', () => {
     const shard = abcde()
     shard.call('PEXPIRE', 'z', '100')
     shard.call('ZADD', 'z', '9', 'a')
@@ -139,7 +139,7 @@ describe('ZSCORE, ZINCRBY, ZCARD, ZREM and ZRANK', () => {
     assert.equal(names(shard.call('ZRANGE', 'z', '0', '-1')), 'a')
   })
 
-  it('a large one is deleted by few rows, its rows by the sweep', () => {
+  it('deleting a large sorted set writes few rows, and the sweep removes the rest', () => {
     const shard = new Shard()
     shard.call('ZADD', 'z', ...Array.from({ length: 5_000 }, (_, i) => [`${i % 7}`, `m${i}`]).flat())
     shard.call('DEL', 'z')
@@ -152,7 +152,7 @@ describe('ZSCORE, ZINCRBY, ZCARD, ZREM and ZRANK', () => {
 describe('ZRANGE', () => {
   const range = (shard: Shard, ...args: string[]) => names(shard.call('ZRANGE', 'z', ...args))
 
-  it('by rank, from the lowest or, with REV, from the highest', () => {
+  it('selects by rank, from the lowest or, with REV, from the highest', () => {
     const shard = abcde()
     assert.equal(range(shard, '0', '-1'), 'a b c d e')
     assert.equal(range(shard, '1', '2'), 'b c')
@@ -165,7 +165,7 @@ describe('ZRANGE', () => {
     assert.equal(names(shard.call('ZRANGE', 'none', '0', '-1')), '')
   })
 
-  it('by score: bounds with ( exclude, inf is the end, REV begins with the higher bound', () => {
+  it('selects by score, with ( for an exclusive bound, inf for no bound, and the higher bound first with REV', () => {
     const shard = abcde()
     assert.equal(range(shard, '2', '4', 'BYSCORE'), 'b c d')
     assert.equal(range(shard, '(2', '(4', 'BYSCORE'), 'c')
@@ -176,7 +176,7 @@ describe('ZRANGE', () => {
     assert.deepEqual(shard.call('ZRANGE', 'z', '2.5', '3.5', 'BYSCORE', 'WITHSCORES'), [['c', '3']])
   })
 
-  it('by member, where all scores are one', () => {
+  it('selects by member if all scores are equal', () => {
     const shard = new Shard()
     shard.call('ZADD', 'z', '0', 'a', '0', 'b', '0', 'ba', '0', 'c')
     assert.equal(range(shard, '-', '+', 'BYLEX'), 'a b ba c')
@@ -187,7 +187,7 @@ describe('ZRANGE', () => {
     assert.equal(names(shard.call('ZRANGE', 'none', '-', '+', 'BYLEX')), '')
   })
 
-  it('LIMIT skips and takes within the range, a negative count takes all', () => {
+  it('applies LIMIT within the range, and returns everything for a negative count', () => {
     const shard = abcde()
     assert.equal(range(shard, '2', '5', 'BYSCORE', 'LIMIT', '1', '2'), 'c d')
     assert.equal(range(shard, '5', '2', 'BYSCORE', 'REV', 'LIMIT', '1', '2'), 'd c')
@@ -199,7 +199,7 @@ describe('ZRANGE', () => {
     assert.equal(range(shard, '2', '5', 'BYSCORE', 'LIMIT', '0', '0'), '')
   })
 
-  it('refuses what Redis refuses', () => {
+  it('rejects what Redis rejects', () => {
     const shard = abcde()
     const refused = (text: RegExp | { message: string }, ...args: string[]) =>
       assert.throws(() => shard.call('ZRANGE', 'z', ...args), text, args.join(' '))
@@ -227,7 +227,7 @@ describe('ZRANGE', () => {
     refused(/value is not an integer/, '0', '1', 'BYSCORE', 'LIMIT', 'a', '1')
   })
 
-  it('answers as many members as are asked for, wherever they stand in a large one', () => {
+  it('returns the requested members from any position in a large set', () => {
     const shard = new Shard()
     const pairs = (from: number) =>
       Array.from({ length: 10_000 }, (_, i) => [`${from + i}`, `m${from + i}`]).flat()
@@ -240,8 +240,8 @@ describe('ZRANGE', () => {
   })
 })
 
-describe('commands of sorted sets', () => {
-  it('refuse keys of other types', () => {
+describe('sorted set commands', () => {
+  it('reject keys of other types', () => {
     const shard = new Shard()
     shard.call('SADD', 's', 'a')
     for (const call of [
@@ -264,7 +264,7 @@ describe('commands of sorted sets', () => {
 })
 
 describe('a score as text', () => {
-  it('comes back as the same double', () =>
+  it('round-trips to the same double', () =>
     fc.assert(
       fc.property(fc.double({ noNaN: true }), score =>
         assert.equal(0 + parseScore(scoreBytes(0 + score))!, 0 + score),
@@ -272,7 +272,7 @@ describe('a score as text', () => {
       { numRuns: 1000 },
     ))
 
-  it('is read as C reads decimals, and written in the fewest digits', () => {
+  it('is parsed like a C decimal, and formatted with the fewest digits', () => {
     const read = (text: string) => parseScore(fromLatin1(text))
     assert.deepEqual(['+1', '.5', '5.', '1e3', '-1E-2', 'INF', '-Infinity', '+inf', '0e999'].map(read), [
       1,

@@ -16,8 +16,8 @@ const append = (shard: Shard, stream: number, text = 'one') =>
 const end = (shard: Shard, stream: number) =>
   Number((shard.call('STREAM.INFO', `s${stream}/0`, String(stream), '0') as string[])[1])
 
-describe('a stream that is gone', () => {
-  it('takes with it the records of its partitions, and leaves those of others', () => {
+describe('a deleted stream', () => {
+  it('loses the records of its partitions, and other streams keep theirs', () => {
     const shard = new Shard()
     for (const stream of [1, 2, 3, 5]) append(shard, stream)
     assert.equal(shard.call('STREAM.DROP', '4', '2'), 2)
@@ -27,7 +27,7 @@ describe('a stream that is gone', () => {
     )
   })
 
-  it('refuses what comes late, whether there ever was a record of it here or not', () => {
+  it('rejects late writes, whether or not the shard ever held one of its records', () => {
     const shard = new Shard()
     append(shard, 1)
     shard.call('STREAM.DROP', '4', '2')
@@ -39,7 +39,7 @@ describe('a stream that is gone', () => {
     assert.deepEqual([append(shard, 2), append(shard, 4)], [0, 0], 'those that are not gone')
   })
 
-  it('refuses an entry of several with what comes late in it: nothing of it is applied', () => {
+  it('rejects an entire multi-command entry that contains a late write', () => {
     const shard = new Shard()
     shard.call('STREAM.DROP', '2')
     const operations = [
@@ -51,12 +51,12 @@ describe('a stream that is gone', () => {
     assert.equal(shard.call('EXISTS', 'k'), 0)
   })
 
-  it('is never taken back by who knows less', () => {
+  it('is never revived by a request with older information', () => {
     const shard = new Shard()
     shard.call('STREAM.DROP', '9', '4', '6')
     assert.equal(shard.call('STREAM.DROP', '6', '3', '4'), 0)
     assert.deepEqual(shard.call('STREAM.GONE'), ['9', '4', '6'])
-    // Each of two knows of one that the other does not.
+    // Each request knows of a deletion that the other does not.
     shard.call('STREAM.DROP', '8', '6', '7')
     assert.deepEqual(shard.call('STREAM.GONE'), ['9', '6'])
     shard.call('STREAM.DROP', '12', '4', '6', '10')
@@ -65,7 +65,7 @@ describe('a stream that is gone', () => {
     for (const stream of [6, 10, 12]) assert.equal(append(shard, stream), 0)
   })
 
-  it('still answers the repetition of an append that came in time', () => {
+  it('still responds to a retry of an append that preceded the deletion', () => {
     const shard = new Shard()
     const session = { id: sessionId(shard.nowMs), sequence: 1, ackedBelow: 0 }
     const operation = shard.operation('STREAM.APPEND', 's1/0', '1', '0', record('one'))
@@ -76,7 +76,7 @@ describe('a stream that is gone', () => {
     assert.deepEqual(again.replies, first.replies)
   })
 
-  it('is known by whoever begins with the rows alone', () => {
+  it('stays deleted on a replica that starts from the rows alone', () => {
     const shard = new Shard()
     append(shard, 2)
     shard.call('STREAM.DROP', '3')
@@ -87,7 +87,7 @@ describe('a stream that is gone', () => {
     assert.ok(applied.kind === 'refused' && applied.error.code === 'NO_SUCH_STREAM')
   })
 
-  it('costs a row that is as long as the list of streams that there are, however many went', () => {
+  it('is tracked in one row whose size depends only on the number of live streams', () => {
     const shard = new Shard()
     for (let next = 2; next < 200; next++) shard.call('STREAM.DROP', String(next))
     assert.equal([...shard.rows.range('cstreams', 'cstreamt')][0]![1].byteLength, 8)
@@ -121,7 +121,7 @@ describe('a copy of a partition', () => {
   }
   const info = (shard: Shard) => (shard.call('STREAM.INFO', ...place) as string[]).slice(0, 2).map(Number)
 
-  it('holds the same at the same offsets, with the same times', () => {
+  it('holds the same records at the same offsets with the same times', () => {
     const shard = new Shard()
     assert.equal(copied(shard, 0, [100, 'a'], [100, 'b'], [250, 'c']), 3)
     assert.equal(copied(shard, 3, [300, 'd']), 4)
@@ -134,7 +134,7 @@ describe('a copy of a partition', () => {
     assert.equal(shard.call('STREAM.SEEK', ...place, '101'), 2)
   })
 
-  it('is made once, however often it is sent', () => {
+  it('is applied once, however often it is sent', () => {
     const shard = new Shard()
     copied(shard, 0, [100, 'a'], [200, 'b'])
     for (const at of [0, 1, 3])
@@ -142,7 +142,7 @@ describe('a copy of a partition', () => {
     assert.deepEqual(info(shard), [0, 2])
   })
 
-  it('begins where the source begins, in a partition that holds nothing (any more)', () => {
+  it('starts at the first offset of the source if the partition is empty', () => {
     const shard = new Shard()
     assert.equal(copied(shard, 70, [100, 'a'], [200, 'b']), 72)
     assert.deepEqual(
@@ -162,7 +162,7 @@ describe('a copy of a partition', () => {
     assert.equal(append(shard, 1, 'own'), 901)
   })
 
-  it('keeps times rising, and none ahead of its own clock', () => {
+  it('keeps times monotonic and never ahead of its own clock', () => {
     const shard = new Shard()
     copied(shard, 0, [500, 'a'], [400, 'b'], [shard.nowMs + 60_000, 'c'])
     append(shard, 1, 'own')
@@ -172,7 +172,7 @@ describe('a copy of a partition', () => {
     )
   })
 
-  it('is refused where no end would be a safe integer, by the entry as well', () => {
+  it('is rejected, also at apply time, if its end offset would not be a safe integer', () => {
     const shard = new Shard()
     for (const at of [2 ** 52 + 1, 2 ** 53 - 1])
       assert.throws(() => copied(shard, at, [100, 'a']), { code: 'INVALID_ARGUMENT' })
@@ -180,7 +180,7 @@ describe('a copy of a partition', () => {
     assert.equal(append(shard, 1, 'own'), 2 ** 52 + 1)
   })
 
-  it('is refused with a time that has no record', () => {
+  it('is rejected for a time without a record', () => {
     const shard = new Shard()
     assert.throws(() => shard.call('STREAM.COPY', ...place, '0', '1', record('a'), '2'), {
       code: 'WRONG_ARITY',
@@ -197,7 +197,7 @@ describe('STREAM.BATCH', () => {
     shard.call('STREAM.BATCH', 's1/0', '1', '0', ...records)
   const rows = (shard: Shard) => [...shard.rows.range('', '\uffff')].map(([key, value]) => [key, [...value]])
 
-  it('leaves what STREAM.APPEND of the same records leaves', () => {
+  it('has the same effect as STREAM.APPEND of the same records', () => {
     const [one, other] = [new Shard(), new Shard()]
     assert.equal(batch(one, packed('a', 'b'), packed('c')), 0)
     assert.equal(batch(one, packed('d')), 3)
@@ -213,7 +213,7 @@ describe('STREAM.BATCH', () => {
     assert.deepEqual(read(one), read(other))
   })
 
-  it('refuses what is not packed, what is no record, and too much of it', () => {
+  it('rejects invalid packing, invalid records and oversized batches', () => {
     const shard = new Shard()
     const refused = (records: Bytes, message: RegExp, code = 'INVALID_ARGUMENT') =>
       assert.throws(() => batch(shard, records), { code, message })
@@ -227,7 +227,7 @@ describe('STREAM.BATCH', () => {
     assert.equal(end(shard, 1), 0)
   })
 
-  it('goes alone', () => {
+  it('must be the only operation in its entry', () => {
     const operation = { command: 'STREAM.BATCH', args: [...['s1/0', '1', '0'].map(fromUtf8), packed('a')] }
     const applied = new Shard().applyOperations([operation, operation])
     assert.ok(applied.kind === 'refused' && applied.error.code === 'INVALID_ARGUMENT')

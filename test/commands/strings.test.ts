@@ -3,17 +3,17 @@ import { describe, it } from 'node:test'
 import { refusal, Shard } from './shard.ts'
 
 describe('PING and ECHO', () => {
-  it('PING answers PONG, or the message', () => {
+  it('PING returns PONG, or the message', () => {
     const shard = new Shard()
     assert.equal(shard.call('PING'), 'PONG')
     assert.equal(shard.call('PING', 'hello'), 'hello')
   })
 
-  it('ECHO answers the message', () => assert.equal(new Shard().call('ECHO', 'a b'), 'a b'))
+  it('ECHO returns the message', () => assert.equal(new Shard().call('ECHO', 'a b'), 'a b'))
 })
 
 describe('SET and GET', () => {
-  it('GET answers what SET wrote, byte for byte', () => {
+  it('GET returns what SET wrote, byte for byte', () => {
     const shard = new Shard()
     assert.equal(shard.call('SET', 'k', 'v'), true)
     assert.equal(shard.call('GET', 'k'), 'v')
@@ -32,7 +32,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('GET', 'k'), '')
   })
 
-  it('NX sets only a missing key, XX only one that is there', () => {
+  it('NX sets only a missing key, XX only an existing one', () => {
     const shard = new Shard()
     assert.equal(shard.call('SET', 'k', '1', 'XX'), false)
     assert.equal(shard.call('SET', 'k', '2', 'NX'), true)
@@ -41,7 +41,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('GET', 'k'), '4')
   })
 
-  it('IFEQ sets only over that very value', () => {
+  it('IFEQ sets only if the current value matches', () => {
     const shard = new Shard()
     assert.equal(shard.call('SET', 'k', '1', 'IFEQ', '0'), false)
     shard.call('SET', 'k', '0')
@@ -50,7 +50,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('GET', 'k'), '1')
   })
 
-  it('IFREV sets only while the last change is that one', () => {
+  it('IFREV sets only if the revision of the last change matches', () => {
     const shard = new Shard()
     const revision = () => String((shard.call('GETREV', 'k') as readonly string[])[1])
     assert.equal(shard.call('SET', 'k', '1', 'IFREV', '1'), false)
@@ -63,7 +63,7 @@ describe('SET and GET', () => {
     assert.throws(() => shard.call('SET', 'k', '2', 'IFREV', 'x'), refusal('NOT_INTEGER'))
   })
 
-  it('DELEX deletes only what it was told of', () => {
+  it('DELEX deletes only if its condition matches', () => {
     const shard = new Shard()
     shard.call('SET', 'k', '0')
     assert.equal(shard.call('DELEX', 'k', 'IFEQ', '1'), 0)
@@ -73,7 +73,7 @@ describe('SET and GET', () => {
     assert.throws(() => shard.call('DELEX', 'k', 'IF', '0'), refusal('SYNTAX'))
   })
 
-  it('GET answers the value before, whether it was replaced or not', () => {
+  it('the GET option returns the previous value, whether or not it was replaced', () => {
     const shard = new Shard()
     assert.equal(shard.call('SET', 'k', '1', 'GET'), null)
     assert.equal(shard.call('SET', 'k', '2', 'GET'), '1')
@@ -81,7 +81,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('GET', 'k'), '2')
   })
 
-  it('SET replaces a hash, SET with GET or IFEQ refuses one', () => {
+  it('SET replaces a hash, but rejects one with GET or IFEQ', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', 'v')
     assert.throws(() => shard.call('SET', 'h', 'v', 'GET'), refusal('WRONG_TYPE'))
@@ -92,7 +92,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('DBSIZE'), 1)
   })
 
-  it('EX, PX, EXAT and PXAT let it expire', () => {
+  it('EX, PX, EXAT and PXAT set an expiry', () => {
     const shard = new Shard()
     const nowS = shard.nowMs / 1000
     shard.call('SET', 'ex', 'v', 'EX', '10')
@@ -106,7 +106,7 @@ describe('SET and GET', () => {
     assert.deepEqual(found, ['v', null, 'v', null])
   })
 
-  it('a plain SET takes the expiry away, KEEPTTL and a refused SET leave it', () => {
+  it('a plain SET clears the expiry, while KEEPTTL and a failed SET keep it', () => {
     const shard = new Shard()
     shard.call('SET', 'k', '1', 'EX', '10')
     shard.call('SET', 'k', '2', 'KEEPTTL')
@@ -116,7 +116,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('TTL', 'k'), -1)
   })
 
-  it('KEEPTTL on a key that expired keeps nothing', () => {
+  it('KEEPTTL on an expired key keeps no expiry', () => {
     const shard = new Shard()
     shard.call('SET', 'k', '1', 'PX', '5')
     shard.nowMs += 5
@@ -124,7 +124,7 @@ describe('SET and GET', () => {
     assert.equal(shard.call('TTL', 'k'), -1)
   })
 
-  it('refuses what Redis refuses, before it is an entry', () => {
+  it('SET rejects what Redis rejects, before an entry is proposed', () => {
     const shard = new Shard()
     const set = (...options: string[]) => shard.call('SET', 'k', 'v', ...options)
     assert.throws(() => set('NX', 'XX'), refusal('SYNTAX'))
@@ -142,7 +142,7 @@ describe('SET and GET', () => {
 })
 
 describe('MSET and MGET', () => {
-  it('MSET sets all, the last of one name wins, and takes expiries away', () => {
+  it('MSET sets all keys, uses the last value of a repeated key, and clears expiries', () => {
     const shard = new Shard()
     shard.call('SET', 'a', '0', 'EX', '9')
     assert.equal(shard.call('MSET', 'a', '1', 'b', '2', 'a', '3'), true)
@@ -150,16 +150,16 @@ describe('MSET and MGET', () => {
     assert.equal(shard.call('TTL', 'a'), -1)
   })
 
-  it('MGET answers nothing for a hash', () => {
+  it('MGET returns nil for a hash', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', 'v')
     assert.deepEqual(shard.call('MGET', 'h'), [null])
   })
 
-  it('MSET refuses a key without value', () =>
+  it('MSET rejects a key without a value', () =>
     assert.throws(() => new Shard().call('MSET', 'a', '1', 'b'), refusal('WRONG_ARITY')))
 
-  it('MGET refuses to answer more than 8 MiB', () => {
+  it('MGET rejects a reply over 8 MiB', () => {
     const shard = new Shard()
     shard.call('SET', 'k', new Uint8Array(1024 * 1024))
     const keys = (count: number) => new Array<string>(count).fill('k')
@@ -179,7 +179,7 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
     assert.equal(shard.call('GET', 'a'), '50')
   })
 
-  it('are exact over 64 bits and refuse to pass them', () => {
+  it('are exact over 64 bits and reject overflow', () => {
     const shard = new Shard()
     shard.call('SET', 'max', '9223372036854775806')
     assert.equal(shard.call('INCR', 'max'), 9223372036854775807n)
@@ -201,7 +201,7 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
     assert.equal(shard.call('TTL', 'a'), 10)
   })
 
-  it('refuse what is no integer in its one spelling', () => {
+  it('reject anything but a canonical integer', () => {
     const shard = new Shard()
     for (const text of ['', ' 1', '+1', '01', '-0', '1.0', 'x', '9223372036854775808', '1e3']) {
       shard.call('SET', 'a', text)
@@ -211,7 +211,7 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
     assert.equal(shard.call('EXISTS', 'b'), 0)
   })
 
-  it('refuse a hash', () => {
+  it('reject a hash', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', '1')
     assert.throws(() => shard.call('INCR', 'h'), refusal('WRONG_TYPE'))
@@ -219,14 +219,14 @@ describe('INCR, INCRBY, DECR and DECRBY', () => {
 })
 
 describe('GETDEL, APPEND and STRLEN', () => {
-  it('GETDEL answers the value and takes the key with its expiry away', () => {
+  it('GETDEL returns the value and deletes the key with its expiry', () => {
     const shard = new Shard()
     shard.call('SET', 'k', 'v', 'EX', '10')
     assert.deepEqual([shard.call('GETDEL', 'k'), shard.call('GETDEL', 'k')], ['v', null])
     assert.deepEqual(Object.keys(shard.dump()), ['cclock', 'ckeys'])
   })
 
-  it('APPEND adds to the end, from nothing too, answers the length in bytes and keeps the expiry', () => {
+  it('APPEND extends or creates a value, returns its length in bytes and keeps the expiry', () => {
     const shard = new Shard()
     assert.equal(shard.call('APPEND', 'k', 'grü'), 4)
     shard.call('PEXPIRE', 'k', '100')
@@ -241,14 +241,14 @@ describe('GETDEL, APPEND and STRLEN', () => {
     assert.equal(shard.call('TTL', 'k'), -1)
   })
 
-  it('APPEND refuses to pass 1 MiB and leaves the value as it is', () => {
+  it('APPEND rejects a result over 1 MiB and leaves the value unchanged', () => {
     const shard = new Shard()
     shard.call('SET', 'k', new Uint8Array(1024 * 1024))
     assert.throws(() => shard.call('APPEND', 'k', 'x'), refusal('TOO_LARGE'))
     assert.equal(shard.call('STRLEN', 'k'), 1024 * 1024)
   })
 
-  it('refuse a hash', () => {
+  it('reject a hash', () => {
     const shard = new Shard()
     shard.call('HSET', 'h', 'f', 'v')
     for (const call of [

@@ -9,8 +9,8 @@ import { plain, refusal, Shard, toBytes } from './shard.ts'
 
 const parse = (name: string, ...args: (string | Uint8Array)[]) => parseCall(name, args.map(toBytes))
 
-describe('the table of commands', () => {
-  it('names each by its own name, in capitals, with words for help', () => {
+describe('the command table', () => {
+  it('lists each command under its uppercase name, with help text', () => {
     for (const [name, command] of commands) {
       assert.equal(command.name, name)
       assert.equal(name, name.toUpperCase())
@@ -18,9 +18,9 @@ describe('the table of commands', () => {
     }
   })
 
-  it('stands in docs/reference/commands.md as it is', () => assertShown('commands'))
+  it('matches docs/reference/commands.md', () => assertShown('commands'))
 
-  it('says how to gather each that can be scattered', () => {
+  it('defines how to gather each command that can be scattered', () => {
     for (const { name, keys, gather } of commands.values()) {
       if (keys === 'every-shard') assert.ok(gather !== undefined, name)
       if (gather !== undefined)
@@ -29,8 +29,8 @@ describe('the table of commands', () => {
   })
 })
 
-describe('the door for calls', () => {
-  it('takes names in any case', () => assert.equal(parse('gEt', 'k').command.name, 'GET'))
+describe('the call parser', () => {
+  it('accepts names in any case', () => assert.equal(parse('gEt', 'k').command.name, 'GET'))
 
   it('rejects an unknown or internal command, and suggests the nearest one', () => {
     assert.throws(() => parse('hgetal', 'k'), {
@@ -41,7 +41,7 @@ describe('the door for calls', () => {
     assert.throws(() => parse('constructor'), refusal('UNKNOWN_COMMAND'))
   })
 
-  it('refuses too few and too many arguments with the usage', () => {
+  it('rejects a wrong number of arguments and shows the usage', () => {
     assert.throws(() => parse('GET'), /ERR wrong number of arguments for 'get' command: usage GET key/)
     assert.throws(() => parse('GET', 'a', 'b'), refusal('WRONG_ARITY'))
     assert.throws(() => parse('MSET', 'a', 'b', 'c'), refusal('WRONG_ARITY'))
@@ -49,7 +49,7 @@ describe('the door for calls', () => {
     assert.throws(() => parse('DEL', ...many), refusal('INVALID_ARGUMENT'))
   })
 
-  it('refuses an empty key, wherever a key stands, and no other empty argument', () => {
+  it('rejects an empty key in any position, but no other empty argument', () => {
     assert.throws(() => parse('GET', ''), refusal('EMPTY_KEY'))
     assert.throws(() => parse('DEL', 'a', ''), refusal('EMPTY_KEY'))
     assert.throws(() => parse('MSET', 'a', '1', '', '2'), refusal('EMPTY_KEY'))
@@ -58,7 +58,7 @@ describe('the door for calls', () => {
     assert.equal(parse('HSET', 'h', '', '').command.name, 'HSET')
   })
 
-  it('refuses keys over 1,024 bytes, values over 8 MiB and calls that are longer than one with such a value', () => {
+  it('rejects keys over 1,024 bytes, values over 8 MiB, and calls larger than one with such a value', () => {
     const sized = (bytes: number) => new Uint8Array(bytes)
     const tooLarge = refusal('TOO_LARGE')
     assert.equal(parse('SET', sized(1024), sized(8 * 1024 * 1024), 'PX', '1000').args.length, 4)
@@ -71,7 +71,7 @@ describe('the door for calls', () => {
 })
 
 describe('a scattered call', () => {
-  /** Runs the parts on shards of their own, keys dealt out by turns, and gathers. */
+  /** Distributes the keys round-robin over separate shards, runs the parts, and gathers the replies. */
   function scattered(shards: readonly Shard[], name: string, ...args: string[]) {
     const { command, args: parsed } = parse(name, ...args)
     const keys = keysOf(command, parsed)
@@ -90,7 +90,7 @@ describe('a scattered call', () => {
     return plain(command.gather!(parts, parsed))
   }
 
-  it('answers as one shard would', () => {
+  it('returns the same reply as a single shard', () => {
     const shards = [new Shard(), new Shard()]
     assert.equal(scattered(shards, 'MSET', 'a', '1', 'b', '2', 'c', '3'), true)
     assert.deepEqual(scattered(shards, 'MGET', 'a', 'b', 'c', 'd'), ['1', '2', '3', null])
@@ -100,7 +100,7 @@ describe('a scattered call', () => {
     assert.deepEqual(scattered(shards, 'MGET', 'a', 'b', 'c', 'b'), [null, '2', null, '2'])
   })
 
-  it('knows its keys by where they stand', () => {
+  it('identifies its keys by position', () => {
     const keys = (name: string, ...args: string[]) => {
       const { command, args: parsed } = parse(name, ...args)
       return keysOf(command, parsed).map(toUtf8)

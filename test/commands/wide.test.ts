@@ -9,7 +9,7 @@ const long = (letter: string) => letter.repeat(600)
 const mebibyte = 1024 * 1024
 
 describe('names over 512 bytes', () => {
-  it('are fields as others are', () => {
+  it('work as hash fields', () => {
     const shard = new Shard()
     assert.equal(shard.call('HSET', 'h', long('b'), '1', 'a', '2', long('c'), '3'), 3)
     assert.equal(shard.call('HSET', 'h', long('b'), '4'), 0)
@@ -25,7 +25,7 @@ describe('names over 512 bytes', () => {
     assert.deepEqual(shard.call('HSCAN', 'h', '0', 'MATCH', 'c*'), [[long('c'), '3']])
   })
 
-  it('are members that differ behind their first 512 bytes', () => {
+  it('are distinct members if they differ only after the first 512 bytes', () => {
     const shard = new Shard()
     const members = ['x', 'y', 'z'].map(end => long('m') + end)
     assert.equal(shard.call('SADD', 's', ...members, members[0]!), 3)
@@ -37,7 +37,7 @@ describe('names over 512 bytes', () => {
     assert.equal(shard.call('EXISTS', 's'), 0)
   })
 
-  it('stand in sorted sets of any size', () => {
+  it('work in sorted sets of any size', () => {
     const shard = new Shard()
     const members = Array.from({ length: 200 }, (_, i) => `${i}`.padStart(4, '0') + long('m'))
     for (const [i, member] of members.entries()) shard.call('ZADD', 'z', `${i % 7}`, member)
@@ -67,7 +67,7 @@ describe('an entry', () => {
     assert.equal(needed('LMOVE', 'a', 'b', 'LEFT', 'LEFT'), 3)
   })
 
-  it('is judged by the limits of the level that it was written at', () => {
+  it('is checked against the limits of the level at which it was written', () => {
     const answers = [1, 3].map(level => {
       const shard = new Shard()
       const run = (name: string, ...args: (string | Uint8Array)[]) => {

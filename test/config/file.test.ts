@@ -14,8 +14,8 @@ const flat = (file: SettingsFile) =>
     line,
   ])
 
-describe('a file of settings', () => {
-  it('is what its ending says', () => {
+describe('a settings file', () => {
+  it('gets its format from its extension', () => {
     const paths = [
       'a.yaml',
       'A.YML',
@@ -33,7 +33,7 @@ describe('a file of settings', () => {
     ])
   })
 
-  it('has keys, values and their lines', () => {
+  it('yields keys, values and their line numbers', () => {
     assert.deepEqual(flat(parse('a.yaml', '# c\na: 1\n\nb:\n  - x\n  - y\nc: ~\nd: &x z\ne: [1, 2] # c\n')), [
       ['a', '1', 2],
       ['b', ['x', 'y'], 4],
@@ -58,7 +58,7 @@ describe('a file of settings', () => {
     ])
   })
 
-  it('as .env has names, quotes and comments', () => {
+  it('in .env format supports names, quotes and comments', () => {
     const text = '# c\nA=1\n export B = two words # c\nC="x # y"\nD=\'a\nb\'\n\nE=`"`\nF=\nA=3\r\nG="a\\nb"\n'
     assert.deepEqual(flat(parse('.env', text)), [
       ['A', '3', 10],
@@ -71,7 +71,7 @@ describe('a file of settings', () => {
     ])
   })
 
-  it('says where it can not be read, and goes on where it can', () => {
+  it('reports the location of a syntax error, and continues if it can', () => {
     const cases: [string, string, RegExp][] = [
       [
         'a.env',
@@ -110,7 +110,7 @@ describe('a file of settings', () => {
         for (const bytes of [Buffer.from(saved), utf16, Buffer.from(utf16).swap16()])
           assert.deepEqual(parseSettingsFile(path, bytes), expected)
       }
-      // One editor after another.
+      // Mixed line endings, as left by different editors.
       assert.deepEqual(parse(path, text.replace('\n', '\r')), expected)
       assert.deepEqual(parse(path, `${text}\0`).mistakes, [
         `${path}: line ${text.split('\n').length} contains a NUL byte: expected a text file`,
@@ -118,11 +118,11 @@ describe('a file of settings', () => {
     }
   })
 
-  it('is refused before it is parsed when it is large, nested or no text', () => {
+  it('is rejected before parsing if it is too large, too deeply nested or binary', () => {
     const refused = (path: string, bytes: Uint8Array) => parseSettingsFile(path, bytes).mistakes[0]
     assert.match(refused('a.yaml', new Uint8Array(32 * 1024 + 1))!, /larger than 32 KiB/)
     assert.match(refused('a.toml', Uint8Array.of(0x61, 0xff))!, /not UTF-8/)
-    // Each of these, longer, ends a process that parses it.
+    // A longer version of each of these crashes the process that parses it.
     for (const deep of ['[ ', '{"a":', '- ', '? ', 'a: '])
       assert.match(parse('a.yaml', deep.repeat(5_000)).mistakes[0]!, /nested too deep/, deep)
     let steps = ''
@@ -131,7 +131,7 @@ describe('a file of settings', () => {
     assert.ok(parse('a.toml', `a=${'['.repeat(190)}`).mistakes.length > 0)
   })
 
-  it('can be any bytes: there are mistakes with its name, or settings, never a throw', () => {
+  it('of arbitrary bytes yields settings or errors that name the file, and never throws', () => {
     const path = fc.constantFrom('n.yaml', 'n.toml', 'n.json', 'n.env', '.env')
     const piece = fc.constantFrom(
       ...[
@@ -182,7 +182,7 @@ describe('a file of settings', () => {
         const { mistakes } = checkFile(parseSettingsFile(name, content))
         for (const each of mistakes) {
           assert.ok(each.startsWith(name) || each.startsWith('raft_') || each.includes(' says '), each)
-          // biome-ignore lint/suspicious/noControlCharactersInRegex: that there are none is the fact
+          // biome-ignore lint/suspicious/noControlCharactersInRegex: the test asserts that there are none
           assert.doesNotMatch(each, /[\u0000-\u001f\u007f]/)
           assert.ok(each.length < 500)
         }

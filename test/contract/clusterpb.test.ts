@@ -6,10 +6,10 @@ import type { CallResult } from '../../src/node/ports.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
 /**
- * The bytes of the clients that Roundhouse inherits: written here by hand, so that no change of a .proto file can pass by
- * changing both sides.
+ * The wire format of the legacy clients. The bytes are spelled out here, so that a change to a .proto file cannot pass
+ * by changing both sides.
  */
-describe('clusterpb.ClusterNode, as its first clients know it', () => {
+describe('clusterpb.ClusterNode, as its original clients use it,', () => {
   let h: Harness
   let client: Client
   before(async () => {
@@ -33,7 +33,7 @@ describe('clusterpb.ClusterNode, as its first clients know it', () => {
   // command (1) = HSET, key (2) = h, args (3) = f, v
   const request = '0a04 48534554 1201 68 1a01 66 1a01 76'
 
-  it('takes command, key and args from the fields 1, 2 and 3', async () => {
+  it('reads command, key and args from fields 1, 2 and 3', async () => {
     await send('RunCommand', request)
     const { command, args } = h.service.calls.at(-1)!
     assert.deepEqual([command, args.map(each => Buffer.from(each).toString())], ['HSET', ['h', 'f', 'v']])
@@ -44,7 +44,7 @@ describe('clusterpb.ClusterNode, as its first clients know it', () => {
     ['a value in field 2', { kind: 'value', value: fromUtf8('ab') }, '12026162'],
     ['an empty value in field 2', { kind: 'value', value: fromUtf8('') }, '1200'],
     ['success in field 3', { kind: 'success', success: true }, '1801'],
-    ['a refusal in field 3', { kind: 'success', success: false }, '1800'],
+    ['failure in field 3', { kind: 'success', success: false }, '1800'],
     ['a count in field 4', { kind: 'count', count: 300 }, '20ac02'],
     ['a negative count in ten bytes', { kind: 'count', count: -1 }, '20ffffffffffffffffff01'],
     [
@@ -54,13 +54,13 @@ describe('clusterpb.ClusterNode, as its first clients know it', () => {
     ],
   ]
   for (const [what, reply, hex] of replies) {
-    it(`answers ${what}`, async () => {
+    it(`returns ${what}`, async () => {
       h.service.onExecute = async () => ({ reply, revision: 0, lagMs: 0 })
       assert.equal(await send('RunCommand', request), hex.replaceAll(' ', ''))
     })
   }
 
-  it('takes a heartbeat of node_id (1), node_addr (2), alive (3), last_seen (4) and answers with peers in field 1', async () => {
+  it('accepts a heartbeat with node_id (1), node_addr (2), alive (3) and last_seen (4), and returns peers in field 1', async () => {
     const node = '0a02 6e37 1203 783a31 1801 2005'
     h.service.view = []
     const answer = await send('Heartbeat', `0a0d ${node} 120d ${node}`)

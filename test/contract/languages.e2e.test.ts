@@ -9,7 +9,7 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { isFull } from '../lib/scale.ts'
 import { type Harness, startServer } from '../wire/grpc/harness.ts'
 
-/** What each language needs of Debian's packages; docs/guides/grpc-examples.md has the same commands. */
+/** The Debian packages that each language needs. docs/guides/grpc-examples.md has the same commands. */
 const languages = {
   Python: { plugin: 'grpc_python_plugin', compiler: 'python3' },
   Go: { plugin: 'protoc-gen-go-grpc', compiler: 'go' },
@@ -23,7 +23,7 @@ const isHere = (program: string) => {
     return false
   }
 }
-/** Debian's packages are Debian's Python's, which need not be the first in the path. */
+/** Debian's packages are installed for Debian's Python, which may not be the first in PATH. */
 const python = ['python3', '/usr/bin/python3'].find(name => isHere(`${name} && ${name} -c 'import grpc'`))
 const missing = (language: keyof typeof languages) => {
   const { plugin, compiler } = languages[language]
@@ -41,7 +41,7 @@ describe('The contracts under proto/roundhouse/v1', () => {
   })
   after(() => rmSync(folder, { recursive: true, force: true }))
 
-  /** The messages by one option of protoc, the services by another. Returns where they are. */
+  /** Generates the messages and the services, each with its own protoc option. Returns the output directory. */
   const generate = (name: string, options: (target: string) => string[]) => {
     const target = join(folder, name)
     mkdirSync(target)

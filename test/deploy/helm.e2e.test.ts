@@ -25,7 +25,7 @@ interface Manifest {
   }
 }
 
-/** What the chart makes of these values for each object, in YAML. */
+/** Renders the chart with these values and returns the YAML of each object. */
 function render(values = '', { release = 'store', kubernetes = '1.34' } = {}): Map<string, string> {
   const text = execFileSync(
     'helm',
@@ -43,7 +43,7 @@ function read(object: string | undefined): Manifest {
   return parse(object ?? '') as Manifest
 }
 
-/** The variables of the pod of this number: kubectl reads them, and `$(NODE_ID)` is put in as Kubernetes does. */
+/** Returns the environment of this pod. kubectl parses it, and `$(NODE_ID)` is expanded as Kubernetes does. */
 function environmentOf(objects: ReadonlyMap<string, string>, pod: number): Record<string, string> {
   const id = `store-roundhouse-${pod}`
   const input = objects.get('StatefulSet store-roundhouse')!
@@ -60,7 +60,7 @@ function environmentOf(objects: ReadonlyMap<string, string>, pod: number): Recor
   }
 }
 
-/** The paths of what is in `written` and not the same in `kept`. */
+/** Returns the paths in `written` that are missing or different in `kept`. */
 function lost(written: unknown, kept: unknown, path = ''): string[] {
   if (typeof written !== 'object' || written === null) return written === kept ? [] : [path]
   return Object.entries(written).flatMap(([key, value]) =>
@@ -69,15 +69,15 @@ function lost(written: unknown, kept: unknown, path = ''): string[] {
 }
 
 describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missing}` }, () => {
-  it('passes its own check', () => {
+  it('passes helm lint', () => {
     execFileSync('helm', ['lint', '--strict', chart])
   })
 
-  it('consists of objects that kubectl reads whole, also with names that YAML takes for something else', () => {
+  it('renders objects that kubectl parses without loss, even with names that YAML reads as other types', () => {
     const names =
       'tls: { secretName: "y" }\naccess: { secretName: "123" }\npersistence: { storageClass: "no" }'
     const objects = render(names, { release: 'on' })
-    // Not known to the oldest kubectl that this runs with.
+    // Skip kinds that the oldest supported kubectl does not know.
     const known = [...objects.values()].filter(each => read(each).apiVersion !== 'policy/v1').join('\n---\n')
     const list = spawnSync('kubectl', ['set', 'env', '--local', '--list', '-f', '-'], {
       input: known,
@@ -90,13 +90,13 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     const command = ['set', 'env', '--local', '-f', '-', '-o', 'json', 'ONE_MORE=1']
     const kept = JSON.parse(execFileSync('kubectl', command, { input, encoding: 'utf8' })) as unknown
     assert.deepEqual(
-      // Since Kubernetes 1.22.
+      // This field requires Kubernetes 1.22.
       lost(read(input), kept).filter(path => path !== '/spec/minReadySeconds'),
       [],
     )
   })
 
-  it('gives each pod settings that a node takes, and lets one of them found the cluster', () => {
+  it('gives each pod valid settings, and lets one pod bootstrap the cluster', () => {
     const objects = render()
     const nodes = [0, 1, 2].map(pod => readSettings({}, environmentOf(objects, pod)))
     assert.deepEqual(
@@ -110,7 +110,7 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     )
   })
 
-  it('passes other settings on as they are written, also those that it has values for', () => {
+  it('passes extra settings through unchanged, even those that the chart has values for', () => {
     const objects = render(
       'settings: { JOURNAL_BUDGET: 1GiB, V_NODE_COUNT: 256, AFTER_LEAVE: exit, ZONE: a }',
     )
@@ -118,26 +118,26 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.deepEqual([journalBudgetBytes, vNodeCount, afterLeave, zone], [2 ** 30, 256, 'exit', 'a'])
   })
 
-  it('gives each pod its own certificate out of one secret', () => {
+  it('gives each pod its own certificate from one secret', () => {
     const objects = render('tls: { secretName: store-tls }')
     const { TLS_CERT_PATH, TLS_KEY_PATH, TLS_CA_PATH } = environmentOf(objects, 1)
     const paths = ['/tls/store-roundhouse-1.crt', '/tls/store-roundhouse-1.key', '/tls/ca.crt']
     assert.deepEqual([TLS_CERT_PATH, TLS_KEY_PATH, TLS_CA_PATH], paths)
   })
 
-  it('brings the alerts when they are given', () => {
+  it('includes the alerts when they are provided', () => {
     const alerts = readFileSync('deploy/prometheus/alerts.yml', 'utf8')
     const rule = render(stringify({ monitoring: { alerts } })).get('PrometheusRule store-roundhouse')
     assert.deepEqual(read(rule).spec, parse(alerts))
   })
 
-  it('makes all nodes found before they are ready', () => {
+  it('makes all nodes discoverable before they are ready', () => {
     const objects = render()
     assert.equal(read(objects.get('Service store-roundhouse-peers')).spec.publishNotReadyAddresses, true)
     assert.equal(read(objects.get('StatefulSet store-roundhouse')).spec.podManagementPolicy, 'Parallel')
   })
 
-  it('asks for the zone of the machine only where pods do not know it', () => {
+  it('looks up the zone of the machine only if pods do not know it', () => {
     const isAsked = (values: string, kubernetes: string) => {
       const objects = render(values, { kubernetes })
       const { initContainers } = read(objects.get('StatefulSet store-roundhouse')).spec.template.spec
@@ -223,7 +223,7 @@ describe('the Helm chart', { skip: missing.length > 0 && `not installed: ${missi
     assert.deepEqual(parse(text), wanted)
   })
 
-  it('refuses values that mean nothing', () => {
+  it('rejects invalid values', () => {
     assert.throws(() => render('replica: 3'), /replica/)
   })
 })

@@ -1,4 +1,6 @@
-/** A real Prometheus with the configuration of docs/operations/monitoring.md scrapes a node; the dashboard's queries find something. */
+/**
+ * A real Prometheus, configured as in docs/operations/monitoring.md, scrapes a node and runs the dashboard's queries.
+ */
 import assert from 'node:assert/strict'
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -19,7 +21,7 @@ interface Panel {
   readonly targets: readonly { readonly expr: string }[]
 }
 
-/** Empty on a good day: nothing failed, and no replica was copied. */
+/** These are empty on a healthy cluster, where nothing failed and no replica was copied. */
 const mayBeEmpty = /proposal_failures|snapshot_duration/
 
 describe('Prometheus', { skip }, () => {
@@ -30,7 +32,7 @@ describe('Prometheus', { skip }, () => {
 
   before(async () => {
     cluster = await startCluster({ nodes: 1 })
-    // Before the first scrape, which begins the search for groups: the next is 10 s later.
+    // Do this before the first scrape, which starts the search for groups. The next search is 10 s later.
     await use(cluster.addresses)
     const page = readFileSync(join(root, 'docs/operations/monitoring.md'), 'utf8')
     const [, written] = /```yaml\n(global:[\s\S]*?)```/.exec(page)!
@@ -66,7 +68,7 @@ describe('Prometheus', { skip }, () => {
   const samplesOf = async (query: string) =>
     (await ask<{ result: unknown[] }>(`query?query=${encodeURIComponent(query)}`)).result.length
 
-  it('scrapes a node and finds something for each query of the dashboard', async () => {
+  it('scrapes a node and returns data for every dashboard query', async () => {
     await until(
       'it answers',
       () =>
@@ -92,7 +94,7 @@ describe('Prometheus', { skip }, () => {
       }
   })
 
-  it('takes the alerts, and none fires', async () => {
+  it('loads the alerts, and none fires', async () => {
     const { groups } = await ask<{ groups: { rules: { name: string; query: string }[] }[] }>('rules')
     const rules = groups.flatMap(each => each.rules)
     assert.ok(rules.length >= 10)
@@ -100,12 +102,12 @@ describe('Prometheus', { skip }, () => {
   })
 })
 
-/** Something of each kind that there are metrics of. */
+/** Exercises every feature that has metrics. */
 async function use(addresses: readonly string[]): Promise<void> {
   const client = await connect({ addresses, timeout: '20s' })
   await client.streams.create('orders', { partitions: 2 })
   await client.produce('orders', ['a', 'b'])
-  // To the end: what was read is committed.
+  // Reading to the end commits the offsets.
   for await (const _ of client.consume('orders', { group: 'billing' }));
   await client.set('word', 'none')
   await assert.rejects(client.run('INCR', 'word'))

@@ -20,10 +20,10 @@ const { files: packed, scripts } = JSON.parse(read('package.json')) as {
   scripts: Record<string, string>
 }
 
-/** Without code blocks, in which `#` begins a comment and nothing is a link. */
+/** Removes code blocks, in which `#` starts a comment and nothing is a link. */
 const proseOf = (text: string) => text.replaceAll(/^```[\s\S]*?^```$/gm, '')
 
-/** The anchors of a page's headings, as GitHub makes them. */
+/** Returns the anchors that GitHub generates for a page's headings. */
 function anchorsOf(page: string): Set<string> {
   const headings = [...proseOf(read(page)).matchAll(/^#+ (.+)$/gm)]
   return new Set(
@@ -36,7 +36,7 @@ function anchorsOf(page: string): Set<string> {
   )
 }
 
-/** What can't be followed, as `page: link`. */
+/** Returns the broken links as `page: link`. */
 function deadLinks(page: string): string[] {
   const links = [...proseOf(read(page)).matchAll(/\]\(([^)\s]+)\)/g)].map(([, link]) => link!)
   return links
@@ -63,7 +63,7 @@ function subcommandsOf(): string[] {
 }
 
 describe('the documentation', () => {
-  it('has no dead link, neither here nor in the package', () => {
+  it('has no dead links in the repository or in the package', () => {
     assert.deepEqual(pages.flatMap(deadLinks), [])
   })
 

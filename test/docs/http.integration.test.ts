@@ -1,4 +1,4 @@
-/** Each line of docs/guides/http.md and docs/operations/monitoring.md that a reader may paste, on a node of its own. */
+/** Runs every example command in docs/guides/http.md and docs/operations/monitoring.md against a dedicated node. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -11,7 +11,7 @@ import { until } from '../wire/grpc/harness.ts'
 const root = resolve(import.meta.dirname, '../..')
 const skip = spawnSync('curl', ['--version']).status === 0 ? false : 'curl is missing'
 
-/** `# → …` behind a line is what it prints. */
+/** `# → …` after a command gives its expected output. */
 const linesOf = (page: string) =>
   [...readFileSync(join(root, page), 'utf8').matchAll(/^```sh(.*)\n([\s\S]*?)^```$/gm)].flatMap(
     ([, kind, block]) =>
@@ -27,7 +27,7 @@ const linesOf = (page: string) =>
 describe('the pages about HTTP and metrics', { skip }, () => {
   let cluster: Awaited<ReturnType<typeof startCluster>>
   const running = new Set<ChildProcess>()
-  /** Those that lines set for the ones after them. */
+  /** Shell variables that commands set for later commands. */
   const variables: Record<string, string> = {}
   let httpPort: number
   before(async () => {
@@ -39,7 +39,7 @@ describe('the pages about HTTP and metrics', { skip }, () => {
     await cluster.stop()
   })
 
-  it('have lines that do what they say', async () => {
+  it('have examples that print the documented output', async () => {
     const here = (command: string) => command.replaceAll(/127\.0\.0\.1:808[123]/g, cluster.addresses[0]!)
     const lines = [...linesOf('docs/guides/http.md'), ...linesOf('docs/operations/monitoring.md')]
     assert.ok(lines.length > 20)
@@ -56,7 +56,7 @@ describe('the pages about HTTP and metrics', { skip }, () => {
     }
   })
 
-  it('are right about --http-port: HTTP/1.1 is served there, and nothing else', async () => {
+  it('correctly state that --http-port serves only HTTP/1.1', async () => {
     const livez = `http://127.0.0.1:${httpPort}/livez`
     assert.deepEqual(await run(`curl -s ${livez}`), { code: 0, stdout: 'ok\n' })
     assert.notEqual((await run(`curl -s --http2-prior-knowledge ${livez}`)).code, 0)
@@ -71,7 +71,7 @@ describe('the pages about HTTP and metrics', { skip }, () => {
       )
     })
 
-  /** It goes on until somebody ends it. */
+  /** Checks the output of a command that runs until it is stopped. */
   async function prints(command: string): Promise<void> {
     const child = spawn('sh', ['-c', `exec ${command}`], { cwd: root, stdio: ['ignore', 'pipe', 'ignore'] })
     running.add(child)

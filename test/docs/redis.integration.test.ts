@@ -1,4 +1,4 @@
-/** The examples of docs/guides/redis.md, on a node of its own. */
+/** Runs the examples in docs/guides/redis.md against a dedicated node. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
@@ -35,7 +35,7 @@ describe('the examples for Redis clients', () => {
       () => false,
     )
 
-  it('print what they say', async t => {
+  it('print the documented output', async t => {
     if (!(await isThere('redis-benchmark', '--version'))) return t.skip('redis-tools are not installed')
     for (const line of examples('sh').join('').trimEnd().split('\n')) {
       const [, command, expected] = /^(.*?)(?: +# → (.*))?$/.exec(line)!

@@ -1,4 +1,4 @@
-/** The set-ups of docs/operations/security.md, from nothing: each line as it stands there, in a directory and on ports of their own. */
+/** Runs the setups in docs/operations/security.md verbatim and from scratch, each with its own directory and ports. */
 import assert from 'node:assert/strict'
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -12,14 +12,14 @@ import { until } from '../wire/grpc/harness.ts'
 const root = resolve(import.meta.dirname, '../..')
 const page = readFileSync(join(root, 'docs/operations/security.md'), 'utf8')
 
-/** Of a heading: the block that starts a node, and the one for a second terminal. */
+/** Returns the two blocks under a heading: the one that starts a node and the one for a second terminal. */
 function blocksOf(heading: string): readonly [string, string] {
   const section = page.split(/^## /m).find(each => each.startsWith(heading))!
   const [first, second] = [...section.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map(([, block]) => block!)
   return [first!, second!]
 }
 
-describe('the set-ups of docs/operations/security.md', () => {
+describe('the setups in docs/operations/security.md', () => {
   const home = mkdtempSync(join(tmpdir(), 'roundhouse-security-'))
   const nodes: ChildProcess[] = []
   copyFileSync(join(root, 'certs.sh'), join(home, 'certs.sh'))

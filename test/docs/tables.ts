@@ -1,6 +1,6 @@
 /**
- * The tables in the documentation that the program makes, each between `<!-- NAME -->` and `<!-- /NAME -->` of its page.
- * `npm run docs` writes them; the tests of each area fail where its table is not up to date.
+ * The generated tables in the documentation, each between `<!-- NAME -->` and `<!-- /NAME -->` on its page. `npm run
+ * docs` writes them, and the tests of each area fail if its table is out of date.
  */
 
 import assert from 'node:assert/strict'
@@ -21,14 +21,14 @@ export const tables = [
   { name: 'errors', page: 'docs/reference/errors.md', make: errorsTable },
 ] as const
 
-/** For the tests of an area: its table in the documentation is up to date. */
+/** Asserts that a table in the documentation is up to date. */
 export function assertShown(table: (typeof tables)[number]['name']): void {
   const { page, make } = tables.find(({ name }) => name === table)!
   const text = readFileSync(join(import.meta.dirname, '../..', page), 'utf8')
   assert.ok(text === withTable(text, table, make()), `the table in ${page} is not up to date: npm run docs`)
 }
 
-/** `page` with what `make` answers in its place. Throws where the page has no place for it. */
+/** Returns `page` with the named table replaced by `text`. Throws if the page has no markers for it. */
 export function withTable(page: string, name: string, text: string): string {
   const [begin, end] = [`<!-- ${name} -->\n`, `\n<!-- /${name} -->`]
   const from = page.indexOf(begin)

@@ -7,7 +7,7 @@ import { Prng } from '../../src/lib/prng.ts'
 const at = (latitude: number, longitude: number) => ({ latitude, longitude })
 
 describe('an area', () => {
-  it('has its edges and corners', () => {
+  it('includes its edges and corners', () => {
     const box = boxArea([0, 11.25], 0, 11.25)
     for (const corner of [at(0, 0), at(0, 11.25), at(11.25, 0), at(11.25, 11.25), at(5, 0)])
       assert.ok(box.contains(corner))
@@ -17,7 +17,7 @@ describe('an area', () => {
     assert.ok(!triangle.contains(at(5.01, 5)))
   })
 
-  it('runs eastwards over the antimeridian, where 180 and -180 are one', () => {
+  it('runs eastward across the antimeridian, where 180 and -180 are the same', () => {
     const box = boxArea([10, -10], 170, -170)
     assert.deepEqual(
       [175, 180, -180, -175, 0].map(longitude => box.contains(at(0, longitude))),
@@ -27,7 +27,7 @@ describe('an area', () => {
     assert.ok(boxArea([0, 0], -180, 0).contains(at(0, 180)))
   })
 
-  it('on longitudes in either order goes past 180', () => {
+  it('extends past 180 with longitudes in either order', () => {
     const box = unorderedBoxArea([-10, 10], [190, 170])
     assert.deepEqual(
       [175, 180, -180, -175, 0].map(longitude => box.contains(at(0, longitude))),
@@ -36,7 +36,7 @@ describe('an area', () => {
     assert.ok(unorderedBoxArea([90, -90], [180, -180]).contains(at(12, 34)))
   })
 
-  it('that touches a pole has it, whatever longitude a position there was given', () => {
+  it('that touches a pole contains it at any longitude', () => {
     for (const area of [
       boxArea([80, 90], 0, 1),
       circleArea(at(90, 12), 0),
@@ -47,7 +47,7 @@ describe('an area', () => {
     }
   })
 
-  it('is whole in the ranges of its cells, and no range overlaps another', () => {
+  it('is fully covered by its cell ranges, which do not overlap', () => {
     const random = new Prng(16)
     const draw = (max: number) =>
       random.below(2) === 0 ? (random.below(17) - 8) * (max / 8) : random.next() * 2 * max - max

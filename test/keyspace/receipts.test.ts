@@ -55,7 +55,7 @@ describe('idempotency keys', () => {
     assert.equal(shard.keyspace.sessions.count, 0)
   })
 
-  it('displace the oldest, whose retries are rejected, and block nobody', () => {
+  it('evict the oldest, whose retries are rejected, and block no client', () => {
     const shard = new Shard()
     const session = untagged(start)
     shard.write(session)

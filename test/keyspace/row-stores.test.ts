@@ -17,9 +17,9 @@ function listed(rows: RowStore, from: string, to: string): [string, string][] {
   return [...rows.range(from, to)].map(([name, value]) => [name, toLatin1(value)])
 }
 
-/** `make` answers rows that already hold `before`. */
+/** `make` returns a store that already holds `before`. */
 function behavesLikeRows(make: (before: ReadonlyMap<string, string>) => RowStore): void {
-  it('gets what was put last and lists it in the order of its bytes', () => {
+  it('returns the last value put, and lists rows in byte order', () => {
     fc.assert(
       fc.property(
         fc.dictionary(key, fc.string({ maxLength: 2 })),
@@ -62,7 +62,7 @@ describe('MemoryRows', () => behavesLikeRows(memoryRows))
 describe('Overlay', () => {
   behavesLikeRows(before => new Overlay(memoryRows(before)))
 
-  it('changes the rows below at commit, not before, and never what was discarded', () => {
+  it('changes the underlying rows only at commit, and never applies discarded writes', () => {
     const base = memoryRows(
       new Map([
         ['a', '1'],

@@ -12,13 +12,16 @@ const hour = 3_600_000
 const minute = 60_000
 const start = 1_700_000_000_000
 
-/** A table at feature level 3 (receipts.test.ts covers level 4) with a log clock; `use` is a write of the session made at `createdMs`. */
+/**
+ * A table at feature level 3 (receipts.test.ts covers level 4) with a log clock. `use` is a write in the session
+ * created at `createdMs`.
+ */
 class Fixture {
   readonly rows = new MemoryRows()
   readonly table = new SessionTable(this.rows)
   nowMs = start
 
-  /** What check said; a new sequence is kept with its own number as the answer. */
+  /** Returns the result of the check. A new sequence is stored with its own number as the response. */
   use(sequence: number, { ackedBelow = 0, createdMs = start, tail = 1 } = {}): string {
     const write = { id: sessionId(createdMs, tail), sequence, ackedBelow }
     const check = this.table.check(write, this.nowMs, 3)
@@ -39,23 +42,23 @@ class Fixture {
 }
 
 describe('a session', () => {
-  it('begins with the time at which its client made it', () =>
+  it('has an ID that starts with its creation time', () =>
     fc.assert(fc.property(fc.nat(2 ** 48 - 1), ms => assert.equal(createdAt(sessionId(ms)), ms))))
 
-  it('applies a sequence once and repeats its answer', () => {
+  it('applies a sequence once and repeats its response', () => {
     const fixture = new Fixture()
     const uses = [1, 3, 1, 2, 3].map(sequence => fixture.use(sequence))
     assert.deepEqual(uses, ['new', 'new', 'repeated 1', 'new', 'repeated 3'])
   })
 
-  it('is told apart from others by all of its bytes', () => {
+  it('is identified by all bytes of its ID', () => {
     const fixture = new Fixture()
     assert.equal(fixture.use(1, { tail: 1 }), 'new')
     assert.equal(fixture.use(1, { tail: 2 }), 'new')
     assert.equal(fixture.table.count, 2)
   })
 
-  it('forgets answers below the mark and calls their sequences stale, seen or not', () => {
+  it('drops responses below the watermark and treats those sequences as stale, seen or not', () => {
     const fixture = new Fixture()
     for (const sequence of [1, 2, 4]) fixture.use(sequence)
     assert.equal(fixture.use(5, { ackedBelow: 4 }), 'new')
@@ -66,17 +69,17 @@ describe('a session', () => {
     assert.equal(fixture.rows.size, 3 + 2)
   })
 
-  it('never lowers the mark', () => {
+  it('never lowers the watermark', () => {
     const fixture = new Fixture()
     fixture.use(10, { ackedBelow: 10 })
     fixture.use(11, { ackedBelow: 3 })
     assert.equal(fixture.use(9), 'SESSION_STALE')
   })
 
-  it('is stale where its own request acknowledges its sequence', () =>
+  it('treats a request that acknowledges its own sequence as stale', () =>
     assert.equal(new Fixture().use(3, { ackedBelow: 4 }), 'SESSION_STALE'))
 
-  it('keeps 1,024 sequences above the mark and refuses the next until some are acknowledged', () => {
+  it('stores 1,024 sequences above the watermark, and rejects more until some are acknowledged', () => {
     const fixture = new Fixture()
     for (let sequence = 1; sequence <= limits.sessionSequencesMax; sequence++) fixture.use(sequence)
     assert.equal(fixture.use(1025), 'SESSION_FULL')
@@ -84,18 +87,18 @@ describe('a session', () => {
     assert.equal(fixture.use(1025, { ackedBelow: 2 }), 'new')
   })
 
-  it('may begin in a shard with any sequence, since it counts over all shards', () =>
+  it('may start at any sequence in a shard, because sequences span all shards', () =>
     assert.equal(new Fixture().use(500, { ackedBelow: 400 }), 'new'))
 })
 
 describe('an unknown session', () => {
-  it('is new while it is younger than 55 minutes, and of unknown outcome from then on', () => {
+  it('is new if it is younger than 55 minutes, and has an unknown outcome after that', () => {
     const fixture = new Fixture()
     assert.equal(fixture.use(1, { createdMs: start - 55 * minute + 1, tail: 1 }), 'new')
     assert.equal(fixture.use(1, { createdMs: start - 55 * minute, tail: 2 }), 'OUTCOME_UNKNOWN')
   })
 
-  it('is refused when it was made more than 5 minutes ahead', () => {
+  it('is rejected if it was created more than 5 minutes in the future', () => {
     const fixture = new Fixture()
     assert.equal(fixture.use(1, { createdMs: start + 5 * minute, tail: 1 }), 'new')
     assert.equal(fixture.use(1, { createdMs: start + 5 * minute + 1, tail: 2 }), 'INVALID_ARGUMENT')
@@ -118,7 +121,7 @@ describe('the session table', () => {
     assert.deepEqual([fixture.table.count, fixture.rows.size], [0, 1])
   })
 
-  it('sweeps a large session in parts, and never knows half of it', () => {
+  it('sweeps a large session in steps, and never exposes a partial one', () => {
     const fixture = new Fixture()
     for (let sequence = 1; sequence <= 25; sequence++) fixture.use(sequence)
     fixture.nowMs += hour
@@ -131,7 +134,7 @@ describe('the session table', () => {
     assert.equal(fixture.rows.size, 1)
   })
 
-  it('refuses new sessions at 10,000 and serves the ones it has', () => {
+  it('rejects new sessions at 10,000 and keeps serving existing ones', () => {
     const fixture = new Fixture()
     for (let tail = 1; tail <= limits.sessionsMax; tail++) fixture.use(1, { tail })
     assert.equal(fixture.use(1, { tail: 10_001 }), 'SESSION_FULL')
@@ -142,8 +145,8 @@ describe('the session table', () => {
     assert.equal(fixture.use(1, { tail: 10_001, createdMs: fixture.nowMs }), 'new')
   })
 
-  it('never takes a sequence for new twice, whatever the clients clocks, the pauses and the sweeps', () => {
-    // Around the bounds of the rule, where a mistake would show.
+  it('never accepts a sequence as new twice, under any client clocks, pauses and sweeps', () => {
+    // Use values near the boundaries of the rule, where a bug would show.
     const edge = fc.constantFrom(0, 5 * minute, 10 * minute, 55 * minute, hour)
     const near = fc.tuple(edge, fc.integer({ min: -1, max: 1 })).map(([ms, off]) => ms + off)
     const use = fc.record({ tail: fc.nat(2), sequence: fc.integer({ min: 1, max: 2 }), acked: fc.nat(1) })

@@ -19,7 +19,7 @@ const alone = (replica: number) => ({
 })
 
 describe('META.FOUND', () => {
-  it('registers the founder as a member with the only replica of every shard', () => {
+  it('registers the first node as a member with the only replica of every shard', () => {
     const { register } = new MetaShard().found({ settings: { ...settings, shardCount: 2 } })
     assert.deepEqual(register, {
       clusterId: 'c1',
@@ -41,14 +41,14 @@ describe('META.FOUND', () => {
     })
   })
 
-  it('changes nothing when the cluster is founded already', () => {
+  it('changes nothing if the cluster is already bootstrapped', () => {
     const meta = new MetaShard().found()
     const before = meta.register
     meta.run('META.FOUND', foundRequest({ clusterId: 'c2', firstReplica: 500 }))
     assert.equal(meta.register, before)
   })
 
-  it('comes before everything else', () => {
+  it('must precede every other command', () => {
     const meta = new MetaShard()
     for (const [command, request] of [
       ['META.JOIN', joinRequest('node2')],
@@ -63,7 +63,7 @@ describe('META.FOUND', () => {
 })
 
 describe('META.JOIN', () => {
-  it('registers a joiner and gives it a meta replica', () => {
+  it('registers a joining node and gives it a meta replica', () => {
     const meta = new MetaShard().found()
     const node = meta.join('node2')
     assert.deepEqual(node, { ...joinRequest('node2'), state: 'joining', metaReplica: 10 })
@@ -71,7 +71,7 @@ describe('META.JOIN', () => {
     assert.equal(meta.register.nextReplica, 11)
   })
 
-  it('gives the same store the same replica, however often it asks, and changes nothing', () => {
+  it('returns the same replica to the same store on every retry, and changes nothing', () => {
     const meta = new MetaShard().found()
     const node = meta.join('node2')
     const before = meta.register
@@ -79,33 +79,33 @@ describe('META.JOIN', () => {
     assert.equal(meta.register, before)
   })
 
-  it('takes the new addresses of a member, and leaves its state alone', () => {
+  it('updates the addresses of a member and keeps its state', () => {
     const meta = new MetaShard().found().admit('node2')
     const moved = meta.join('node2', { peerAddress: 'elsewhere:1' })
     assert.deepEqual([moved.peerAddress, moved.state, moved.metaReplica], ['elsewhere:1', 'member', 10])
     assert.deepEqual(meta.register.nodes[1], moved)
   })
 
-  it('refuses a known node with another store: its volume was lost', () => {
+  it('rejects a known node with a different store, because its volume was lost', () => {
     const meta = new MetaShard().found().admit('node2')
     const before = meta.register
     assert.throws(() => meta.join('node2', { storeId: 'another' }), refusal('STORE_MISMATCH'))
     assert.equal(meta.register, before)
   })
 
-  it('refuses it while the node leaves, too', () => {
+  it('also rejects that node while it is leaving', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'leaving' })
     assert.throws(() => meta.join('node2', { storeId: 'another' }), refusal('STORE_MISMATCH'))
   })
 
-  it('lets no store back in that was let go', () => {
+  it('does not readmit a removed store', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'left' })
     assert.throws(() => meta.join('node2'), refusal('NOT_MEMBER'))
   })
 
-  it('lets the name of a node that was let go in again, with a new store under a new replica', () => {
+  it('readmits the name of a removed node with a new store and a new replica', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'left' })
     const again = meta.join('node2', { storeId: 'another' })
@@ -132,7 +132,7 @@ describe('META.STATE', () => {
     )
   })
 
-  it('refuses a node that nobody knows', () => {
+  it('rejects an unknown node', () => {
     const meta = new MetaShard().found()
     assert.throws(
       () => meta.run('META.STATE', { nodeId: 'node9', state: 'leaving' }),
@@ -142,7 +142,7 @@ describe('META.STATE', () => {
 })
 
 describe('META.OPEN', () => {
-  it('gives ids to the new replicas and notes the operation', () => {
+  it('assigns IDs to the new replicas and records the operation', () => {
     const meta = new MetaShard().found().admit('node2', 'node3')
     const operation = meta.open({
       group: 0,
@@ -163,7 +163,7 @@ describe('META.OPEN', () => {
     assert.deepEqual([nextReplica, nextOperation], [14, 2])
   })
 
-  it('opens one at a time: of two plans made at once the second opens nothing', () => {
+  it('opens one operation at a time, so the second of two concurrent plans has no effect', () => {
     const meta = new MetaShard().found().admit('node2', 'node3')
     assert.notEqual(meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] }), null)
     const before = meta.register
@@ -171,19 +171,19 @@ describe('META.OPEN', () => {
     assert.equal(meta.register, before)
   })
 
-  it('opens nothing in place of an operation that is not there any more', () => {
+  it('does not replace an operation that no longer exists', () => {
     const meta = new MetaShard().found().admit('node2', 'node3')
     const first = meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })!
     meta.close(0)
     assert.equal(meta.open({ group: 0, replaces: first.id, voters: fresh('node3'), learners: [] }), null)
   })
 
-  it('opens nothing on a group that is none', () => {
+  it('opens nothing for an unknown group', () => {
     const meta = new MetaShard().found()
     assert.equal(meta.open({ group: 99, replaces: 0, voters: fresh('node1'), learners: [] }), null)
   })
 
-  it('opens nothing with a node that was let go meanwhile, or that nobody knows', () => {
+  it('opens nothing with a removed or unknown node', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'left' })
     const before = meta.register
@@ -192,7 +192,7 @@ describe('META.OPEN', () => {
     assert.equal(meta.register, before)
   })
 
-  it('remembers whom the operations that it replaces meant to bring in, until the close', () => {
+  it('remembers the nodes that replaced operations were adding, until the close', () => {
     const meta = new MetaShard().found().admit('node2', 'node3')
     const voter = { node: 'node1', replica: 2 }
     const first = meta.open({ group: 0, replaces: 0, voters: [voter], learners: fresh('node2') })!
@@ -206,7 +206,7 @@ describe('META.OPEN', () => {
 })
 
 describe('META.CLOSE', () => {
-  it('notes the configuration that the group has reached, and counts the moves', () => {
+  it('records the configuration that the group has reached, and counts the moves', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: [{ node: 'node1', replica: 2 }], learners: fresh('node2') })
     meta.close(0, 17)
@@ -227,7 +227,7 @@ describe('META.CLOSE', () => {
     assert.equal(meta.register.movesDone, 0)
   })
 
-  it('closes nothing but the operation that it names', () => {
+  it('closes only the operation that it names', () => {
     const meta = new MetaShard().found().admit('node2')
     const first = meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })!
     meta.open({ group: 0, replaces: first.id, voters: fresh('node1'), learners: [] })
@@ -237,8 +237,8 @@ describe('META.CLOSE', () => {
   })
 })
 
-describe('the birth of a group', () => {
-  it('is told by its record for ever, whoever its replicas are', () => {
+describe('the initial membership of a group', () => {
+  it('stays in its record, however its replicas change', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })
     meta.close(0)
@@ -248,7 +248,7 @@ describe('the birth of a group', () => {
 })
 
 describe('META.PAUSE', () => {
-  it('pauses and resumes, and changes nothing when asked for what is', () => {
+  it('pauses and resumes, and is idempotent', () => {
     const meta = new MetaShard().found()
     meta.run('META.PAUSE', { isPaused: true })
     const { isPaused, epoch } = meta.register
@@ -274,7 +274,7 @@ describe('a replica', () => {
     assert.deepEqual(groups, [metaGroup, 0, 0, null])
   })
 
-  it('of an operation that was replaced is out only after the next close', () => {
+  it('of a replaced operation is removed only after the next close', () => {
     const meta = new MetaShard().found().admit('node2')
     const first = meta.open({ group: 0, replaces: 0, voters: [voter], learners: fresh('node2') })!
     meta.open({ group: 0, replaces: first.id, voters: [voter], learners: [] })
@@ -283,7 +283,7 @@ describe('a replica', () => {
     assert.equal(isOut(meta.register, 0, 11), true)
   })
 
-  it('that was moved away is out after the close', () => {
+  it('that was moved away is removed after the close', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })
     assert.equal(isOut(meta.register, 0, 2), false)
@@ -291,19 +291,19 @@ describe('a replica', () => {
     assert.equal(isOut(meta.register, 0, 2), true)
   })
 
-  it('whose id this register has not given out is not called out: the register is behind', () => {
+  it('with an ID that has not been issued yet is not reported as removed, because the metadata is behind', () => {
     const meta = new MetaShard().found()
     assert.equal(isOut(meta.register, 0, meta.register.nextReplica), false)
     assert.equal(isOut(meta.register, 0, 1_000_000), false)
   })
 
-  it('of a group that the register does not know is not called out', () => {
+  it('of an unknown group is not reported as removed', () => {
     assert.equal(isOut(new MetaShard().found().register, 99, 2), false)
   })
 })
 
-describe('a replica id', () => {
-  it('is never given twice, whatever is asked in whatever order', () => {
+describe('a replica ID', () => {
+  it('is never issued twice, for any sequence of requests', () => {
     const node = fc.constantFrom('node1', 'node2', 'node3', 'node4')
     const asked = fc.oneof(
       fc.record({ kind: fc.constant('join' as const), node, store: fc.nat(2) }),
@@ -347,20 +347,20 @@ describe('a replica id', () => {
   })
 })
 
-describe('the reader of the register', () => {
-  it('answers null before the founding', () => {
+describe('the cluster metadata reader', () => {
+  it('returns null before bootstrap', () => {
     assert.equal(
       new RegisterReader().read(() => undefined),
       null,
     )
   })
 
-  it('answers the very same register while nothing changed', () => {
+  it('returns the same object while nothing changes', () => {
     const meta = new MetaShard().found()
     assert.equal(meta.register, meta.register)
   })
 
-  it('answers a new one after each change, and keeps the records whose bytes are the same', () => {
+  it('returns a new object after each change, and reuses unchanged records', () => {
     const rows = new Map<string, Uint8Array>()
     const reader = new RegisterReader()
     const put = (key: string, row: unknown) => rows.set(key, fromUtf8(JSON.stringify(row)))
@@ -382,7 +382,7 @@ describe('the reader of the register', () => {
 describe('META.UNFIT', () => {
   const unfitOf = (meta: MetaShard, group: number) => meta.register.shards.get(group)!.unfit
 
-  it('marks a member of the group once, and one that the group does not know never', () => {
+  it('marks a member of the group once, and never marks a non-member', () => {
     const meta = new MetaShard().found()
     const { replica } = meta.register.shards.get(0)!.voters[0]!
     meta.run('META.UNFIT', { group: 0, replica })
@@ -393,7 +393,7 @@ describe('META.UNFIT', () => {
     assert.deepEqual(unfitOf(meta, 0), [replica])
   })
 
-  it('gives a node another replica of the meta shard, the same however often it asks', () => {
+  it('gives a node a new replica of the meta shard, and the same one on every retry', () => {
     const meta = new MetaShard().found().admit('node2')
     const { metaReplica: old } = meta.register.nodes[0]!
     const answer = meta.run<{ metaReplica: number }>('META.UNFIT', { group: metaGroup, replica: old })
@@ -402,7 +402,7 @@ describe('META.UNFIT', () => {
     assert.equal(meta.register.nodes[0]!.metaReplica, answer.metaReplica)
   })
 
-  it('is forgotten when the operation closes that left the replica out', () => {
+  it('is cleared when the operation that removes the replica closes', () => {
     const meta = new MetaShard().found().admit('node2')
     const old = meta.register.shards.get(0)!.voters[0]!
     meta.run('META.UNFIT', { group: 0, replica: old.replica })
@@ -424,7 +424,7 @@ describe('META.UNFIT', () => {
 })
 
 describe('META.REPLACE', () => {
-  it('gives up what a node holds and takes the next store that comes under its name, never the lost one', () => {
+  it("releases a node's replicas and accepts the next store under its name, but never the lost one", () => {
     const meta = new MetaShard().found()
     const old = meta.register.nodes[0]!
     meta.run('META.REPLACE', { nodeId: 'node1' })
@@ -440,7 +440,7 @@ describe('META.REPLACE', () => {
     assert.throws(() => meta.join('node1', { storeId: 'a third' }), refusal('STORE_MISMATCH'))
   })
 
-  it('changes nothing where it comes late, when the node is back with another store', () => {
+  it('changes nothing if it arrives after the node has returned with another store', () => {
     const meta = new MetaShard().found()
     const request = { nodeId: 'node1', storeId: meta.register.nodes[0]!.storeId }
     meta.run('META.REPLACE', request)
@@ -450,7 +450,7 @@ describe('META.REPLACE', () => {
     assert.equal(meta.register, before)
   })
 
-  it('changes nothing the second time, and refuses who is not there', () => {
+  it('is idempotent, and rejects an unknown node', () => {
     const meta = new MetaShard().found()
     meta.run('META.REPLACE', { nodeId: 'node1' })
     const before = meta.register
@@ -460,7 +460,7 @@ describe('META.REPLACE', () => {
   })
 })
 
-describe('a request that is none', () => {
+describe('an invalid request', () => {
   const commands = ['FOUND', 'JOIN', 'STATE', 'OPEN', 'CLOSE', 'REPORT', 'UNFIT', 'REPLACE', 'PAUSE']
   const fields = [
     'group',
@@ -474,7 +474,7 @@ describe('a request that is none', () => {
     'expected',
   ]
 
-  it('is refused by every replica alike and changes nothing, whatever it is', () => {
+  it('is rejected identically by every replica and changes nothing', () => {
     const meta = new MetaShard().found().admit('node2')
     const before = meta.register
     const garbage = fc.oneof(

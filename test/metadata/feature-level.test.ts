@@ -4,7 +4,7 @@ import { commonLevel } from '../../src/metadata/feature-level.ts'
 import { joinRequest, MetaShard } from '../node/cluster-register.ts'
 
 const refusal = (code: string) => ({ name: 'RoundhouseError', code })
-/** A cluster of these members, by the level that each supports. */
+/** Builds a cluster whose members support these levels. */
 function clusterOf(...levels: readonly number[]): MetaShard {
   const [first, ...others] = levels
   const founder = { ...joinRequest('node1', { level: first! }), metaReplica: 1 }
@@ -14,12 +14,12 @@ function clusterOf(...levels: readonly number[]): MetaShard {
 }
 
 describe('the feature level', () => {
-  it('is that of the founder at first', () => {
+  it('starts at the level of the first node', () => {
     assert.equal(clusterOf(3).register.level, 3)
     assert.equal(new MetaShard().found().register.level, 1)
   })
 
-  it('rises to what all members support, once all are registered so', () => {
+  it('rises to the level that all members support, once all have registered it', () => {
     const meta = clusterOf(1, 2, 3)
     meta.run('META.LEVEL', {})
     assert.equal(meta.register.level, 1)
@@ -28,7 +28,7 @@ describe('the feature level', () => {
     assert.equal(meta.register.level, 2)
   })
 
-  it('does not wait for a node that has left, and does for one that leaves', () => {
+  it('waits for a node that is leaving, but not for one that has left', () => {
     const meta = clusterOf(1, 2)
     meta.join('node1', { level: 2 })
     meta.join('old', { level: 1 })
@@ -40,7 +40,7 @@ describe('the feature level', () => {
     assert.equal(meta.register.level, 2)
   })
 
-  it('never falls: an older release is refused, as a joiner and as a member that comes back', () => {
+  it('never falls, so an older release can neither join nor return', () => {
     const meta = clusterOf(2, 2)
     const { epoch } = meta.register
     for (const [nodeId, level] of [
@@ -53,7 +53,7 @@ describe('the feature level', () => {
     assert.deepEqual([meta.register.level, meta.register.epoch], [2, epoch])
   })
 
-  it('may be lowered by a member as long as it has not risen: then it does not rise', () => {
+  it('does not rise if a member lowers its supported level first', () => {
     const meta = clusterOf(1, 2)
     meta.join('node1', { level: 2 })
     meta.join('node2', { level: 1 })
@@ -61,7 +61,7 @@ describe('the feature level', () => {
     assert.equal(meta.register.level, 1)
   })
 
-  it('of nobody is that of the first release', () => {
+  it('defaults to that of the first release', () => {
     assert.equal(commonLevel([]), 1)
     assert.equal(commonLevel([{ state: 'member' }]), 1)
   })

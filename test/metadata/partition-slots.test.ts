@@ -16,7 +16,7 @@ const streamOf = (name: string, slots: readonly number[]): StreamRecord => ({
   ...{ name, id: 1, partitions: slots.length, slots, retentionMs: null, retentionBytes: null },
   ...{ createdMs: 0, nonce: 0 },
 })
-/** How often the most frequent one comes more than the rarest. */
+/** Returns the difference between the highest and the lowest count. */
 const unevenness = (all: readonly unknown[], of: readonly unknown[]) => {
   const counts = of.map(each => all.filter(other => other === each).length)
   return Math.max(...counts) - Math.min(...counts)
@@ -33,26 +33,26 @@ describe('partitions of a new stream', () => {
       }
     })
 
-  it('lie where clients that know only their names look, where that is as good', () => {
+  it('use the default slots of their names if that is equally balanced', () => {
     const slots = place('orders', 8)!
     const natural = slots.filter((slot, i) => slot === slotOf(partitionKey({ name: 'orders' }, i)))
     assert.ok(natural.length >= 2, `${natural.length}`)
     assert.deepEqual(place('one', 1), [slotOf(partitionKey({ name: 'one' }, 0))])
   })
 
-  it('keep away from shards that hold many', () => {
+  it('avoid shards that already hold many partitions', () => {
     const first = streamOf('first', place('first', 32)!)
     const second = place('second', 32, [first])!
     assert.ok(new Set([...shardsOf(first.slots!), ...shardsOf(second)]).size > 50)
   })
 
-  it('lie with the keys of the hash tag in its name', () => {
+  it('share the slot of the hash tag in the stream name', () => {
     assert.equal(place('orders{u1}', 8), null)
   })
 })
 
 describe('the key of a partition', () => {
-  it('lies in the slot that the catalogue names, or in that of its name', () => {
+  it('is in the slot that the catalog assigns, or else in the slot of its name', () => {
     for (const slot of [0, 1, 4_711, slotCount - 1]) {
       const key = partitionKey({ name: 'a{b', slots: [5, slot] }, 1)
       assert.equal(slotOf(key), slot)

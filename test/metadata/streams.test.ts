@@ -30,7 +30,7 @@ const founded = () => {
 }
 
 describe('META.STREAM.PLACE', () => {
-  it('enters a stream with the slots of its partitions, one for each', () => {
+  it('registers a stream with one slot for each partition', () => {
     const meta = founded()
     const orders = { ...request('orders', { partitions: 2 }), slots: [7, 16_383] }
     const made = meta.run<StreamRecord>('META.STREAM.PLACE', orders)
@@ -43,7 +43,7 @@ describe('META.STREAM.PLACE', () => {
 })
 
 describe('META.STREAM.CREATE', () => {
-  it('enters a stream under its name, with an id of its own', () => {
+  it('registers a stream under its name with a unique ID', () => {
     const meta = founded()
     const orders = meta.create('orders', { partitions: 8, retentionMs: 7 * 86_400_000 })
     const audit = meta.create('audit')
@@ -58,13 +58,13 @@ describe('META.STREAM.CREATE', () => {
     assert.deepEqual([audit.id, meta.register.nextStream], [2, 3])
   })
 
-  it('refuses a name that is taken', () => {
+  it('rejects a name that is taken', () => {
     const meta = founded()
     meta.create('orders')
     assert.throws(() => meta.create('orders'), refusal('STREAM_EXISTS'))
   })
 
-  it('answers the stream that the same request has made before', () => {
+  it('returns the same stream when the request is retried', () => {
     const meta = founded()
     const first = request('orders')
     const made = meta.run('META.STREAM.CREATE', first)
@@ -72,27 +72,27 @@ describe('META.STREAM.CREATE', () => {
     assert.equal(meta.register.nextStream, 2)
   })
 
-  it('answers a stream that is there to who only wants that there is one', () => {
+  it('returns the existing stream if the request only requires that one exists', () => {
     const meta = founded()
     const made = meta.create('default', { partitions: 3 })
     assert.deepEqual(meta.create('default', { ifMissing: true }), made)
   })
 
-  it('never gives an id again', () => {
+  it('never reuses an ID', () => {
     const meta = founded()
     const { id } = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
     assert.equal(meta.create('orders').id, id + 1)
   })
 
-  it('takes names of 1 to 255 bytes without control characters', () => {
+  it('accepts names of 1 to 255 bytes without control characters', () => {
     const meta = founded()
     for (const name of ['a', 'ü'.repeat(127), 'a b/c{d}', '日本']) meta.create(name)
     for (const name of ['', 'ü'.repeat(128), 'a\nb', 'a\u0000', 'a\u0085', '\ud800'])
       assert.throws(() => meta.create(name), refusal('INVALID_ARGUMENT'), JSON.stringify(name))
   })
 
-  it('refuses partitions and retention that can not be kept', () => {
+  it('rejects invalid partition counts and retention', () => {
     const meta = founded()
     for (const wrong of [
       { partitions: 0 },
@@ -107,7 +107,7 @@ describe('META.STREAM.CREATE', () => {
     assert.equal(meta.register.streams.size, 0)
   })
 
-  it('refuses what is too much for the cluster', () => {
+  it('rejects streams beyond the limits of the cluster', () => {
     const meta = founded()
     const { partitionsMax, allPartitionsMax } = streamLimits
     for (let i = 0; i < Math.floor(allPartitionsMax / partitionsMax); i++)
@@ -117,7 +117,7 @@ describe('META.STREAM.CREATE', () => {
     assert.throws(() => meta.create('one more'), refusal('OVERLOADED'))
   })
 
-  it('refuses what is no request', () => {
+  it('rejects a malformed request', () => {
     const meta = founded()
     for (const wrong of [null, 7, {}, { ...request('a'), name: 7 }, { ...request('a'), partitions: '1' }])
       assert.throws(() => meta.run('META.STREAM.CREATE', wrong), refusal('INVALID_ARGUMENT'))
@@ -125,7 +125,7 @@ describe('META.STREAM.CREATE', () => {
 })
 
 describe('META.STREAM.FIND', () => {
-  it('answers what is under a name, or that there is nothing', () => {
+  it('returns the stream with a name, or reports that there is none', () => {
     const meta = founded()
     const made = meta.create('orders')
     assert.deepEqual(meta.run('META.STREAM.FIND', { name: 'orders' }), made)
@@ -135,7 +135,7 @@ describe('META.STREAM.FIND', () => {
 })
 
 describe('META.STREAM.CHANGE', () => {
-  it('changes what is named and leaves the rest', () => {
+  it('changes only the given fields', () => {
     const meta = founded()
     const made = meta.create('orders', { retentionMs: 60_000, retentionBytes: 2 ** 30 })
     meta.run('META.STREAM.CHANGE', { name: 'orders', id: made.id, retentionMs: null })
@@ -145,7 +145,7 @@ describe('META.STREAM.CHANGE', () => {
     assert.equal(meta.register, before)
   })
 
-  it('refuses a stream that is gone, and one that came after it', () => {
+  it('rejects a deleted stream, even if its name was reused', () => {
     const meta = founded()
     const { id } = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
@@ -158,7 +158,7 @@ describe('META.STREAM.CHANGE', () => {
 })
 
 describe('META.STREAM.DELETE', () => {
-  it('takes the stream out, once', () => {
+  it('removes the stream once', () => {
     const meta = founded()
     const { id } = meta.create('orders')
     const other = meta.create('audit')
@@ -167,7 +167,7 @@ describe('META.STREAM.DELETE', () => {
     assert.deepEqual([...meta.register.streams.values()], [other])
   })
 
-  it('leaves the next stream of that name alone when it comes late', () => {
+  it('does not delete a newer stream of the same name if it arrives late', () => {
     const meta = founded()
     const { id } = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
@@ -177,8 +177,8 @@ describe('META.STREAM.DELETE', () => {
   })
 })
 
-describe('The register', () => {
-  it('keeps the catalogue at hand while something else changes', () => {
+describe('the cluster metadata', () => {
+  it('reuses the cached catalog when other records change', () => {
     const meta = founded()
     meta.create('orders')
     const { streams } = meta.register
@@ -186,7 +186,7 @@ describe('The register', () => {
     assert.equal(meta.register.streams, streams)
   })
 
-  it('has no streams where none was made', () => {
+  it('has no streams until one is created', () => {
     const { streams, nextStream } = founded().register
     assert.deepEqual([streams.size, nextStream], [0, 1])
   })

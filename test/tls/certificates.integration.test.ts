@@ -13,7 +13,7 @@ describe('certificates of a node', () => {
     home = new CertificateDirectory('node1', 'node2', 'client:root')
   })
 
-  /** What `serve` refuses to start with. */
+  /** Returns the errors that prevent `serve` from starting. */
   const mistakes = (flags: Record<string, string>, env: Record<string, string> = {}): readonly string[] => {
     try {
       readSettings({ 'node-id': 'node1', ...flags }, env)
@@ -72,7 +72,7 @@ describe('certificates of a node', () => {
     assert.match(withCas(intermediate('old', '-1'), own().ca), /cannot verify .*: the CA old expired on/)
   })
 
-  it('come whole or not at all', () => {
+  it('must be configured completely or not at all', () => {
     const { cert, key, ca } = own()
     assert.deepEqual(mistakes({ 'tls-cert-path': cert }), [
       `TLS: ${cert}: the certificate is configured without its key`,
@@ -90,7 +90,7 @@ describe('certificates of a node', () => {
     )
   })
 
-  it('that can’t be used are refused with the file and what is wrong with it, all at once, beside all other mistakes', () => {
+  it('are rejected if unusable, with the file and the reason, together with all other errors', () => {
     const garbage = home.file('garbage.pem')
     writeFileSync(garbage, 'no PEM')
     const found = mistakes({
@@ -107,7 +107,7 @@ describe('certificates of a node', () => {
     ])
   })
 
-  it('need the key that fits, not encrypted, and PEM that can be understood', () => {
+  it('need a matching, unencrypted key and valid PEM', () => {
     const wrongKey = { ...own(), key: home.of('node2').key }
     assert.deepEqual(mistakes(flagsOf(wrongKey)), [
       `TLS: ${wrongKey.key}: the key does not match the certificate in ${wrongKey.cert}`,
@@ -124,7 +124,7 @@ describe('certificates of a node', () => {
     ])
   })
 
-  it('that expired or are valid later only are refused', () => {
+  it('are rejected if they are expired or not yet valid', () => {
     const expired = home.issue({
       name: 'expired',
       subject: '/CN=node1',
@@ -136,7 +136,7 @@ describe('certificates of a node', () => {
     assert.match(yesterday.ok ? '' : yesterday.mistakes.join(), /of node1 is not valid until 20.*Z/)
   })
 
-  it('are this node’s, and of the CA that the others ask for', () => {
+  it('must belong to this node and be issued by the CA that its peers require', () => {
     const other = home.of('node2')
     assert.deepEqual(mistakes(flagsOf(other)), [
       `TLS: ${other.cert}: the certificate of node2 does not identify this node: roundhouse://node/node1 must be among its ` +
@@ -150,12 +150,12 @@ describe('certificates of a node', () => {
     assert.deepEqual(mistakes(flagsOf({ ...abroad.of('node1'), ca: own().ca })), [
       `TLS: ${abroad.of('node1').cert}: is not signed by the CA in ${own().ca}`,
     ])
-    // Where nobody is asked for a certificate, any that fits its key will do.
+    // Without client authentication, any certificate that matches its key is accepted.
     const { cert, key } = home.of('root')
     assert.deepEqual(mistakes({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
   })
 
-  it('may have certificates between them and the CA', () => {
+  it('may chain to the CA through intermediates', () => {
     const { cert, key, ca } = own()
     const extensions = home.file('between.ext')
     writeFileSync(extensions, 'basicConstraints=critical,CA:true\n')
@@ -197,7 +197,7 @@ describe('certificates of a node', () => {
     const chain = home.file('chain.crt')
     writeFileSync(chain, openssl('x509', '-in', leaf.crt) + openssl('x509', '-in', between.crt))
     assert.deepEqual(mistakes(flagsOf({ cert: chain, key, ca: root.crt })), [])
-    // Two CAs at once, as while one takes the other's place.
+    // Two CAs are trusted at once, as during a CA rotation.
     const twoCas = home.file('two.crt')
     writeFileSync(twoCas, openssl('x509', '-in', root.crt) + openssl('x509', '-in', ca))
     assert.deepEqual(mistakes(flagsOf({ cert, key, ca: twoCas })), [])
@@ -205,7 +205,7 @@ describe('certificates of a node', () => {
 })
 
 describe('a certificate’s names', () => {
-  it('are those it may be dialled by', () => {
+  it('are those by which the node may be dialed', () => {
     const home = new CertificateDirectory('node1=10.0.0.1,n1.lan')
     const loaded = loadCertificates(home.of('node1'), Date.now())
     assert.ok(loaded.ok)

@@ -1,4 +1,4 @@
-/** Certificates for tests: certs.sh writes most of them, openssl the odd ones. */
+/** Certificates for tests. certs.sh writes most of them, and openssl writes the unusual ones. */
 import { execFileSync } from 'node:child_process'
 import { copyFileSync, cpSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -21,20 +21,20 @@ export function emptyDirectory(): string {
 
 export interface Oddity {
   readonly name: string
-  /** As openssl takes it: /O=Roundhouse/CN=ada */
+  /** The subject in openssl syntax, such as /O=Roundhouse/CN=ada. */
   readonly subject: string
   readonly alternatives?: string
-  /** From now on; negative: it has expired. */
+  /** Validity in days from now. A negative value gives an expired certificate. */
   readonly days?: number
-  /** certs.sh gives people none for servers. */
+  /** The key usage. certs.sh does not allow server use for user certificates. */
   readonly usage?: string
 }
 
-/** A directory with a CA and what it has signed. */
+/** A directory with a CA and the certificates that it has signed. */
 export class CertificateDirectory {
   readonly path: string = emptyDirectory()
 
-  /** Makes these names; without any those that certs.sh makes by itself. Or begins with what another directory has. */
+  /** Creates certificates for these names (by default, those of certs.sh), or copies another directory. */
   constructor(...from: readonly string[] | [CertificateDirectory]) {
     const [first] = from
     if (first instanceof CertificateDirectory) cpSync(first.path, this.path, { recursive: true })
@@ -53,7 +53,7 @@ export class CertificateDirectory {
     return { cert: this.file(`${name}.crt`), key: this.file(`${name}.key`), ca: this.file('ca.crt') }
   }
 
-  /** What certs.sh would not make, signed by this CA. */
+  /** Issues a certificate that certs.sh would not create, signed by this CA. */
   issue({
     name,
     subject,
@@ -77,7 +77,7 @@ export class CertificateDirectory {
     return { cert, key, ca }
   }
 
-  /** Puts another certificate in place, each file in one step, as certs.sh does. */
+  /** Replaces a certificate, each file atomically, as certs.sh does. */
   replace(name: string, by: CertificateFiles): void {
     const to = this.of(name)
     for (const part of ['key', 'cert'] as const) {
@@ -88,7 +88,7 @@ export class CertificateDirectory {
 }
 
 export function openssl(...args: string[]): string {
-  // As in certs.sh: the system's CAs are of no use, and take most of the time.
+  // As in certs.sh, skip the system CAs, which are not needed and take most of the time to load.
   const env = { ...process.env, SSL_CERT_FILE: '/dev/null' }
   return execFileSync('openssl', args, { encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'], env })
 }

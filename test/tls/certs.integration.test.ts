@@ -12,10 +12,10 @@ const modeOf = (path: string) => (statSync(path).mode & 0o777).toString(8)
 const run = (...args: string[]) => spawnSync(certsProgram, args, { encoding: 'utf8' })
 
 describe('certs.sh', () => {
-  /** Made once; who changes something does it in a copy. */
+  /** Created once. A test that changes it works on a copy. */
   const made = new CertificateDirectory()
 
-  it('writes a CA, four nodes, two clients and an admin, each for what it is', () => {
+  it('writes certificates for a CA, four nodes, two clients and an admin, each with its role', () => {
     const names = ['admin', 'ca', 'node1', 'node2', 'node3', 'node4', 'nobody', 'root']
     assert.deepEqual(
       readdirSync(made.path).sort(),
@@ -44,7 +44,7 @@ describe('certs.sh', () => {
     }
   })
 
-  it('gives keys to their owner alone', () => {
+  it('makes keys readable only by their owner', () => {
     const home = new CertificateDirectory('node1')
     assert.deepEqual([modeOf(home.file('node1.key')), modeOf(home.file('ca.key'))], ['600', '600'])
     assert.deepEqual([modeOf(home.file('node1.crt')), modeOf(home.file('ca.crt'))], ['644', '644'])
@@ -53,7 +53,7 @@ describe('certs.sh', () => {
     assert.equal(modeOf(home.file('node1.key')), '600')
   })
 
-  it('keeps what is good and says so', () => {
+  it('keeps valid certificates and says so', () => {
     const home = new CertificateDirectory(made)
     const contents = () => readdirSync(home.path).map(name => readFileSync(home.file(name), 'utf8'))
     const before = contents()
@@ -61,7 +61,7 @@ describe('certs.sh', () => {
     assert.deepEqual(contents(), before)
   })
 
-  it('adds names, with the host names that go with them, and looks after them from then on', () => {
+  it('adds names with their host names, and maintains them from then on', () => {
     const home = new CertificateDirectory(made)
     const said = home.make('node5=10.0.0.5,n5.lan,fd00::5', 'client:ada', 'admin:bob')
     assert.match(
@@ -73,7 +73,7 @@ describe('certs.sh', () => {
       'URI:roundhouse://node/node5'
     assert.equal(certificate(home, 'node5').subjectAltName, alternatives)
     assert.equal(home.make('node5'), `0 created, 2 kept in ${home.path}/\n`)
-    // Everything that was signed by a CA that is gone is made anew, and stays what it was.
+    // Every certificate of the deleted CA is reissued with the same identity.
     rmSync(home.file('ca.crt'))
     assert.match(home.make(), /^11 created, 0 kept/m)
     assert.equal(certificate(home, 'node5').subjectAltName, alternatives)
@@ -81,7 +81,7 @@ describe('certs.sh', () => {
     assert.match(home.make('node5=n5.lan'), /node5\.crt \(node\): its host names changed/)
   })
 
-  it('renews what expired or will soon, and mends what does not fit, with the reason', () => {
+  it('renews expired and expiring certificates, repairs mismatched ones, and gives the reason', () => {
     const home = new CertificateDirectory(made)
     home.issue({ name: 'node1', subject: '/O=Roundhouse/OU=node/CN=node1', days: -1 })
     home.issue({ name: 'node2', subject: '/O=Roundhouse/OU=node/CN=node2', days: 5 })
@@ -96,7 +96,7 @@ describe('certs.sh', () => {
     assert.match(home.make(), /^0 created, 8 kept/m)
   })
 
-  it('does not make a node of a person, sign without its key, or touch what others made', () => {
+  it('does not turn a user into a node, sign without the CA key, or touch files that it did not create', () => {
     const home = new CertificateDirectory(made)
     assert.match(
       run('--dir', home.path, 'root').stderr,
@@ -111,7 +111,7 @@ describe('certs.sh', () => {
     assert.match(refused.stderr, /cannot create .*node5\.crt: the signing key .*ca\.key is missing/)
   })
 
-  it('refuses a command line that it does not understand, and writes nothing', () => {
+  it('rejects an invalid command line and writes nothing', () => {
     const path = emptyDirectory()
     for (const [args, why] of [
       [['--force'], /unknown option --force/],

@@ -32,13 +32,13 @@ describe('npm start with TLS', () => {
     checkCertificates(tls, ['node1', 'node2'])
   })
 
-  it('asks its nodes as the admin that is named, else as the one beside them', () => {
+  it('calls its nodes as the configured admin, or else with the admin certificate next to theirs', () => {
     assert.equal(subjectOf(devTlsOf(env('bob'))!.admin.chain[0]!).commonName, 'bob')
     assert.equal(subjectOf(devTlsOf(env('root'))!.admin.chain[0]!).commonName, 'admin')
     assert.deepEqual(devTlsOf(env('root'))!.filesOf('node1'), home.of('node1'))
   })
 
-  it('refuses to start where a certificate is missing, with the command that makes it', () => {
+  it('does not start if a certificate is missing, and shows the command that creates it', () => {
     const { TLS_CERT_PATH, TLS_KEY_PATH } = env('root')
     assert.match(
       mistakesOf(() => devTlsOf({ TLS_CERT_PATH, TLS_KEY_PATH })),

@@ -11,13 +11,13 @@ import { until } from '../wire/grpc/harness.ts'
 import { CertificateDirectory, emptyDirectory } from './certificates.ts'
 import { type LogLine, memoryLogger } from './tls-server.ts'
 
-describe('a node without TLS whose seed speaks it', () => {
-  it('warns of that, once, while it waits', async () => {
+describe('a node without TLS whose seed uses TLS', () => {
+  it('logs one warning while it waits', async () => {
     const { cert, key } = new CertificateDirectory('node1').of('node1')
     let heard = 0
     const seed = createServer({
       ...{ cert: readFileSync(cert), key: readFileSync(key) },
-      // Of each handshake, and of none that is not one.
+      // Called once for each TLS handshake, and not for plaintext connections.
       ALPNCallback: () => {
         heard++
         return 'h2'

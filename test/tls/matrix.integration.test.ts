@@ -25,11 +25,11 @@ import { knownPath } from '../../src/wire/grpc/service-names.ts'
 import { CertificateDirectory } from './certificates.ts'
 import { callerCredentials, startTlsServer, type TlsServer } from './tls-server.ts'
 
-/** Who calls node1, in the order of the columns below. The first three have names that would open every door. */
+/** The callers of node1, in the order of the columns below. The first three have names that would grant full access. */
 const callers = ['none', 'expired', 'stranger', 'root', 'nobody', 'admin', 'node1', 'node2'] as const
 type CallerName = (typeof callers)[number]
 
-/** U: UNAUTHENTICATED · D: PERMISSION_DENIED · +: it is let in. Requests that name a node name node1. */
+/** U is UNAUTHENTICATED, D is PERMISSION_DENIED, and + is allowed. Requests that contain a node ID use node1. */
 const matrix = {
   //        none expired stranger  root nobody admin node1 node2
   clients: ['U', 'U', 'U', /*  */ '+', '+', '+', '+', '+'],
@@ -44,7 +44,7 @@ interface Method {
   readonly responseStream: boolean
 }
 
-/** Every method of every contract, from the descriptors that reflection serves, and reflection itself. */
+/** Every method of every service, taken from the reflection descriptors, plus reflection itself. */
 const methods: readonly Method[] = [
   ...fromBinary(FileDescriptorSetSchema, Buffer.from(image, 'base64')).file.flatMap(file =>
     file.service.flatMap(service =>
@@ -89,7 +89,7 @@ const requests: Readonly<Record<string, Uint8Array>> = {
 
 const raw = (bytes: Uint8Array) => Buffer.from(bytes)
 
-/** The status of one call; OK at its first message or headers, for some streams never end. */
+/** Returns the status of one call. The first message or headers count as OK, because some streams never end. */
 function call(
   client: Client,
   method: Method,
@@ -131,7 +131,7 @@ function call(
 
 let home: CertificateDirectory | null = null
 
-/** What each has to show. */
+/** Returns the certificate files that each caller presents. */
 function filesOfCallers(): Readonly<Record<CallerName, CertificateFiles>> {
   home ??= new CertificateDirectory()
   const abroad = new CertificateDirectory('node1')
@@ -173,7 +173,7 @@ describe('a port with TLS and a CA', () => {
   })
 
   for (const method of methods) {
-    it(`lets into ${method.path} whom it is for: ${rowOf(method)}`, async () => {
+    it(`admits only the intended callers to ${method.path}: ${rowOf(method)}`, async () => {
       const found = await Promise.all(callers.map(name => call(clients.get(name)!, method)))
       const marks = found.map(({ code }) =>
         code === status.UNAUTHENTICATED ? 'U' : code === status.PERMISSION_DENIED ? 'D' : '+',
@@ -181,7 +181,7 @@ describe('a port with TLS and a CA', () => {
       assert.deepEqual(marks, matrix[rowOf(method)], callers.join(' '))
       for (const [place, { code, error }] of found.entries()) {
         if (marks[place] === '+') {
-          // Some requests here are too empty to succeed; they were read, and that is what counts.
+          // Some requests are too empty to succeed. It only matters that the server read them.
           const answers = [
             ...[status.OK, status.INVALID_ARGUMENT, status.NOT_FOUND, status.FAILED_PRECONDITION],
             status.OUT_OF_RANGE,
@@ -201,7 +201,7 @@ describe('a port with TLS and a CA', () => {
     return { code: remoteErrorOf(error!)?.code, text: error!.details }
   }
 
-  it('says why: no certificate, an expired one, one of another CA, not a node’s, another node’s, not an admin’s', async () => {
+  it('gives the reason: a missing, expired or foreign certificate, or one that is not for this node, any node or an admin', async () => {
     const run = '/clusterpb.ClusterNode/RunCommand'
     const ask = '/roundhouse.v1.Peer/Ask'
     const none = await errorOf('none', run)
@@ -233,7 +233,7 @@ describe('a port with TLS and a CA', () => {
     )
   })
 
-  it('tells its own side who was refused what, and no more than ten in ten seconds', () => {
+  it('logs who was denied what, at most ten times in ten seconds', () => {
     const windows = Math.ceil((performance.now() - startedMs) / 10_000)
     assert.ok(server.refusals.length > 0 && server.refusals.length <= 10 * windows)
     const { method, from, why } = server.refusals[0]!
@@ -242,7 +242,7 @@ describe('a port with TLS and a CA', () => {
     assert.match(why, /^NO(AUTH|PERM) /)
   })
 
-  it('lets nothing of a refused caller reach the node', async () => {
+  it('lets no request from a rejected caller reach the node', async () => {
     const { calls, heartbeats, left, actions } = server.service
     const counts = () =>
       [calls, heartbeats, left, actions, server.peerService.admitted].map(each => each.length)
@@ -276,7 +276,7 @@ describe('a port with TLS and a CA', () => {
     })
   const transfer = { shard: 1n, snapshot: 's', part: 'p', position: 0n, length: 10 }
 
-  it('takes forwarded calls from nodes only', async () => {
+  it('accepts forwarded calls only from nodes', async () => {
     const found = callers.slice(3).map(name => run(name, { command: 'PING', hops: 1 }))
     assert.deepEqual(await Promise.all(found), ['DENIED', 'DENIED', 'DENIED', 'OK', 'OK'])
     const parts = callers.slice(3).map(name => run(name, { command: 'PING', hops: 1, shard: 3 }))
@@ -285,7 +285,7 @@ describe('a port with TLS and a CA', () => {
     assert.deepEqual([forwarded?.code, own?.error], ['DENIED', ''])
   })
 
-  it('gives snapshots to nodes only', async () => {
+  it('serves snapshots only to nodes', async () => {
     server.service.onReadChunk = async () => new Uint8Array([1])
     for (const [name, code] of [
       ['root', 'DENIED'],
@@ -297,7 +297,7 @@ describe('a port with TLS and a CA', () => {
     }
   })
 
-  it('speaks TLS 1.3, takes 1.2 and nothing older', async () => {
+  it('uses TLS 1.3, and accepts 1.2 but nothing older', async () => {
     const versionOf = (maxVersion: 'TLSv1.1' | 'TLSv1.2' | 'TLSv1.3') =>
       new Promise<string>(resolve => {
         const { port } = server
@@ -324,7 +324,7 @@ describe('a port with TLS and a CA', () => {
     ])
   })
 
-  it('gives a plain connection no answer', async () => {
+  it('does not respond to a plaintext connection', async () => {
     const plain = new Client(server.address, credentials.createInsecure(), {
       'grpc.use_local_subchannel_pool': 1,
     })
@@ -336,7 +336,7 @@ describe('a port with TLS and a CA', () => {
     assert.equal(code, status.UNAVAILABLE)
   })
 
-  it('takes a resumed session without a certificate for what it is', async () => {
+  it('treats a resumed session without a certificate as unauthenticated', async () => {
     const options = { port: server.port, host: '127.0.0.1', rejectUnauthorized: false, ALPNProtocols: ['h2'] }
     const open = (session?: Buffer) =>
       new Promise<{ socket: TLSSocket; session: Promise<Buffer> }>((resolve, reject) => {
@@ -374,7 +374,7 @@ describe('a port with TLS and a CA', () => {
 })
 
 describe('a port with TLS', () => {
-  it('closes who does not shake hands, or says nothing after it, in time, and leaves others alone', async () => {
+  it('closes connections that stall before or after the handshake, and leaves others open', async () => {
     const home = new CertificateDirectory('node1', 'client:root')
     const server = await startTlsServer('node1', home.of('node1'), { handshakeMsMax: 300 })
     const client = new Client(server.address, callerCredentials(home.of('root')), {
@@ -389,10 +389,10 @@ describe('a port with TLS', () => {
       socket.resume()
       return new Promise(resolve => socket.once('close', resolve))
     })
-    // Gone in time: its deadline went with it.
+    // This client disconnects early, which cancels its deadline.
     const early = connect(tls, () => early.destroy())
     await Promise.all(closed)
-    // Who says nothing is a load balancer's probe, or a browser's connection in reserve.
+    // A silent connection is a load balancer's probe or a browser's spare connection.
     assert.equal(server.refusals.length, 1)
     assert.match(server.refusals[0]!.why, /sent no complete request/)
     assert.equal((await call(client, ping)).code, status.OK)
@@ -402,7 +402,7 @@ describe('a port with TLS', () => {
 })
 
 describe('a port with TLS and no CA', () => {
-  it('serves everybody, encrypted', async () => {
+  it('serves every client over an encrypted connection', async () => {
     const home = new CertificateDirectory('node1')
     const server = await startTlsServer('node1', { ...home.of('node1'), ca: '' })
     const nobody = callerCredentials({ cert: '', key: '', ca: home.file('ca.crt') })
@@ -425,7 +425,10 @@ const policy = ['key', 'stream', 'geo', 'channel']
   .concat('p, nobody, cluster, read')
   .join('\n')
 
-/** As above, with rules: root may do everything with data, nobody may look at the cluster, and of the others they don't speak. */
+/**
+ * The same matrix with rules: root has full access to data, the user `nobody` may view the cluster, and no rule names
+ * the others.
+ */
 const matrixOfRules = {
   //        none expired stranger  root nobody admin node1 node2
   health: ['+', '+', '+', /*   */ '+', '+', '+', '+', '+'],
@@ -462,7 +465,7 @@ describe('a port with TLS, a CA and rules', () => {
       code === status.UNAUTHENTICATED ? 'U' : code === status.PERMISSION_DENIED ? 'D' : '+',
     )
 
-  it('lets each certificate do what the rules say of its name', async () => {
+  it('grants each certificate the rights that the rules give its name', async () => {
     for (const method of methods) {
       const wanted = matrixOfRules[rowWithRules(method)]
       const marks = (await marksOf(method)).map((mark, i) => (wanted[i] === ' ' ? ' ' : mark))
@@ -470,11 +473,11 @@ describe('a port with TLS, a CA and rules', () => {
     }
   })
 
-  it('takes for a node who has the certificate of one and says that it is one', async () => {
+  it('treats a caller as a node if it has a node certificate and identifies itself as one', async () => {
     const metadata = new Metadata()
     metadata.set(peerHeader, peerProofByCertificate)
     const heartbeat = methods.find(({ path }) => path.endsWith('/Heartbeat'))!
-    // The heartbeat is one of node1.
+    // The heartbeat claims to be from node1.
     assert.deepEqual(await marksOf(heartbeat, metadata), ['D', 'D', 'D', 'D', 'D', 'D', '+', 'D'])
   })
 })

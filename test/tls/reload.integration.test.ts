@@ -23,7 +23,7 @@ import {
   type TlsServer,
 } from './tls-server.ts'
 
-/** The serial number of what the port presents to a new connection. */
+/** Returns the serial number of the certificate that the port presents to a new connection. */
 function serialOf(port: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect(
@@ -67,7 +67,7 @@ describe('certificates that change on disk', () => {
     })
   const next = () => server.log.length
 
-  it('are shown to new connections, and a stream that is open goes on', async () => {
+  it('are presented to new connections, and open streams continue', async () => {
     const options = { 'grpc.use_local_subchannel_pool': 1 }
     const client = new ClusterNodeClient(server.address, callerCredentials(home.of('root')), options)
     const stream = client.streamCommand()
@@ -96,7 +96,7 @@ describe('certificates that change on disk', () => {
     client.close()
   })
 
-  it('and can’t be used change nothing but the log, which says why', async () => {
+  it('are ignored if they are unusable, and the reason is logged', async () => {
     const used = await serialOf(server.port)
     const from = next()
     home.replace('node1', home.of('node2'))
@@ -116,7 +116,7 @@ describe('certificates that change on disk', () => {
     assert.notEqual(await serialOf(server.port), used)
   })
 
-  it('may be links behind links, as mounted secrets are', async () => {
+  it('may be nested symlinks, as mounted secrets are', async () => {
     const linked = new CertificateDirectory('node1')
     const [first, second] = ['v1', 'v2'].map(name => linked.file(name))
     for (const directory of [first!, second!]) linked.make('--dir', directory, 'node1')
@@ -136,7 +136,7 @@ describe('certificates that change on disk', () => {
     await mounted.close()
   })
 
-  it('decide from then on which callers are let in, and those inside stay', async () => {
+  it('decide which new callers are admitted, and existing connections stay open', async () => {
     const abroad = new CertificateDirectory('node1', 'client:root')
     const at = await startTlsServer('node1', home.of('node1'))
     const options = { 'grpc.use_local_subchannel_pool': 1 }
@@ -164,7 +164,7 @@ describe('certificates that change on disk', () => {
 })
 
 describe('links between nodes with TLS', () => {
-  it('go on over new certificates and re-dial with them, and tell why one does not come about', async () => {
+  it('survive a certificate change, redial with the new certificates, and report why a connection fails', async () => {
     const home = new CertificateDirectory('node1', 'node2')
     const server = await startTlsServer('node1', home.of('node1'))
     const files = { nodeId: 'node2', server: home.of('node2'), peer: home.of('node2') }
@@ -231,8 +231,8 @@ describe('links between nodes with TLS', () => {
   })
 })
 
-describe('a call that is forwarded', () => {
-  it('by a node that the other does not accept is one that did not arrive: its client has nothing to mend', async () => {
+describe('a forwarded call', () => {
+  it('counts as undelivered, not as a client error, if the peer rejects the forwarding node', async () => {
     const home = new CertificateDirectory('node1', 'client:root')
     const server = await startTlsServer('node1', home.of('node1'))
     const none = { cert: '', key: '', ca: home.file('ca.crt') }
@@ -266,8 +266,8 @@ describe('a call that is forwarded', () => {
   })
 })
 
-describe('a certificate that expires', () => {
-  it('is warned of fourteen days before, once a day, and by an error when it is over', async () => {
+describe('an expiring certificate', () => {
+  it('causes a daily warning for its last 14 days, and an error once it has expired', async () => {
     const home = new CertificateDirectory('--days', '20', 'node1')
     const files = home.of('node1')
     const day = 24 * 3_600_000

@@ -1,4 +1,4 @@
-/** The real gRPC port over TLS, with fakes behind it, as start-node.ts puts it together. */
+/** The real gRPC server over TLS, assembled as in start-node.ts, with fake services behind it. */
 import { readFileSync } from 'node:fs'
 import type { AccessControl } from '../../src/auth/access.ts'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -42,7 +42,7 @@ export interface TlsServer {
   readonly log: readonly LogLine[]
   readonly refusals: readonly Refusal[]
   readonly unexpected: readonly unknown[]
-  /** One more port, for that protocol alone. */
+  /** Opens an additional port that serves only this protocol. */
   listen(protocol: string): Promise<number>
   close(): Promise<void>
 }
@@ -99,7 +99,7 @@ export async function startTlsServer(
   }
 }
 
-/** Of a caller; the files are not judged here, whatever is wrong with them. */
+/** Returns a caller's credentials without validating the files. */
 export function callerCredentials(files: CertificateFiles): TlsChannelCredentials {
   const loaded = loadCertificates(files, Date.now())
   if (loaded.ok) return new TlsChannelCredentials(() => loaded.value)

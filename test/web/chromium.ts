@@ -1,4 +1,4 @@
-/** A real browser, where there is one: CHROMIUM names it, else it is found on PATH. */
+/** Finds a real browser through the CHROMIUM variable or in PATH. */
 import { accessSync, constants } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { type Browser, chromium } from 'playwright-core'
@@ -20,7 +20,7 @@ function isProgram(path: string): boolean {
   }
 }
 
-/** It asks nobody but the nodes: by itself it would look for updates and names. */
+/** Launches a browser that contacts only the nodes. By default it would check for updates and look up names. */
 export function openChromium(executablePath: string): Promise<Browser> {
   const quiet = ['background-networking', 'component-update', 'sync', 'quic', 'gpu']
   return chromium.launch({

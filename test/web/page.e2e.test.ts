@@ -10,10 +10,10 @@ const program = findChromium()
 const skip = program === null && 'there is no Chromium on PATH, and CHROMIUM names none'
 const hostileKey = '<img src=x onerror=alert(1)>'
 
-describe('the page in a browser', { skip }, () => {
+describe('the web UI in a browser', { skip }, () => {
   const shared = Cluster.shared({ shardCount: 32, flags: [...fastFlags] })
   let browser: Browser
-  /** Whatever a page should not do: errors, dialogs, requests elsewhere. */
+  /** Unexpected browser events: errors, dialogs and requests to other hosts. */
   const mishaps: string[] = []
   before(async () => {
     execFileSync(process.execPath, [resolve(import.meta.dirname, '../../scripts/build-page.mjs')])
@@ -43,7 +43,7 @@ describe('the page in a browser', { skip }, () => {
   }
 
   it(
-    'says first that all is well, and shows texts of users as texts',
+    'leads with the health verdict, and renders user input as text',
     shared(async ({ nodes }) => {
       const { address } = nodes[0]!
       await fetch(`http://${address}/kv/${encodeURIComponent(hostileKey)}`, {
@@ -83,7 +83,7 @@ describe('the page in a browser', { skip }, () => {
   )
 
   it(
-    'fits a phone, and is used by keyboard',
+    'fits a phone screen and works with a keyboard',
     shared(async ({ nodes }) => {
       const { address } = nodes[1]!
       await fetch(`http://${address}/streams/orders?partitions=4`, { method: 'PUT' })
@@ -97,7 +97,7 @@ describe('the page in a browser', { skip }, () => {
       await page.getByRole('link', { name: 'Shard 1', exact: true }).waitFor()
       await ring.press('Enter')
       await page.getByRole('heading', { name: /^Shard 1 is led by node\d/ }).waitFor()
-      /** By what each shows when all of it is there. */
+      /** The views, each with what it shows when it is fully loaded. */
       const views = {
         ...{ '#/': 'Healthy', '#/nodes/node2': 'node2 is up.', '#/streams': 'orders' },
         ...{ '#/streams/orders': hostileKey, '#/keys': hostileKey, '#/geo': 'There are no geo objects yet' },
@@ -113,7 +113,7 @@ describe('the page in a browser', { skip }, () => {
   )
 
   it(
-    'shows a node that joins taking its share, and one that is killed',
+    'shows a joining node taking its share, and a node being killed',
     shared(async cluster => {
       const page = await open(cluster.node(1).address)
       await page.getByText('3 of 3 nodes up').waitFor()
@@ -128,12 +128,12 @@ describe('the page in a browser', { skip }, () => {
       await page.getByText('32 of 32 shards available').waitFor()
       assert.deepEqual(await page.getByRole('slider').boundingBox(), ring)
 
-      // The one that is asked: the page stays, and says who else can be asked.
+      // Kill the node that serves the UI. The UI stays open and lists the other nodes.
       await cluster.node(1).kill()
       await page.getByText('node1 is not responding.').waitFor()
       const other = page.getByRole('alert').getByRole('link', { name: 'node3' })
       assert.match((await other.getAttribute('href'))!, new RegExp(`^http://${cluster.node(3).address}/`))
-      // Its connection broke: that is what the browser calls an error.
+      // The browser reports the broken connection as an error.
       mishaps.splice(0)
       await end(page)
     }),

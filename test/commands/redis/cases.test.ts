@@ -3,7 +3,7 @@ import { commands } from '../../../src/commands/table.ts'
 import { inOneSlot, redisCases, runCase, wordsOf } from './cases.ts'
 import { PureRedis } from './door.ts'
 
-/** What a connection or a node does and no shard: those cases need a wire. */
+/** Commands that a connection or a node handles, rather than a shard, need a real server. */
 const isHere = (line: string) => commands.get(wordsOf(line)[0]!.toUpperCase())?.redis !== undefined
 
 const isMove = (line: string) => inOneSlot.includes(wordsOf(line)[0]!.toUpperCase())

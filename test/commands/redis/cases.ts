@@ -4,36 +4,36 @@ import { resolve } from 'node:path'
 import type { RedisDoor, Seen } from './door.ts'
 
 /**
- * The cases of resp-compatibility (MIT): commands and what each answers. They lie outside of this repository; without
- * them there is nothing to run.
+ * The test cases of resp-compatibility (MIT): commands and their expected replies. They are not in this repository, and
+ * nothing runs without them.
  */
 export interface RedisCase {
   readonly name: string
   readonly command: readonly string[]
   readonly result: readonly Seen[]
   readonly since: string
-  /** cluster: all keys are in one slot. Absent: for both. */
+  /** `cluster` means that all keys are in one slot. A case without a tag applies to both modes. */
   readonly tags?: 'cluster' | 'standalone'
   readonly sort_result?: boolean
   readonly float_result?: boolean
   readonly command_binary?: boolean
 }
 
-/** Redis does these to keys of several slots; here they must be in one. */
+/** Redis allows these commands across slots, but Roundhouse requires their keys to be in one slot. */
 export const inOneSlot = ['COPY', 'LMOVE', 'MSETNX', 'RENAME', 'RENAMENX', 'RPOPLPUSH', 'SMOVE']
 
 const root = resolve(import.meta.dirname, '../../..')
 const reference = resolve(root, process.env.ROUNDHOUSE_REFERENCE ?? '../shared/reference')
 const path = resolve(reference, 'redis/cases.json')
 
-/** Null where the file is missing. */
+/** Returns null if the file is missing. */
 export function redisCases(mode: 'cluster' | 'standalone'): RedisCase[] | null {
   if (!existsSync(path)) return null
   const all = JSON.parse(readFileSync(path, 'utf8')) as RedisCase[]
   return all.filter(({ tags }) => tags === undefined || tags === mode)
 }
 
-/** Throws where an answer is another; the door's data is empty. */
+/** Throws if a reply differs from the expected one. The database must be empty. */
 export async function runCase(door: RedisDoor, { command, result, ...rules }: RedisCase): Promise<void> {
   for (const [i, line] of command.entries()) {
     const words = wordsOf(line, rules.command_binary === true)
@@ -44,7 +44,7 @@ export async function runCase(door: RedisDoor, { command, result, ...rules }: Re
   }
 }
 
-/** As redis-cli takes a line apart: quotes, and `\x00` in double ones or in a case of binary text. */
+/** Splits a line as redis-cli does. Handles quotes, and `\x00` escapes in double quotes or in a binary case. */
 export function wordsOf(line: string, isBinary = false): string[] {
   const words = line.match(/"(?:\\.|[^"\\])*"|'[^']*'|\S+/g) ?? []
   return words.map(word => {

@@ -2,26 +2,26 @@ import { join } from 'node:path'
 import type { Seen } from './door.ts'
 
 /**
- * When it was written, then sequences of calls with what Redis 7.0.15 answered, a line each, an empty one before each
- * sequence.
+ * The transcript holds its creation time, then sequences of calls with the replies of Redis 7.0.15. Each call is one
+ * line, and an empty line precedes each sequence.
  */
 export const transcriptPath = join(import.meta.dirname, 'transcript.txt')
 
-/** In which order Redis answers these is nobody's business. */
+/** The order of these replies is unspecified. */
 const unordered = ['SMEMBERS', 'SINTER', 'SUNION', 'SDIFF', 'HKEYS', 'HVALS', 'KEYS']
 const unorderedPairs = ['HGETALL', 'HSCAN', 'ZSCAN']
-/** … and these are drawn by chance: as many of them is all that can be the same. */
+/** These replies are random, so only their lengths can be compared. */
 const byChance = ['SRANDMEMBER', 'HRANDFIELD', 'ZRANDMEMBER', 'SPOP', 'RANDOMKEY']
-/** Clocks go on between the two calls. */
+/** These replies depend on the clock, which advances between the two calls. */
 const timed = ['TTL', 'PTTL', 'EXPIRETIME', 'PEXPIRETIME']
 const clockMs = 2_000
 
-/** Whether two answers to the same call are not one and the same to a client. */
+/** Whether a client could tell two replies to the same call apart. */
 export function differs([name, ...args]: readonly string[], ours: Seen, redis: Seen): boolean {
   if (timed.includes(name!) && typeof ours === 'number' && typeof redis === 'number')
     return Math.sign(ours) !== Math.sign(redis) || Math.abs(ours - redis) > clockMs
-  // Ours sees what is wrong with a call before it looks at any key, Redis often the key first: that one is of another
-  // type, or missing.
+  // Roundhouse validates a call before it reads any key. Redis often checks the key first, and finds it missing or of
+  // another type.
   if (isError(ours) && !ours.startsWith('-WRONGTYPE') && (isError(redis) ? isOfState(redis) : isEmpty(redis)))
     return false
   return JSON.stringify(comparable(name!, args, ours)) !== JSON.stringify(comparable(name!, args, redis))
@@ -42,7 +42,7 @@ function comparable(name: string, args: readonly string[], seen: Seen): Seen {
     if (unorderedPairs.includes(name)) return pairs(name === 'HGETALL' ? seen : (seen[1] as Seen[]))
     return seen.map(item => comparable(name, args, item))
   }
-  // Redis 7.0 writes a double with 17 digits, 7.2 and we with as few as tell it from others.
+  // Redis 7.0 formats a double with 17 digits. Redis 7.2 and Roundhouse use the shortest form that round-trips.
   if (typeof seen === 'string' && /^-?\d+\.\d+$/.test(seen) && seen.length > 15) return String(Number(seen))
   return seen === '-0' ? '0' : seen
 }

@@ -13,17 +13,20 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { Shard } from '../shard.ts'
 
-/** What a client of RESP2 sees: texts (a char a byte), integers, null, arrays. An error is its text behind a `-`. */
+/**
+ * A reply as a RESP2 client sees it: a Latin-1 string, an integer, null or an array. An error is its text prefixed by
+ * `-`.
+ */
 export type Seen = null | string | number | readonly Seen[]
 
-/** Something that speaks Redis: the pure machine here, a connection elsewhere. */
+/** A target for Redis commands: either the pure state machine or a connection. */
 export interface RedisDoor {
   call(words: readonly string[]): Promise<Seen> | Seen
 }
 
 /**
- * Machines of one or several shards behind what a RESP wire and a node's router do with a call: which shards it goes
- * to, and what is made of their replies.
+ * Runs calls on the state machines of one or more shards, routing them and merging their replies as the RESP server and
+ * the node's router do.
  */
 export class PureRedis implements RedisDoor {
   readonly shards: readonly Shard[]
@@ -100,7 +103,7 @@ export class PureRedis implements RedisDoor {
   }
 }
 
-/** As RESP2 writes it. */
+/** Converts a value to its RESP2 form. */
 export function seen(value: RedisValue): Seen {
   switch (value.kind) {
     case 'null':

@@ -8,7 +8,7 @@ import { fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { Shard } from '../shard.ts'
 
-/** Calls one after the other, with what Redis 7.0.15 notifies of. */
+/** A sequence of calls, each with the notifications that Redis 7.0.15 sends. */
 const notified = `
 SET a 1                                      a set
 SET a 1 EX 100                               a set, a expire
@@ -117,7 +117,7 @@ class Noted extends Shard {
   readonly changes = new ChangeRing()
   override readonly machine = new StateMachine(this.rows, commands, this.changes)
 
-  /** What one entry of these calls does; their keys may be in any slots. */
+  /** Returns the events of one entry with these calls. Their keys may be in any slots. */
   eventsOf(...calls: string[]): string {
     const context = { wallMs: this.nowMs, random: new Prng(1) }
     const operations = calls.map(call => {
@@ -141,7 +141,7 @@ class Noted extends Shard {
 describe('the events of a change', () => {
   const lines = notified.trim().split('\n')
 
-  it('are those of Redis', () => {
+  it('match those of Redis', () => {
     const shard = new Noted()
     for (const line of lines) {
       const [call, events = ''] = line.split(/ {2,}/) as [string, string?]
@@ -149,7 +149,7 @@ describe('the events of a change', () => {
     }
   })
 
-  it('are known of all commands that write', () => {
+  it('are defined for every write command', () => {
     const seen = new Set(lines.map(line => line.split(' ')[0]))
     const others = [...commands.values()]
       .filter(({ access, redis, name }) => access === 'write' && redis !== undefined && !seen.has(name))
@@ -157,7 +157,7 @@ describe('the events of a change', () => {
     assert.deepEqual(others, ['FLUSHDB'])
   })
 
-  it('are those of all commands of a transaction', () => {
+  it('cover all commands of a transaction', () => {
     const shard = new Noted()
     assert.equal(shard.eventsOf('HSET s f 1', 'EXPIRE s 60'), 's hset, s expire')
     assert.equal(
@@ -167,7 +167,7 @@ describe('the events of a change', () => {
     assert.equal(shard.eventsOf('SET t 2', 'RPUSH t 1'), '')
   })
 
-  it('have the expiry of a key before what was made in its place', () => {
+  it('report the expiry of a key before the write that replaces it', () => {
     const shard = new Noted()
     for (const key of ['lock', 'deleted', 'swept']) shard.eventsOf(`SET ${key} 1 PX 10`)
     shard.nowMs += 20

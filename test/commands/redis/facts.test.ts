@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { categoriesOf, redisInfo } from '../../../src/commands/redis/facts.ts'
 import { commands } from '../../../src/commands/table.ts'
 
-/** What COMMAND of Redis 7.0.15 says: name, arity, first key, last key, step, flags. */
+/** The output of COMMAND in Redis 7.0.15: name, arity, first key, last key, step, flags. */
 const told = `
 append 3 1 1 1 denyoom fast write
 bitcount -2 1 1 1 readonly
@@ -174,10 +174,10 @@ zunion -3 0 0 0 movablekeys readonly
 zunionstore -4 1 1 1 denyoom movablekeys write
 `
 
-/** Families of commands to Redis, which tells the keys of each. */
+/** Redis treats these as container commands and reports the keys per subcommand. */
 const families = ['OBJECT', 'MEMORY']
 
-describe('what COMMAND tells of our commands', () => {
+describe('the output of COMMAND', () => {
   const lines = new Map(
     told
       .trim()
@@ -185,7 +185,7 @@ describe('what COMMAND tells of our commands', () => {
       .map(line => [line.split(' ')[0], line]),
   )
 
-  it('is what Redis tells', () => {
+  it('matches Redis', () => {
     for (const command of commands.values()) {
       const info = redisInfo(command)
       if (info === undefined || families.includes(command.name)) continue
@@ -195,7 +195,7 @@ describe('what COMMAND tells of our commands', () => {
     }
   })
 
-  it('has the categories of the ACL', () => {
+  it('includes the ACL categories', () => {
     const info = redisInfo(commands.get('ZADD')!)!
     assert.deepEqual(categoriesOf(info), ['@sortedset', '@write', '@fast'])
   })

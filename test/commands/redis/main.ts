@@ -1,6 +1,6 @@
 /**
- * `npm run compare-redis`: random calls in random types, each to a real redis-server and to one machine of ours. Where
- * the two answer differently it prints the shortest sequence that it finds, and ends with 1.
+ * `npm run compare-redis` sends random calls on random types to a real redis-server and to a Roundhouse state machine.
+ * If the replies differ, it prints the shortest failing sequence that it finds and exits with status 1.
  */
 import { writeFileSync } from 'node:fs'
 import { commands } from '../../../src/commands/table.ts'
@@ -85,7 +85,7 @@ async function main(): Promise<number> {
       for (let i = 0; i < sequenceCalls; i++) {
         const call = randomCall(random, isKnown)
         lines.push(JSON.stringify([call, await real.call(call)]))
-        // What chance has left there is not the same for us.
+        // SPOP is random, so the remaining members differ between the two sides.
         if (call[0] === 'SPOP')
           lines.push(JSON.stringify([['DEL', call[1]], await real.call(['DEL', call[1]!])]))
       }
@@ -108,7 +108,7 @@ async function main(): Promise<number> {
     for (const [at, call] of sequence.entries()) {
       pure.nowMs = Date.now()
       const [ours, redis] = [await (wire ?? pure).call(call), await theirs[at]!]
-      // What chance has left there is not the same.
+      // SPOP is random, so the remaining members differ between the two sides.
       if (call[0] === 'SPOP') await (wire ?? pure).call(['DEL', call[1]!])
       if (differs(call, ours, redis))
         return { at, text: `  ours   ${JSON.stringify(ours)}\n  Redis  ${JSON.stringify(redis)}` }
@@ -116,7 +116,7 @@ async function main(): Promise<number> {
     return null
   }
 
-  /** Leaves out whatever the difference does not need. */
+  /** Removes the calls that are not needed to reproduce the difference. */
   async function shortened(sequence: (readonly string[])[]): Promise<string> {
     let kept = sequence
     for (let i = kept.length - 2; i >= 0; i--) {

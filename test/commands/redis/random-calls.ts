@@ -1,8 +1,8 @@
 import type { Prng } from '../../../src/lib/prng.ts'
 
 /**
- * Forms of calls, drawn from by chance: `a|b` one of them, `[a]` perhaps, `a+` one to three times, `a_b` two words.
- * Capitals of one letter stand for arguments, see `words`.
+ * Templates for random calls: `a|b` is a choice, `[a]` is optional, `a+` repeats one to three times, and `a_b` is two
+ * words. A single capital letter stands for an argument; see `words`.
  */
 const forms = `
 SET K V [NX|XX] [GET] [KEEPTTL|EX_100|PX_100000|PXAT_9999999999999]
@@ -115,9 +115,9 @@ GEOSEARCHSTORE G G FROMMEMBER M BYRADIUS R km [STOREDIST]
 
 const tag = '{k}'
 const own = (letter: string) => [`${tag}${letter}1`, `${tag}${letter}2`]
-/** Places and HyperLogLogs stay by themselves: what other commands make of them is nobody's promise. */
+/** Geo sets and HyperLogLogs are excluded, because the effect of other commands on them is unspecified. */
 const all = ['s', 'h', 'l', 'S', 'z'].flatMap(own)
-/** Mostly keys of the type that the command is for, so that they live long enough to grow. */
+/** Usually picks keys of the command's type, so that they live long enough to grow. */
 const mostly = (letter: string) => [...Array.from({ length: 12 }, () => own(letter)).flat(), ...all]
 
 const words: Readonly<Record<string, readonly string[]>> = {
@@ -128,7 +128,7 @@ const words: Readonly<Record<string, readonly string[]>> = {
   Z: mostly('z'),
   G: own('g'),
   P: own('p'),
-  // Of one score each, for which alone Redis promises what a LIMIT by name skips.
+  // All members have the same score, the only case in which Redis specifies what a lexicographic LIMIT skips.
   Q: own('q'),
   Y: [...mostly('z'), ...own('S'), ...own('S')],
   V: [
@@ -162,7 +162,7 @@ const words: Readonly<Record<string, readonly string[]>> = {
 
 const lines = forms.trim().split('\n')
 
-/** `isKnown` says which commands there are. */
+/** `isKnown` selects the supported commands. */
 export function randomCall(random: Prng, isKnown: (name: string) => boolean): string[] {
   for (;;) {
     const line = lines[random.below(lines.length)]!

@@ -8,10 +8,10 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { type RedisReply, RefusedReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
 import type { RedisDoor, Seen } from './door.ts'
 
-/** A connection that speaks RESP2: calls are answered in their order. */
+/** A RESP2 connection. Replies arrive in request order. */
 export class RedisConnection implements RedisDoor {
   private readonly socket: Socket
-  // To nobody: a message of a channel, or the second answer of SUBSCRIBE.
+  // A reply without a waiting call is a channel message or an additional reply to SUBSCRIBE.
   private readonly replies = new ReplyParser(reply => this.waiting.shift()?.resolve(seenOf(reply)))
   private readonly waiting: { resolve(reply: Seen): void; reject(error: Error): void }[] = []
 
@@ -31,7 +31,7 @@ export class RedisConnection implements RedisDoor {
     return new RedisConnection(socket)
   }
 
-  /** Each char is a byte. */
+  /** The words are Latin-1 strings. */
   call(words: readonly string[]): Promise<Seen> {
     if (this.socket.destroyed) return Promise.reject(new Error('the connection was closed'))
     const bulks = words.map(word => `$${word.length}\r\n${word}\r\n`)
@@ -50,7 +50,7 @@ function seenOf(reply: RedisReply): Seen {
   return Array.isArray(reply) ? reply.map(seenOf) : (reply as Seen)
 }
 
-/** A redis-server of one's own on a free port of 127.0.0.1, which keeps nothing. */
+/** A private redis-server without persistence, on a free port of 127.0.0.1. */
 export class RealRedis {
   readonly port: number
   private readonly process: ChildProcess
@@ -62,7 +62,7 @@ export class RealRedis {
     this.directory = directory
   }
 
-  /** Null where redis-server is not installed. */
+  /** Returns null if redis-server is not installed. */
   static async start(...flags: readonly string[]): Promise<RealRedis | null> {
     const port = await freePort()
     const directory = mkdtempSync(join(tmpdir(), 'redis-'))
@@ -92,7 +92,7 @@ export class RealRedis {
     return null
   }
 
-  /** Three masters that know each other. Throws where redis-server is not installed. */
+  /** Starts a cluster of three masters. Throws if redis-server is not installed. */
   static async cluster(...flags: readonly string[]): Promise<RealRedis[]> {
     const nodes: RealRedis[] = []
     const connections: RedisConnection[] = []

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { PureRedis } from './door.ts'
 
-/** Calls, and what Redis 7.0.15 answers to them one after the other. */
+/** Sequences of calls, each with the reply of Redis 7.0.15. */
 const told: Readonly<Record<string, readonly (readonly [call: string, answer: unknown])[]>> = {
-  'EXPIRE refuses a time that no 64 bits hold, and takes one that is over': [
+  'EXPIRE rejects a time that overflows 64 bits, and accepts one in the past': [
     ['SET k v', 'OK'],
     ['EXPIRE k -9223372036854776', "-ERR invalid expire time in 'expire' command"],
     ['EXPIRE k 9223372036854775', "-ERR invalid expire time in 'expire' command"],
@@ -12,11 +12,11 @@ const told: Readonly<Record<string, readonly (readonly [call: string, answer: un
     ['EXPIRE k -1', 1],
     ['EXISTS k', 0],
   ],
-  'INCRBYFLOAT and HINCRBYFLOAT refuse infinity, each in words of its own': [
+  'INCRBYFLOAT and HINCRBYFLOAT reject infinity, each with its own message': [
     ['INCRBYFLOAT k inf', '-ERR increment would produce NaN or Infinity'],
     ['HINCRBYFLOAT k f -inf', '-ERR value is NaN or Infinity'],
   ],
-  'COPY knows one database': [
+  'COPY supports only one database': [
     ['SET k v', 'OK'],
     ['COPY k {k}2 DB 0', 1],
     ['COPY k {k}2 DB 0', 0],
@@ -26,14 +26,14 @@ const told: Readonly<Record<string, readonly (readonly [call: string, answer: un
     ['COPY k {k}2 DB', '-ERR syntax error'],
     ['DEL k {k}2', 2],
   ],
-  'HRANDFIELD and ZRANDMEMBER refuse to choose more pairs than a reply could count': [
+  'HRANDFIELD and ZRANDMEMBER reject a count of pairs that would overflow the reply length': [
     ['HRANDFIELD k -9223372036854770000 WITHVALUES', '-ERR value is out of range'],
     ['ZRANDMEMBER k 4611686018427387904 WITHSCORES', '-ERR value is out of range'],
     ['ZRANDMEMBER k 4611686018427387903 WITHSCORES', []],
   ],
 }
 
-describe('Redis’s own words and limits', () => {
+describe('Redis error messages and limits', () => {
   for (const [fact, calls] of Object.entries(told))
     it(fact, () => {
       const redis = new PureRedis()

@@ -18,7 +18,7 @@ function rowsOf(rows: MemoryRows): string {
 }
 
 describe('random calls', () => {
-  it('leave the same rows on every replica, also on one that restarts between entries, and none behind', () => {
+  it('leave the same rows on every replica, even one that restarts between entries, and leak none', () => {
     const random = new Prng(3)
     for (let run = 0; run < 20; run++) {
       const redis = new PureRedis()
@@ -40,7 +40,7 @@ describe('random calls', () => {
     }
   })
 
-  it('are answered as Redis answered them', () => {
+  it('get the same replies as from Redis', () => {
     const [writtenMs, ...sequences] = readFileSync(transcriptPath, 'utf8').trimEnd().split('\n\n')
     for (const sequence of sequences) {
       const redis = new PureRedis()

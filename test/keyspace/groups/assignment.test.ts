@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { type AssignmentProblem, assign } from '../../../src/keyspace/groups/assignment.ts'
 
-/** Streams by size and readers. */
+/** Builds a problem from streams, each given as its partition count and its readers. */
 function problemOf(members: number, streams: readonly (readonly [number, readonly number[]])[]) {
   return {
     members,
@@ -21,7 +21,7 @@ function loadsOf(problem: AssignmentProblem, owners: readonly number[]): number[
   return loads
 }
 
-/** Every partition that has a reader has one owner, a reader of its stream. */
+/** Asserts that every subscribed partition has one owner, which reads its stream. */
 function checkOwned(problem: AssignmentProblem, owners: readonly number[]): void {
   assert.equal(owners.length, problem.streams.length)
   for (const [partition, owner] of owners.entries()) {
@@ -35,7 +35,7 @@ const sumOfSquares = (loads: readonly number[]) => loads.reduce((sum, load) => s
 const movesOf = (before: readonly number[], after: readonly number[]) =>
   before.filter((member, partition) => member !== -1 && after[partition] !== member).length
 
-/** All ways to own all partitions. */
+/** Enumerates all possible assignments. */
 function* ways({ streams, readers }: AssignmentProblem, at = 0): Generator<number[]> {
   if (at === streams.length) {
     yield []
@@ -65,7 +65,7 @@ const mixed = (membersMax: number, streamsMax: number, sizeMax: number) =>
     )
 
 describe('range assignment', () => {
-  it('gives neighbours to a member, one more to the first ones', () =>
+  it('gives each member adjacent partitions, and the first members one extra', () =>
     assert.deepEqual(
       assign('range', problemOf(3, [[8, [0, 1, 2]]]), new Array(8).fill(-1)),
       [0, 0, 0, 1, 1, 1, 2, 2],
@@ -84,10 +84,10 @@ describe('range assignment', () => {
       [0, 0, 1, 0, 0, 1],
     ))
 
-  it('gives nothing to those for whom nothing is left', () =>
+  it('leaves surplus members without partitions', () =>
     assert.deepEqual(assign('range', problemOf(4, [[2, [1, 2, 3]]]), [-1, -1]), [1, 2]))
 
-  it('owns each partition once, in runs that differ by one at most', () =>
+  it('assigns each partition once, in ranges whose sizes differ by at most one', () =>
     fc.assert(
       fc.property(mixed(6, 4, 12), ([problem, before]) => {
         const owners = assign('range', problem, before)
@@ -106,12 +106,12 @@ describe('range assignment', () => {
 })
 
 describe('sticky assignment', () => {
-  it('leaves what is even as it is', () => {
+  it('keeps an even assignment unchanged', () => {
     const before = [1, 0, 2, 0, 1, 2]
     assert.deepEqual(assign('sticky', problemOf(3, [[6, [0, 1, 2]]]), before), before)
   })
 
-  it('gives one who joins no more than its share', () => {
+  it('gives a new member no more than its share', () => {
     const problem = problemOf(3, [[7, [0, 1, 2]]])
     const before = [0, 1, 0, 1, 0, 1, 0]
     const after = assign('sticky', problem, before)
@@ -119,14 +119,14 @@ describe('sticky assignment', () => {
     assert.equal(movesOf(before, after), 2)
   })
 
-  it('spreads what one who left had, and nothing else', () => {
+  it('moves only the partitions of a member that left', () => {
     const before = [0, 1, -1, 0, 1, -1]
     const after = assign('sticky', problemOf(2, [[6, [0, 1]]]), before)
     assert.deepEqual(after, [0, 1, 0, 0, 1, 1])
   })
 
-  it('passes partitions on over a member that reads both streams', () => {
-    // 0 reads a, 1 reads a and b, 2 reads b: 0 has all of a, 1 all of b.
+  it('shifts partitions through a member that reads both streams', () => {
+    // Member 0 reads a, 1 reads a and b, and 2 reads b. Member 0 owns all of a, and 1 owns all of b.
     const problem = problemOf(3, [
       [3, [0, 1]],
       [3, [1, 2]],
@@ -136,7 +136,7 @@ describe('sticky assignment', () => {
     assert.equal(movesOf([0, 0, 0, 1, 1, 1], after), 3)
   })
 
-  it('owns each partition once; where all read the same it is even and moves the fewest', () =>
+  it('assigns each partition once, and is even with minimal moves if all subscriptions are equal', () =>
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 7 }),
@@ -153,7 +153,8 @@ describe('sticky assignment', () => {
           const [total, had] = [problem.streams.length, loadsOf(problem, before)]
           const loads = loadsOf(problem, after)
           assert.ok(Math.max(...loads) - Math.min(...loads) <= 1)
-          // The fewest: the fullest keep the larger shares, each keeps what it had up to its share.
+          // For the minimum, the most loaded members get the larger shares, and each keeps its partitions up to its
+          // share.
           const fewest = had
             .sort((a, b) => b - a)
             .map((load, place) =>
@@ -173,13 +174,13 @@ describe('sticky assignment', () => {
         let best = Number.POSITIVE_INFINITY
         for (const way of ways(problem)) best = Math.min(best, sumOfSquares(loadsOf(problem, way)))
         assert.equal(sumOfSquares(loadsOf(problem, after)), best)
-        // And once it is, it stays.
+        // An even assignment is stable.
         assert.deepEqual(assign('sticky', problem, after), after)
       }),
       { numRuns: 60 },
     ))
 
-  it('takes no more moves for members of a thousand partitions than it must', () => {
+  it('makes the minimum number of moves for members with 1,000 partitions', () => {
     const problem = problemOf(256, [[4_096, all(256)]])
     const before = assign('sticky', problem, nobody(problem))
     const joined = problemOf(257, [[4_096, all(257)]])

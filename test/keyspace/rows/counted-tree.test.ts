@@ -9,7 +9,7 @@ import { Prng } from '../../../src/lib/prng.ts'
 const order = (a: Entry, b: Entry) =>
   a.score - b.score || (a.member < b.member ? -1 : a.member > b.member ? 1 : 0)
 
-/** A tree that is opened anew for each call, as commands do. */
+/** A tree that is reopened for each call, as commands do. */
 class Fixture {
   readonly rows = new MemoryRows()
   readonly header: TreeRoot = { generation: generationOf(1, 0), root: 0, nextNode: 1 }
@@ -32,7 +32,7 @@ class Fixture {
     ])
   }
 
-  /** What the nodes say is so: counts, bounds, sizes, one height, no node that nobody leads to. */
+  /** Checks the invariants: counts, bounds, sizes, uniform height and no unreachable nodes. */
   check(): { depth: number; nodes: number } {
     const nodes = new Map(this.nodes())
     const total = nodes.size
@@ -80,8 +80,8 @@ class Fixture {
   }
 }
 
-describe('a counting tree', () => {
-  it('is the sorted list of its entries: ranks, ranges, places between, under random inserts and removals', () => {
+describe('a counted tree', () => {
+  it('matches a sorted list in ranks, ranges and insertion points under random inserts and removals', () => {
     const member = fc
       .tuple(fc.nat(40), fc.constantFrom(0, 3, 200, 500))
       .map(([n, pad]) => `${n}`.padEnd(pad, '\u00ff'))
@@ -125,7 +125,7 @@ describe('a counting tree', () => {
     )
   })
 
-  it('stays sound while runs of its entries go and single ones come back in their place', () => {
+  it('stays valid when ranges are removed and single entries are inserted in their place', () => {
     const random = new Prng(11)
     const count = 6_000
     const entry = (i: number): Entry => ({ score: i, member: `${i}`.padEnd(20, '.') })
@@ -162,7 +162,7 @@ describe('a counting tree', () => {
     }
   })
 
-  it('of 20,000 members has three levels, however they came, and stays so when most go', () => {
+  it('of 20,000 members has three levels in any insertion order, and keeps them when most are removed', () => {
     const random = new Prng(5)
     const shuffled = Array.from({ length: 20_000 }, (_, i) => ({ at: random.next(), i }))
       .sort((a, b) => a.at - b.at)
@@ -183,7 +183,7 @@ describe('a counting tree', () => {
     }
   })
 
-  it('leaves full nodes behind whoever appends in order', () => {
+  it('fills its nodes when entries are appended in order', () => {
     const fixture = new Fixture()
     fixture.change(tree => {
       for (let i = 0; i < 5_000; i++) tree.insert({ score: i, member: `${i}`.padStart(10, '0') })
@@ -192,7 +192,7 @@ describe('a counting tree', () => {
     assert.ok(bytes / fixture.nodes().length > 1_700, `${bytes} in ${fixture.nodes().length} nodes`)
   })
 
-  it('reads and writes one way down for an entry', () => {
+  it('reads and writes a single root-to-leaf path for an entry', () => {
     const fixture = new Fixture()
     fixture.change(tree => {
       for (let i = 0; i < 20_000; i++) tree.insert({ score: i, member: `${i}` })
@@ -222,7 +222,7 @@ describe('a counting tree', () => {
     assert.ok(reads === 3 && writes <= 4, `${reads} reads, ${writes} writes`)
   })
 
-  it('changes no row before it writes, and none in place, whatever kind of bytes a store gives', () => {
+  it('changes no row before it writes and none in place, whatever kind of buffer the store returns', () => {
     const fixture = new Fixture()
     const store = new Map<string, Buffer>()
     const rows = {
@@ -247,7 +247,7 @@ describe('a counting tree', () => {
     assert.notDeepEqual(store, held)
   })
 
-  it('stands on disk as drawn', () => {
+  it('matches its documented on-disk layout', () => {
     const fixture = new Fixture()
     fixture.change(tree => tree.insert({ score: 1.5, member: 'ab' }))
     const [[number, bytes]] = fixture.nodes() as [[string, Uint8Array]]

@@ -23,7 +23,7 @@ const latin1 = fc.string({ unit: fc.integer({ min: 0, max: 255 }).map(code => St
 const expiry = fc.option(safe)
 
 describe('numbers in rows', () => {
-  it('come back as they went in', () =>
+  it('round-trip', () =>
     fc.assert(
       fc.property(safe, number => {
         const bytes = new Uint8Array(8)
@@ -33,14 +33,14 @@ describe('numbers in rows', () => {
       }),
     ))
 
-  it('order row keys as numbers', () =>
+  it('sort numerically in row keys', () =>
     fc.assert(fc.property(safe, safe, (a, b) => assert.equal(numberKey(a) < numberKey(b), a < b))))
 
   it('are big-endian', () => assert.equal(numberKey(0x0102_0304_0506), '\0\0\x01\x02\x03\x04\x05\x06'))
 })
 
 describe('row keys', () => {
-  it('of one prefix end before endOf, and nothing else does', () =>
+  it('sort before endOf of a prefix exactly if they have that prefix', () =>
     fc.assert(
       fc.property(latin1, latin1, latin1, (tail, more, other) => {
         const prefix = `x${tail}`
@@ -50,7 +50,7 @@ describe('row keys', () => {
       }),
     ))
 
-  it('of what is due tell when, what kind and whose', () =>
+  it('in the expiry index encode the time, kind and owner', () =>
     fc.assert(
       fc.property(safe, fc.constantFrom('fields', 'key', 'session'), latin1, (dueMs, kind, name) =>
         assert.deepEqual(parseDueKey(dueKey(dueMs, kind, name)), { dueMs, kind, name }),
@@ -59,7 +59,7 @@ describe('row keys', () => {
 })
 
 describe('headers and fields', () => {
-  it('of strings come back as they went in', () =>
+  it('of strings round-trip', () =>
     fc.assert(
       fc.property(safe, expiry, fc.uint8Array(), (revision, expiresAtMs, value) => {
         const header = { type: 'string' as const, revision, expiresAtMs, value }
@@ -67,7 +67,7 @@ describe('headers and fields', () => {
       }),
     ))
 
-  it('of hashes come back as they went in', () =>
+  it('of hashes round-trip', () =>
     fc.assert(
       fc.property(
         safe,
@@ -84,7 +84,7 @@ describe('headers and fields', () => {
       ),
     ))
 
-  it('of lists, sets and sorted sets come back as they went in', () =>
+  it('of lists, sets and sorted sets round-trip', () =>
     fc.assert(
       fc.property(safe, expiry, fc.nat(), safe, safe, (revision, expiresAtMs, members, head, tail) => {
         const common = { revision, expiresAtMs, generation: generationOf(revision, members) }
@@ -97,7 +97,7 @@ describe('headers and fields', () => {
       }),
     ))
 
-  it('of a type that is none, or of another length, are refused', () => {
+  it('are rejected with an unknown type or a wrong length', () => {
     const bytes = encodeHeader({
       type: 'set',
       revision: 1,
@@ -109,14 +109,14 @@ describe('headers and fields', () => {
     assert.throws(() => decodeHeader(Uint8Array.from([9, ...bytes.subarray(1)])), { name: 'BrokenInvariant' })
   })
 
-  it('of fields come back as they went in', () =>
+  it('of fields round-trip', () =>
     fc.assert(
       fc.property(expiry, fc.uint8Array(), (expiresAtMs, value) =>
         assert.deepEqual(decodeField(encodeField(value, expiresAtMs)), { value, expiresAtMs }),
       ),
     ))
 
-  it('stand on disk as drawn', () => {
+  it('match their documented on-disk layout', () => {
     const value = fromLatin1('v')
     const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')
     assert.equal(

@@ -24,7 +24,7 @@ const records = fc.record({
 })
 
 describe('a record', () => {
-  it('comes back from its bytes as it was, with its time and term', () =>
+  it('round-trips with its time and term', () =>
     fc.assert(
       fc.property(records, fc.maxSafeNat(), fc.nat(), (record, timestampMs, term) => {
         const encoded = encodeRecord(record)
@@ -35,7 +35,7 @@ describe('a record', () => {
       }),
     ))
 
-  it('has its parts where they are said to be', () =>
+  it('has its parts at the documented offsets', () =>
     fc.assert(
       fc.property(records, fc.maxSafeNat(), fc.nat(), (record, timestampMs, term) => {
         const kept = keepRecord(encodeRecord(record), recordStamp(timestampMs, term))
@@ -52,7 +52,7 @@ describe('a record', () => {
       }),
     ))
 
-  it('is encoded alone as it is in a batch', () =>
+  it('has the same encoding alone as in a batch', () =>
     fc.assert(
       fc.property(fc.array(records, { maxLength: 5 }), batch => {
         const alone = batch.map(encodeRecord)
@@ -61,7 +61,7 @@ describe('a record', () => {
       }),
     ))
 
-  it('is CORRUPT when one of its bits has flipped, or its end is missing', () =>
+  it('is CORRUPT if a bit is flipped or it is truncated', () =>
     fc.assert(
       fc.property(records, fc.nat(), fc.nat(7), (record, at, bit) => {
         const encoded = encodeRecord(record)

@@ -21,8 +21,8 @@ function set(ring: ChangeRing, index: number, keys: readonly string[], valueByte
 
 const keysOf = (changes: readonly Change[]) => changes.map(each => `${each.index}.${each.number} ${each.key}`)
 
-describe('a ring of changes', () => {
-  it('gives what came after an entry, in order, and nothing of others’ keys', () => {
+describe('a change ring', () => {
+  it('returns the changes after an entry in order, for the selected keys only', () => {
     const ring = new ChangeRing()
     set(ring, 1, ['a', 'b'])
     set(ring, 3, ['ab'])
@@ -43,7 +43,7 @@ describe('a ring of changes', () => {
     ])
   })
 
-  it('never cuts an entry in two, and says how far it came', () => {
+  it('never splits an entry, and reports how far it read', () => {
     const ring = new ChangeRing()
     set(ring, 1, ['a', 'b', 'c'])
     set(ring, 2, ['d'])
@@ -53,7 +53,7 @@ describe('a ring of changes', () => {
     assert.deepEqual([keysOf(second.changes), second.upTo], [['2.0 d'], 2])
   })
 
-  it('gives up values before changes when it is short of room, and tells where it begins', () => {
+  it('evicts values before changes when it is full, and reports where it starts', () => {
     const ring = new ChangeRing()
     ring.limit(0)
     const size = 16 * 1024
@@ -72,7 +72,7 @@ describe('a ring of changes', () => {
     assert.ok(ring.size < changeLimits.changesMax)
   })
 
-  it('keeps no value that is long', () => {
+  it('does not store large values', () => {
     const ring = new ChangeRing()
     set(ring, 1, ['a'], changeLimits.valueBytesMax + 1)
     set(ring, 2, ['a'], 1_000)
@@ -80,7 +80,7 @@ describe('a ring of changes', () => {
     assert.deepEqual(values, [null, 1_000])
   })
 
-  it('has the last entry whole, however many changes it made, but for one beyond all bounds', () => {
+  it('keeps the last entry whole with any number of changes, unless it exceeds the hard limit', () => {
     const ring = new ChangeRing()
     const many = (count: number) => Array.from({ length: count }, (_, i) => `k${i}`)
     set(ring, 1, ['before'])
@@ -96,7 +96,7 @@ describe('a ring of changes', () => {
     assert.deepEqual(keysOf(ring.read(4, 5, everything, 1).changes), ['5.0 again'])
   })
 
-  it('takes over what another one gave out', () => {
+  it('accepts changes read from another ring', () => {
     const [one, other] = [new ChangeRing(), new ChangeRing()]
     set(one, 1, ['a', 'b'], 10)
     const found = one.read(0, 1, everything, 1_000)
@@ -104,7 +104,7 @@ describe('a ring of changes', () => {
     assert.deepEqual(other.read(0, 1, everything, 1_000), found)
   })
 
-  it('is the end of a list of all changes, whatever comes in whatever portions', () => {
+  it('is a suffix of all changes, however they are batched', () => {
     const entry = fc.record({
       gap: fc.integer({ min: 1, max: 3 }),
       keys: fc.uniqueArray(fc.constantFrom('a', 'b', 'ab', 'abc', 'x'.repeat(1_000)), { maxLength: 5 }),
@@ -132,7 +132,7 @@ describe('a ring of changes', () => {
           for (const [number, key] of keys.entries())
             all.push({ index, number, key, kind: 'set', type: 'string', timeMs: 1_000 + index, value: null })
         }
-        // Complete from its start on: nothing that is younger is missing.
+        // The ring is complete from its start: no newer change is missing.
         assert.ok(ring.size <= all.length && all.filter(each => each.index > ring.start).length <= ring.size)
         const end = index
         for (const { target, from, bytes } of readers) {
@@ -159,7 +159,7 @@ describe('a ring of changes', () => {
     fc.assert(property, { numRuns: 150 })
   })
 
-  it('is written by its headers alone', () => {
+  it('records only writes to header rows', () => {
     const ring = new ChangeRing()
     ring.begin(9, 1, false)
     for (const row of ['ckeys', 'ekey', 'fkey', 'skey']) ring.note(row, fromUtf8('x'), rows)
