@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Runs docker-compose.yml for real: an image built here, three nodes that clients reach from this machine and from inside
-# the network, a fourth that takes its share, processes killed with -9, all containers removed and made again on their
-# volumes, a node that leaves, one that lost its volume; then docker-compose.tls.yml. Prints what it does and sees, ends with 0 only if all of it went
-# as it should, and removes its containers, volumes and network whatever happens.
+# Tests docker-compose.yml end to end. It builds the image, starts three nodes, and reaches them from the host and from
+# inside the network. It then adds a fourth node, kills processes with -9, recreates all containers on their volumes,
+# removes a node, and deletes a volume. Finally it tests docker-compose.tls.yml. The script prints each check, exits with
+# status 0 only if all of them pass, and always removes its containers, volumes and network.
 #
-#   PORT1 … PORT6       ports on this machine; without them 8081 … 8086, or others where one is taken
-#   NODE_IMAGE          base image; without it node:22-bookworm-slim where it is here or can be pulled
-#   BASE_IMAGE_SCRIPT   makes an engine and a base image and prints its name, where there is no registry
-#   NPM_REGISTRY        registry for `npm ci` in the image, where it is not npm's own
+#   PORT1 … PORT6       host ports (default: 8081 … 8086, or other ports if one is in use)
+#   NODE_IMAGE          base image (default: node:22-bookworm-slim, if it is present or can be pulled)
+#   BASE_IMAGE_SCRIPT   without a registry: a script that starts an engine, builds a base image and prints its name
+#   NPM_REGISTRY        alternative registry for `npm ci` in the image
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -16,7 +16,7 @@ default_image=node:22-bookworm-slim
 image=roundhouse:local
 export COMPOSE_PROJECT_NAME=roundhouse-test
 work=$(mktemp -d)
-# Stderr as it is now: the trap may run inside a command whose own is sent away.
+# Save stderr, because the trap may run inside a command whose stderr is redirected.
 exec 3>&2
 passed=0
 
@@ -29,9 +29,9 @@ fail() {
   exit 1
 }
 compose() { if command -v docker-compose >/dev/null; then docker-compose "$@"; else docker compose "$@"; fi; }
-# What a command says is shown when it fails.
+# Shows the output of a command only if it fails.
 quiet() { "$@" >"$work/output" 2>&1 || { cat "$work/output" >&2 && fail "$*"; }; }
-# The same with TLS; its certificates are made by this run, beside nobody else's.
+# Compose with TLS. This run creates the certificates in its own directory.
 tls_compose() {
   compose --project-directory "$work" -f "$PWD/docker-compose.yml" -f "$PWD/docker-compose.tls.yml" "$@"
 }
@@ -48,27 +48,27 @@ trap cleanup EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-# The client on this machine: the program of the image, with the packages of this checkout.
+# The client on the host runs the image's program with this checkout's packages.
 roundhouse() { node "$work/dist/main.js" "$@"; }
-# A client inside the network: a container of its own.
+# A client inside the network runs in its own container.
 inside() { docker run --rm --network "${COMPOSE_PROJECT_NAME}_default" "$image" "$@"; }
 
 # is 'a description' expected actual
 is() { if [ "$2" = "$3" ]; then ok "$1: $3"; else fail "$1: expected '$2', got '$3'"; fi; }
-# so 'a description' command…: the command succeeds.
+# so 'a description' command…: checks that the command succeeds.
 so() {
   local what=$1
   shift
   if "$@"; then ok "$what"; else fail "$what"; fi
 }
-# watched COMMAND…: the client's own progress, its end.
+# watched COMMAND…: runs a client command that reports progress, and prints its last lines.
 watched() {
   local status=0
   timeout 180 node "$work/dist/main.js" "$@" >"$work/output" 2>&1 || status=$?
   tail -n 2 "$work/output"
   return "$status"
 }
-# within SECONDS 'a description' command…: until the command succeeds.
+# within SECONDS 'a description' command…: retries until the command succeeds.
 within() {
   local from=$SECONDS deadline=$((SECONDS + $1)) what=$2
   shift 2
@@ -79,7 +79,7 @@ within() {
   ok "$what ($((SECONDS - from)) s)"
 }
 
-# look PORT 'javascript over `s`, the status': its value.
+# look PORT 'expression': evaluates a JavaScript expression in which `s` is the cluster status.
 look() {
   roundhouse status --node "127.0.0.1:$1" --timeout 5s -o json |
     node -e 'const s = JSON.parse(require("fs").readFileSync(0, "utf8")); console.log(eval(process.argv[1]))' "$2"
@@ -90,18 +90,18 @@ inspect() { docker inspect -f "$1" $(container "${@:2}") | xargs; }
 healthy() { [ "$(inspect '{{.State.Health.Status}}' "$1")" = healthy ]; }
 exited() { [ "$(inspect '{{.State.Status}}' "$1")" = exited ]; }
 restarts() { [ "$(inspect '{{.RestartCount}}' "$1")" -ge "$2" ]; }
-# logged NODE 'text': since its container was made.
+# logged NODE 'text': succeeds if the node has logged the text since its container was created.
 logged() { compose --profile all logs --no-color "$1" 2>&1 | grep -F -- "$2" >/dev/null; }
 not() { ! "$@"; }
 alive() { judge "$1" "s.nodes.filter(n => n.state === 'alive').length === $2"; }
 whole() { judge "$1" "s.shards.length > 0 && s.shards.every(x => x.leader !== null && x.voters.length === 3)"; }
-# Replicas and leaders within the bound of the placement, max(⌈mean⌉, ⌊1.1 × mean⌋), and nothing to move.
+# Replicas and leaders are within the placement bound, max(⌈mean⌉, ⌊1.1 × mean⌋), and no moves are pending.
 balanced() {
   judge "$1" "(within => s.rebalance.state === 'idle' && within(n => n.replicas) && within(n => n.leaders))(
     of => { const all = s.nodes.map(of), mean = all.reduce((a, b) => a + b) / all.length
       return all.every(n => n > 0 && n <= Math.max(Math.ceil(mean), Math.floor(1.1 * mean))) })"
 }
-# kill9 NODE…: the processes, all in one go, from outside their containers: the engine sees them die.
+# kill9 NODE…: kills the processes together from outside their containers, so that the engine sees a crash.
 kill9() {
   local pids
   pids=$(inspect '{{.State.Pid}}' "$@")
@@ -147,7 +147,7 @@ done
 quiet compose build --force-rm ${build_args[@]+"${build_args[@]}"} node1
 docker image inspect -f 'image of {{.Size}} bytes' "$image"
 is 'the image runs as' node "$(docker image inspect -f '{{.Config.User}}' "$image")"
-so 'the image holds neither source nor what builds it' docker run --rm --entrypoint sh "$image" \
+so 'the image contains no source and no build tools' docker run --rm --entrypoint sh "$image" \
   -c 'test -f /app/dist/main.js && test ! -e /app/src && test ! -e /app/node_modules/typescript'
 from_image=$(docker create "$image")
 quiet docker cp "$from_image:/app/dist" "$work/dist"
@@ -169,7 +169,7 @@ cluster=$(look "$p1" s.cluster_id)
 is 'addresses for peers and for clients outside' \
   "node1:8080 127.0.0.1:$p1 node2:8080 127.0.0.1:$p2 node3:8080 127.0.0.1:$p3" \
   "$(look "$p2" 's.nodes.map(n => `${n.address} ${n.client_address}`).sort().join(" ")')"
-is 'who runs in the container' node "$(compose exec -T node1 id -un | tr -d '\r')"
+is 'the container runs as' node "$(compose exec -T node1 id -un | tr -d '\r')"
 
 say 'set and get through every node, from this machine'
 for port in "$p1" "$p2" "$p3"; do
@@ -190,7 +190,7 @@ is "get through $p2, from this machine" 'hello from inside' "$(roundhouse get gr
 
 say 'load, and docker-compose --profile grow up: a fourth node'
 keys=() pairs=() expected=()
-# load ROUND: 500 keys get the round's values, acknowledged.
+# load ROUND: writes this round's values to 500 keys and checks the acknowledgment.
 load() {
   keys=() pairs=() expected=()
   for i in $(seq 500); do
@@ -226,20 +226,20 @@ quiet compose kill -s SIGKILL node2
 load 2 "127.0.0.1:$p1,127.0.0.1:$p3"
 so 'the 500 keys without node2' holds "$p3"
 quiet compose start node2
-within 60 'node2 answers' roundhouse health --node "127.0.0.1:$p2"
+within 60 'node2 responds' roundhouse health --node "127.0.0.1:$p2"
 within 60 'four members again' alive "$p1" 4
-so 'what was written meanwhile, through node2' holds "$p2"
+so 'node2 serves the writes that it missed' holds "$p2"
 
 say 'kill -9 of the process of node3: the engine starts it again'
 kill9 node3
 within 60 'node3 was restarted' restarts node3 1
-within 60 'node3 answers' roundhouse health --node "127.0.0.1:$p3"
+within 60 'node3 responds' roundhouse health --node "127.0.0.1:$p3"
 so 'the 500 keys through node3' holds "$p3"
 
 say 'kill -9 of all four processes at once'
 load 3 "127.0.0.1:$p2"
 kill9 node1 node2 node3 node4
-for port in "$p1" "$p2" "$p3" "$p4"; do within 60 "$port answers" roundhouse health --node "127.0.0.1:$port"; done
+for port in "$p1" "$p2" "$p3" "$p4"; do within 60 "$port responds" roundhouse health --node "127.0.0.1:$port"; done
 within 60 'every shard has a leader and three voters' whole "$p1"
 for port in "$p1" "$p4"; do so "the 500 keys through $port" holds "$port"; done
 
@@ -248,7 +248,7 @@ for port in "$p1" "$p4"; do so "the 500 keys through $port" holds "$port"; done
 say 'docker-compose stop, down and up again'
 from=$SECONDS
 quiet compose --profile grow stop
-is 'clean ends' '0 0 0 0' "$(inspect '{{.State.ExitCode}}')"
+is 'exit codes' '0 0 0 0' "$(inspect '{{.State.ExitCode}}')"
 echo "after $((SECONDS - from)) s"
 quiet compose --profile grow down
 is 'containers left' '' "$(container)"
@@ -261,49 +261,49 @@ so 'the 500 keys from the named volumes' holds "$p2"
 # --- A node leaves --------------------------------------------------------------------------------------------------
 
 say 'leave node4'
-so 'leave ends' watched leave node4 --node "127.0.0.1:$p1"
-within 30 'its container ends' exited node4
-is 'with the status' 0 "$(inspect '{{.State.ExitCode}}' node4)"
-within 60 'three members, every shard whole' whole "$p2"
+so 'leave completes' watched leave node4 --node "127.0.0.1:$p1"
+within 30 'its container exits' exited node4
+is 'its exit code' 0 "$(inspect '{{.State.ExitCode}}' node4)"
+within 60 'every shard has a leader and three voters' whole "$p2"
 within 60 'balanced' balanced "$p2"
-so 'node4 stays away' exited node4
+so 'node4 is not restarted' exited node4
 for port in "$p1" "$p2" "$p3"; do so "the 500 keys through $port" holds "$port"; done
 
 # --- A lost volume --------------------------------------------------------------------------------------------------
 
-say 'node1, which founded the cluster, loses its volume while all are down'
+say 'node1, which bootstrapped the cluster, loses its volume while all are down'
 quiet compose down
 quiet docker volume rm "${COMPOSE_PROJECT_NAME}_node1"
 quiet compose up -d --no-build node1
 within 60 'node1 waits for its seeds' logged node1 'waiting for a seed before bootstrapping a cluster'
 sleep 5
-so 'and founds nothing while they are silent' not logged node1 'bootstrapped a cluster'
-so 'nor says that it serves' not roundhouse health --node "127.0.0.1:$p1" --timeout 2s
+so 'node1 does not bootstrap while its seeds are down' not logged node1 'bootstrapped a cluster'
+so 'node1 does not report itself healthy' not roundhouse health --node "127.0.0.1:$p1" --timeout 2s
 quiet compose up -d --no-build
-within 60 'node1 is refused when they answer' logged node1 'its volume was lost or swapped'
+within 60 'node1 is rejected when its seeds respond' logged node1 'its volume was lost or swapped'
 compose logs --no-color node1 2>/dev/null | sed -nE 's/.*"code":"([A-Z_]+)".*"msg":"(.*)".*/  \1 \2/p' | tail -n 1
 within 60 'every shard has a leader' judge "$p2" 's.shards.every(x => x.leader !== null)'
 is 'the same cluster' "$cluster" "$(look "$p2" s.cluster_id)"
 so 'the 500 keys without node1' holds "$p3"
 
-say 'and once more, while the others run'
+say 'node1 loses its volume again while the others run'
 quiet compose stop node1
 quiet compose rm -f node1
 quiet docker volume rm "${COMPOSE_PROJECT_NAME}_node1"
 quiet compose up -d --no-build node1
-within 60 'node1 is refused' logged node1 'its volume was lost or swapped'
-within 60 'is tried again' restarts node1 2
-so 'and has founded nothing' not logged node1 'bootstrapped a cluster'
+within 60 'node1 is rejected' logged node1 'its volume was lost or swapped'
+within 60 'node1 is restarted' restarts node1 2
+so 'node1 has not bootstrapped a cluster' not logged node1 'bootstrapped a cluster'
 load 4 "127.0.0.1:$p2,127.0.0.1:$p3"
 is 'the same cluster' "$cluster" "$(look "$p3" s.cluster_id)"
 for port in "$p2" "$p3"; do so "the 500 keys through $port" holds "$port"; done
 
-say 'leave node1: then its empty volume is welcome'
-so 'leave ends' watched leave node1 --allow-under-replicated --node "127.0.0.1:$p2,127.0.0.1:$p3"
+say 'leave node1: it can then rejoin with an empty volume'
+so 'leave completes' watched leave node1 --allow-under-replicated --node "127.0.0.1:$p2,127.0.0.1:$p3"
 within 120 'node1 is a member again' alive "$p3" 3
 within 120 'balanced' balanced "$p3"
 within 60 'every shard has a leader and three voters' whole "$p3"
-within 60 'node1 answers' roundhouse health --node "127.0.0.1:$p1"
+within 60 'node1 responds' roundhouse health --node "127.0.0.1:$p1"
 is 'the same cluster' "$cluster" "$(look "$p1" s.cluster_id)"
 roundhouse status --node "127.0.0.1:$p1"
 for port in "$p1" "$p2" "$p3"; do so "the 500 keys through $port" holds "$port"; done
@@ -327,13 +327,13 @@ nothing_left
 
 # --- With TLS -------------------------------------------------------------------------------------------------------
 
-# as NAME COMMAND…: with the client's certificate.
+# as NAME COMMAND…: runs the command with that client's certificate.
 as() {
   local name=$1
   shift
   TLS_CA_PATH=$work/certs/ca.crt TLS_CERT_PATH=$work/certs/$name.crt TLS_KEY_PATH=$work/certs/$name.key "$@"
 }
-# refused STATUS 'text' COMMAND…: it ends with the status and says so.
+# refused STATUS 'text' COMMAND…: succeeds if the command exits with that status and prints the text.
 refused() {
   local expected=$1 text=$2 status=0
   shift 2
@@ -348,14 +348,14 @@ for node in node1 node2 node3; do within 90 "$node is healthy" healthy "$node"; 
 within 60 'three members' as admin alive "$p1" 3
 within 90 'every shard has a leader and three voters' as admin whole "$p1"
 is "root sets through $p1" OK "$(as root roundhouse set tls-key 'over TLS' --node "127.0.0.1:$p1")"
-is "nobody gets through $p3" 'over TLS' "$(as nobody roundhouse get tls-key --node "127.0.0.1:$p3")"
-is 'and inside the network, by the name' 'over TLS' \
+is "the user nobody gets through $p3" 'over TLS' "$(as nobody roundhouse get tls-key --node "127.0.0.1:$p3")"
+is 'get by host name inside the network' 'over TLS' \
   "$(tls_compose exec -T node2 node dist/main.js get tls-key --node node3:8080 | tr -d '\r')"
-so 'a client is no admin' refused 1 NOPERM as root roundhouse status --node "127.0.0.1:$p1"
-so 'who shows no certificate is told so' refused 1 'NOAUTH Authentication required: the caller presented no certificate' \
+so 'a client certificate has no admin rights' refused 1 NOPERM as root roundhouse status --node "127.0.0.1:$p1"
+so 'a missing certificate is reported' refused 1 'NOAUTH Authentication required: the caller presented no certificate' \
   env TLS_CA_PATH="$work/certs/ca.crt" node "$work/dist/main.js" get tls-key --node "127.0.0.1:$p1"
-so 'who speaks no TLS is told so' refused 1 'the node uses TLS, but no certificates are configured' roundhouse get tls-key --node "127.0.0.1:$p1" --timeout 3s
-is 'clean ends' '0 0 0' "$(quiet tls_compose stop node1 node2 node3 && inspect '{{.State.ExitCode}}' node1 node2 node3)"
+so 'a missing TLS configuration is reported' refused 1 'the node uses TLS, but no certificates are configured' roundhouse get tls-key --node "127.0.0.1:$p1" --timeout 3s
+is 'exit codes' '0 0 0' "$(quiet tls_compose stop node1 node2 node3 && inspect '{{.State.ExitCode}}' node1 node2 node3)"
 quiet tls_compose down -v
 nothing_left
 say "compose: $passed checks passed in $SECONDS s"
