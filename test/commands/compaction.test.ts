@@ -70,7 +70,7 @@ describe('a compacted partition', () => {
     assert.deepEqual((shard.call('STREAM.INFO', ...place) as string[])[4], '4')
   })
 
-  it('keeps superseded records until they are old enough', () => {
+  it('keeps a superseded record until its replacement is old enough', () => {
     const shard = new Shard()
     append(shard, record('a', '1'))
     shard.nowMs += 1_000

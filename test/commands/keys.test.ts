@@ -188,7 +188,7 @@ describe('EXPIREAT and PEXPIREAT', () => {
   })
 })
 
-/** Returns a shard with a key of each type, named `{t}type`. Those that expire have 100 ms left. */
+/** Returns a shard with a key of each type, named `{t}type`. Each expires in 100 ms. */
 function typed(): Shard {
   const shard = new Shard()
   shard.call('SET', '{t}string', 'v')

@@ -74,7 +74,7 @@ describe('LPUSH, RPUSH, LPOP, RPOP and LLEN', () => {
     assert.throws(() => shard.call('LPUSH', 'l'), refusal('WRONG_ARITY'))
   })
 
-  it('pop at most 10,000 elements and 8 MiB, and leave the list unchanged beyond that', () => {
+  it('pop at most 10,000 elements and 8 MiB, and reject a larger pop without changing the list', () => {
     const shard = filled(10_001)
     assert.throws(() => shard.call('LPOP', 'l', '10001'), refusal('REPLY_TOO_LARGE'))
     assert.equal(shard.call('LLEN', 'l'), 10_001)

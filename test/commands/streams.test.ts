@@ -172,7 +172,7 @@ describe('a copy of a partition', () => {
     )
   })
 
-  it('is rejected, also at apply time, if its end offset would not be a safe integer', () => {
+  it('is rejected if its end offset would not be a safe integer', () => {
     const shard = new Shard()
     for (const at of [2 ** 52 + 1, 2 ** 53 - 1])
       assert.throws(() => copied(shard, at, [100, 'a']), { code: 'INVALID_ARGUMENT' })

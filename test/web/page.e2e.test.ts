@@ -97,7 +97,7 @@ describe('the web UI in a browser', { skip }, () => {
       await page.getByRole('link', { name: 'Shard 1', exact: true }).waitFor()
       await ring.press('Enter')
       await page.getByRole('heading', { name: /^Shard 1 is led by node\d/ }).waitFor()
-      /** The views, each with what it shows when it is fully loaded. */
+      /** The views, each with a text that it shows when it is fully loaded. */
       const views = {
         ...{ '#/': 'Healthy', '#/nodes/node2': 'node2 is up.', '#/streams': 'orders' },
         ...{ '#/streams/orders': hostileKey, '#/keys': hostileKey, '#/geo': 'There are no geo objects yet' },

@@ -107,7 +107,9 @@ describe('a backup', () => {
     assert.ok(Number(one?.value) >= before && written > Number(one?.value))
   })
 
-  it('runs to completion in a process that nothing else keeps alive', { skip: compiledMain === null }, async () => {
+  it('runs to completion in a process that nothing else keeps alive', {
+    skip: compiledMain === null,
+  }, async () => {
     const args = [compiledMain!, 'backup', join(home, 'process'), '--node', cluster.addresses[0]!]
     const child = spawn(process.execPath, args, { stdio: 'ignore' })
     assert.deepEqual(await once(child, 'exit'), [0, null])

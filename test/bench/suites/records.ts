@@ -13,7 +13,7 @@ import { telling } from './suite.ts'
 export const recordBytes = 1_024
 const batchRecords = 1_000
 const partitions = 8
-/** Number of distinct requests per partition, and number of requests in flight. */
+/** Number of distinct requests, and of requests in flight, per partition. */
 const requestsOfPartition = 4
 const inFlightOfPartition = 2
 const callMsMax = 30_000

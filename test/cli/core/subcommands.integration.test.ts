@@ -701,7 +701,7 @@ describe('shards', () => {
     )
   })
 
-  it('fails a check if a shard has no leader', async () => {
+  it('with --leaderless, exits with 1 if a shard has no leader', async () => {
     const whole = await start({ status: () => statusOf({ n1: '' }) })
     assert.deepEqual(await pick(roundhouse([whole], 'shards', '--leaderless')), [
       0,

@@ -165,7 +165,7 @@ describe('mirror', () => {
     )
   })
 
-  it('reports what is missing', async () => {
+  it('reports a missing stream and a missing --from', async () => {
     assert.match((await run('--once --streams nope')).err, /no such stream: nope/)
     const shell = fakeShell({ ROUNDHOUSE_NODE: here.address })
     assert.equal(await runCli(['mirror'], shell, [mirrorSubcommand]), 2)

@@ -110,7 +110,7 @@ describe('a one-off write', () => {
     assert.deepEqual([code, requests.map(withoutSession)], [0, [false, true]])
   })
 
-  it('is not retried without a session if its outcome is unknown', async () => {
+  it('is not retried if its attempt without a session has an unknown outcome', async () => {
     const undecided = refusal(status.DEADLINE_EXCEEDED, 'OUTCOME_UNKNOWN', 'outcome unknown')
     const { code, json, requests } = await roundhouse(
       { command: request => (withoutSession(request) ? undecided : full) },

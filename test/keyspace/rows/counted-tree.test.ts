@@ -162,7 +162,7 @@ describe('a counted tree', () => {
     }
   })
 
-  it('of 20,000 members has three levels in any insertion order, and keeps them when most are removed', () => {
+  it('of 20,000 members has three levels in any insertion order, and stays compact when most are removed', () => {
     const random = new Prng(5)
     const shuffled = Array.from({ length: 20_000 }, (_, i) => ({ at: random.next(), i }))
       .sort((a, b) => a.at - b.at)
