@@ -81,6 +81,10 @@ export class OwnCluster {
     return this.members
   }
 
+  dataDirectory(id: string): string {
+    return join(this.directory, id)
+  }
+
   node(id: string): OwnNode {
     const node = this.members.find(each => each.id === id)
     if (node === undefined) throw new Error(`unknown node ${id}`)
@@ -170,7 +174,7 @@ export class OwnCluster {
   private process(id: string, address: string, place: readonly string[]): OwnProcess {
     const { program, shardCount, flags = [], flagsOf = () => [] } = this.options
     const [host, port] = address.split(':')
-    const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', join(this.directory, id)]
+    const own = ['--node-id', id, '--host', host!, '--port', port!, '--data-dir', this.dataDirectory(id)]
     const settings = ['--shard-count', String(shardCount), '--log-level', 'warn', ...flags, ...flagsOf(id)]
     return new OwnProcess({
       name: id,

@@ -22,6 +22,9 @@ export interface Libc {
   statvfs(path: string, result: Uint8Array): number
   /** Null unless the C library is glibc. */
   readonly mallocTrim: ((padding: number) => number) | null
+  fallocate(descriptor: number, mode: number, offset: number, length: number): number
+  /** The error number of this thread's last call. */
+  errno(): number
   /** Wraps the address range in an ArrayBuffer. */
   view(address: Address, length: number): ArrayBuffer
 }
@@ -59,6 +62,8 @@ function load(): Libc | null {
     mlock2: own.func('int mlock2(void *address, size_t length, int flags)'),
     madvise: own.func('int madvise(void *address, size_t length, int advice)'),
     statvfs: own.func('int statvfs(const char *path, void *result)'),
+    fallocate: own.func('int fallocate(int descriptor, int mode, int64_t offset, int64_t length)'),
+    errno: () => koffi.errno(),
     view: (address, length) => koffi.view(address, length),
   }
 }

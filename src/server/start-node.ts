@@ -37,6 +37,8 @@ import { Journal, type JournalOptions, type OpenedJournal } from '../storage/jou
 import { LmdbStateStore } from '../storage/lmdb-state.ts'
 import { isNoSpace } from '../storage/no-space.ts'
 import { Scrubber } from '../storage/scrubber.ts'
+import { SpaceReclaimer } from '../storage/space-reclaimer.ts'
+import { allocatedBytes } from '../storage/state-space.ts'
 import { createServer } from '../wire/server.ts'
 import { connectionLimits } from '../wire/shared/options.ts'
 import { openStartupPort } from '../wire/shared/startup.ts'
@@ -151,9 +153,13 @@ async function bind(
   })
   opened.push(closeStartupPort)
   const disk = new FileDisk(path)
-  const storedBytes = () => statSync(join(path, 'state', 'data.mdb'), { throwIfNoEntry: false })?.size ?? 0
+  const storedBytes = () => {
+    const stats = statSync(join(path, 'state', 'data.mdb'), { throwIfNoEntry: false })
+    return stats === undefined ? 0 : allocatedBytes(stats)
+  }
   const diskBytes = totalBytes(path)
   let journalBytes = () => 0
+  let reusableBytes = () => 0
   // Must precede the journal and the state, so that the reserve is released first on a full disk.
   const space = new DiskSpace({
     disk,
@@ -161,6 +167,7 @@ async function bind(
     log,
     reserveBytes: settings.diskReserveBytes,
     dataBytes: () => storedBytes() + journalBytes(),
+    reusableBytes: () => reusableBytes(),
   })
   opened.push(() => space.close())
   const { journal, recovered, damage, torn } = await openJournal({
@@ -279,11 +286,22 @@ async function bind(
       disk_free_bytes: space.freeBytes,
       disk_total_bytes: diskBytes,
       disk_reserved_bytes: space.reservedBytes,
+      disk_reusable_bytes: reusableBytes(),
       scrub_rounds: scrubber.counters.rounds,
       scrub_broken: scrubber.counters.statesBroken + scrubber.counters.entriesBroken,
     }),
   })
   const { host, router } = node
+  const reclaimer = new SpaceReclaimer({
+    clock: systemClock,
+    log,
+    state,
+    journal,
+    isShort: () => space.isShort,
+    checkpointSoon: () => host.checkpointer.checkpointSoon(),
+  })
+  reusableBytes = () => reclaimer.reusableBytes
+  opened.push(() => reclaimer.close())
   const scrubber = new Scrubber({
     directory: path,
     clock: systemClock,
@@ -378,6 +396,7 @@ async function bind(
     access.open(node.streams)
     // Start scrubbing only now, so that it does not compete with startup.
     scrubber.start()
+    reclaimer.start()
     backups?.start()
   })
 }

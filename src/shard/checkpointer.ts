@@ -31,6 +31,8 @@ export class Checkpointer {
   private nextMs = 0
   /** When the last checkpoint started. */
   private begunMs = Number.NEGATIVE_INFINITY
+  /** A replica whose last checkpoint started before this time is due. */
+  private dueBeforeMs = Number.NEGATIVE_INFINITY
   count = 0
   readonly durations = new Durations()
 
@@ -95,6 +97,11 @@ export class Checkpointer {
     return found
   }
 
+  /** Makes one checkpoint due for every replica that has applied entries since its last one. */
+  checkpointSoon(): void {
+    this.dueBeforeMs = this.options.clock.now()
+  }
+
   /** In priority order: a pending VERIFY, corrupt entries, a full journal, then any replica that is due. */
   private candidate(): Replica | null {
     for (const replica of this.replicas.all())
@@ -130,6 +137,7 @@ export class Checkpointer {
       replica.copiedAt = null
     }
     if (replica.wantsCheckpoint || this.snapshotter.wantsCheckpoint(replica)) return true
+    if (replica.checkpointedAtMs < this.dueBeforeMs) return true
     if (this.sharesOf(replica) >= this.sharesAllowed(replica)) return true
     // All replicas reach the age limit together. Back-to-back checkpoints would stall writes, so space them out.
     const pauseMs = checkpointAgeMsMax / (2 * this.replicas.size)

@@ -17,6 +17,10 @@ import type { Disk, File } from '../log/ports.ts'
  * fit between "nearly full" and "full". A full node accepts no new data, which protects it regardless of what the other
  * nodes know. A write that fails for lack of space also sets "full", since a quota or file size limit does not show in
  * the free space.
+ *
+ * Reusable pages of the state file count as headroom too, so that deleting keys brings writes back. Only checkpoints can use
+ * them, while the journal and streams need the file system, so they count for at most twice the real headroom. The reserve
+ * file is filled and released by the real headroom alone.
  */
 export interface DiskSpaceOptions {
   readonly disk: Disk
@@ -26,6 +30,8 @@ export interface DiskSpaceOptions {
   readonly reserveBytes: number
   /** The node's data size, which caps the reserve down to a minimum. If absent, the reserve has its full size. */
   readonly dataBytes?: () => number
+  /** Free space inside the state file. */
+  readonly reusableBytes?: () => number
 }
 
 export type SpaceState = 'ok' | 'nearly_full' | 'full'
@@ -42,9 +48,14 @@ const fillAgainMs = 60_000
 /** Enough for the votes and checkpoints of a node with little data. */
 const reserveBytesMin = 8 * 1024 * 1024
 
+/** The most that reusable pages count for, as a multiple of the real headroom. */
+const reusableFactorMax = 2
+
 export class DiskSpace {
   private readonly options: DiskSpaceOptions
   private current: SpaceState = 'ok'
+  /** The state without counting reusable pages. */
+  private real: SpaceState = 'ok'
   private heldBytes = 0
   private file: File | null = null
   private isFilling = false
@@ -70,6 +81,11 @@ export class DiskSpace {
 
   get state(): SpaceState {
     return this.current
+  }
+
+  /** Whether the file system is nearly full or full, not counting reusable pages. */
+  get isShort(): boolean {
+    return this.real !== 'ok'
   }
 
   /** As of the last check. */
@@ -104,7 +120,10 @@ export class DiskSpace {
   }
 
   private updateState(): void {
-    const next = this.nextState()
+    const headroom = this.free + this.heldBytes
+    const reusable = Math.min(this.options.reusableBytes?.() ?? 0, reusableFactorMax * headroom)
+    const next = this.stateAt(headroom + reusable, this.current)
+    this.real = this.stateAt(headroom, this.real)
     const { log } = this.options
     if (next !== this.current) {
       const facts = { free: this.free, reserve: this.heldBytes }
@@ -117,8 +136,8 @@ export class DiskSpace {
       else log.error('the disk is full: this node accepts no more entries until space is freed', facts)
       this.current = next
     }
-    if (next === 'full') this.release()
-    else if (next === 'ok' && this.isFillDue()) this.fill()
+    if (this.real === 'full') this.release()
+    else if (this.real === 'ok' && this.isFillDue()) this.fill()
   }
 
   private get wantedBytes(): number {
@@ -132,11 +151,9 @@ export class DiskSpace {
     return this.heldBytes < this.wantedBytes && !this.isFilling && clock.now() >= this.fillAfterMs
   }
 
-  private nextState(): SpaceState {
+  private stateAt(headroom: number, current: SpaceState): SpaceState {
     const { clock, reserveBytes } = this.options
     if (clock.now() < this.fullUntilMs) return 'full'
-    const headroom = this.free + this.heldBytes
-    const { current } = this
     if (headroom < reserveBytes * (current === 'full' ? 1.5 : 1.25)) return 'full'
     if (headroom < reserveBytes * (current === 'ok' ? 2 : 2.25)) return 'nearly_full'
     return 'ok'
@@ -163,7 +180,7 @@ export class DiskSpace {
     const wantedBytes = this.wantedBytes
     this.isFilling = true
     const step = () => {
-      if (this.isClosed || !this.isFilling || this.current !== 'ok' || this.heldBytes >= wantedBytes) {
+      if (this.isClosed || !this.isFilling || this.isShort || this.heldBytes >= wantedBytes) {
         this.isFilling = false
         this.closeFile()
         return

@@ -120,6 +120,15 @@ export class SegmentFiles {
     this.disk.unlink(file.path)
   }
 
+  /** Deletes up to `countMax` files that wait for reuse, keeping one as the spare. Returns whether no others are left. */
+  deleteFree(countMax: number): boolean {
+    for (const file of this.free.splice(1, countMax)) {
+      file.close()
+      this.disk.unlink(file.path)
+    }
+    return this.free.length <= 1
+  }
+
   /**
    * Prepares a spare in the background if there is none. A full disk is not an error: the next segment retries.
    * `failed` receives any other failure, such as a failed sync, after which the device cannot be trusted.

@@ -42,6 +42,8 @@ import { isNoSpace } from './no-space.ts'
 export const sealAfterMs = 50
 /** The delay before retrying a write on a full disk. */
 export const noSpaceRetryMs = 200
+/** Files deleted by one call of `shrink`. Deleting blocks the main thread. */
+const shrinkFilesMax = 4
 /** A cold read fetches at most this much at a time. */
 const coldReadBytesMax = 1024 * 1024
 /** The maximum file size is a sixteenth of the budget, clamped to this range. Space is freed one file at a time. */
@@ -115,6 +117,8 @@ export class Journal {
   private readonly journalId: number
   private readonly files: SegmentFiles
   private readonly budgetBytes: number
+  /** A lower budget that applies while the journal shrinks. */
+  private shrinkBytes = Number.POSITIVE_INFINITY
   private readonly onNoSpace: (error: Error) => void
   private readonly logs: ReplicaLogs
   private readonly pins: SegmentReferences
@@ -301,9 +305,27 @@ export class Journal {
   /** The replicas that pin the oldest segment and should be checkpointed first. Empty below half of the budget. */
   pinnedBy(): readonly number[] {
     const oldest = this.files.inUse[0]!
-    if (this.files.usedBytes * 2 < this.budgetBytes || oldest === this.files.current) return []
+    const budgetBytes = Math.min(this.budgetBytes, this.shrinkBytes)
+    if (this.files.usedBytes * 2 < budgetBytes || oldest === this.files.current) return []
     const key = segmentKey(oldest.number)
     return [...this.logs.values()].filter(log => log.index.pins.count(key) > 0).map(log => log.replica)
+  }
+
+  /**
+   * Shrinks the journal as if its budget were `budgetBytes`. Call it repeatedly until it returns true, which restores the
+   * configured budget. It drops no entry itself: `pinnedBy` names the replicas to checkpoint and compact, and a segment is
+   * released as always, once a durable frame says that it is no longer needed.
+   */
+  shrink(budgetBytes: number): boolean {
+    this.shrinkBytes = Number.POSITIVE_INFINITY
+    if (budgetBytes >= this.budgetBytes || this.isClosing || this.failure !== null) return true
+    const { files } = this
+    const isSmall = files.usedBytes * 2 < budgetBytes || files.inUse.length === 1
+    if (files.deleteFree(shrinkFilesMax) && isSmall) return true
+    this.shrinkBytes = budgetBytes
+    // Compactions are recorded by the next frame, and an idle node writes none.
+    if (this.pendingBounds.size > 0 && this.inFlight === null && !this.isWriting) this.issueOwn()
+    return false
   }
 
   /** The ids of all replicas in the journal. */

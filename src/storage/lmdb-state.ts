@@ -42,6 +42,7 @@ import { FileSnapshot } from './snapshot-files.ts'
 import { partBytesDefault } from './snapshot-format.ts'
 import { StagedFiles } from './staged-files.ts'
 import { type BaseStaged, firstGeneration, LayeredStateStore, type StateBase } from './state.ts'
+import type { PunchResult, StateUsage } from './state-space.ts'
 import { StateWorker } from './state-worker-port.ts'
 
 /**
@@ -324,6 +325,22 @@ class LmdbBase implements StateBase {
     if (this.failure === null) this.root.readerCheck()
   }
 
+  async measure(): Promise<StateUsage> {
+    await this.ready()
+    return await this.writer.request({ kind: 'measure' })
+  }
+
+  async punch(fromPage: number): Promise<PunchResult> {
+    await this.ready()
+    // Without space for this commit, the pass still returns what earlier transactions freed.
+    if (fromPage === 0)
+      await this.writer.request({ kind: 'advance' }).catch(error => {
+        if (!isError(error, 'NO_SPACE')) throw error
+      })
+    await this.ready()
+    return await this.writer.request({ kind: 'punch', fromPage })
+  }
+
   async commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
     await this.ready()
     const packed: Uint8Array<ArrayBuffer>[] = []
@@ -592,5 +609,14 @@ export class LmdbStateStore extends LayeredStateStore {
   /** Clears the reader slots of dead processes, such as a scrub, which would otherwise block page reuse forever. */
   forgetDeadReaders(): void {
     this.lmdb.forgetDeadReaders()
+  }
+
+  measure(): Promise<StateUsage> {
+    return this.lmdb.measure()
+  }
+
+  /** Returns free pages to the file system, one step at a time (state-space.ts). A pass starts at page 0. */
+  punch(fromPage: number): Promise<PunchResult> {
+    return this.lmdb.punch(fromPage)
   }
 }

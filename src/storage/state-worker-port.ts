@@ -28,6 +28,10 @@ export type WorkerRequest =
       home: string
       records: string
     }
+  /** The methods of `StateSpace`. */
+  | { kind: 'measure' }
+  | { kind: 'advance' }
+  | { kind: 'punch'; fromPage: number }
   | { kind: 'close' }
 
 export interface StagedFile {

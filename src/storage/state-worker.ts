@@ -51,6 +51,7 @@ import {
   readPartTotals,
   SnapshotWriter,
 } from './snapshot-format.ts'
+import { StateSpace } from './state-space.ts'
 import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state-worker-port.ts'
 import { stepBack, Throttle } from './throttle.ts'
 
@@ -66,6 +67,7 @@ const installBytes = 4 * 1024 * 1024
 const readBytes = 1024 * 1024
 
 class Writer {
+  readonly space: StateSpace
   private readonly root: Root
   private readonly directory: Rows
   private readonly rests: Throttle
@@ -74,6 +76,7 @@ class Writer {
     this.rests = rests
     this.root = openEnvironment(path, replicasMax, false, isTemporary)
     this.directory = openRows(this.root, directoryName)
+    this.space = new StateSpace(this.root, this.directory, path)
   }
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
@@ -442,6 +445,12 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
       return verify(request.files, rests, (workerData as WorkerData).isTemporary)
     case 'install':
       return writer.install(request)
+    case 'measure':
+      return writer.space.measure()
+    case 'advance':
+      return writer.space.advance()
+    case 'punch':
+      return writer.space.punch(request.fromPage)
     case 'close':
       return await writer.close()
   }
@@ -450,6 +459,7 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
 /** The read mark for a request (read-marks.ts). */
 function markOf(request: WorkerRequest): number {
   if (request.kind === 'sweep') return reading.leftovers
+  if (request.kind === 'advance') return reading.shared
   return ['commit', 'drop', 'snapshot', 'install'].includes(request.kind) && 'replica' in request
     ? request.replica!
     : reading.nothing
@@ -457,6 +467,8 @@ function markOf(request: WorkerRequest): number {
 
 /** A failed read affects one replica, but a failed write means that the disk cannot be trusted. */
 function isFatal(request: WorkerRequest, error: unknown): boolean {
+  // A hole that could not be punched leaves a free page as it was.
+  if (request.kind === 'measure' || request.kind === 'punch') return false
   const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
   return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
 }

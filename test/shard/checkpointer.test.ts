@@ -53,6 +53,16 @@ describe('checkpoints of a node', () => {
     await lone.run(300)
   }
 
+  it('run once for every changed replica on request', async () => {
+    const lone = await started({})
+    await put(lone, replicas, 1)
+    assert.equal(lone.host.checkpointer.count, 0)
+    lone.host.checkpointer.checkpointSoon()
+    await lone.run(1_000)
+    await put(lone, replicas, 1)
+    assert.equal(lone.host.checkpointer.count, replicas.length)
+  })
+
   it('wait for several shares of one busy replica', async () => {
     const lone = await started({ entriesBetweenCheckpointsMax: 10, busySharesMax: 4 })
     await put(lone, [1], 35)

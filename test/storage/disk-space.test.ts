@@ -10,12 +10,12 @@ const mebibyte = 2 ** 20
 const reserveBytes = 8 * mebibyte
 
 /** A disk of which `freeBytes` are free before the reserve is filled. */
-function make(freeBytes: number, dataBytes?: () => number) {
+function make(freeBytes: number, dataBytes?: () => number, reusableBytes = () => 0) {
   const world = new World(1)
   const clock = new ProcessClock(world)
   const disk = new SimDisk({ schedule: run => clock.soon(0.2, run), capacityBytes: freeBytes })
   const size = dataBytes === undefined ? { reserveBytes } : { reserveBytes: 4 * reserveBytes, dataBytes }
-  const open = () => new DiskSpace({ disk, clock, log: silentLogger, ...size })
+  const open = () => new DiskSpace({ disk, clock, log: silentLogger, reusableBytes, ...size })
   const run = (ms: number, isDone?: () => boolean) => world.run(world.nowMs + ms, isDone)
   return { disk, open, run }
 }
@@ -98,5 +98,21 @@ describe('the room on a disk', () => {
     await run(30_000)
     assert.equal(space.state, 'ok')
     assert.equal(space.reservedBytes, 0)
+  })
+
+  it('counts reusable pages as free, as long as the journal has some real space', async () => {
+    let reusableBytes = 0
+    const { disk, open, run } = make(40 * mebibyte, undefined, () => reusableBytes)
+    const space = open()
+    await run(60_000)
+    disk.fill(1 * mebibyte)
+    await run(1_000)
+    assert.equal(space.state, 'full')
+    reusableBytes = 100 * mebibyte
+    await run(60_000)
+    assert.deepEqual([space.state, space.isShort, space.reservedBytes], ['ok', true, 0])
+    disk.fill(3 * mebibyte)
+    await run(1_000)
+    assert.equal(space.state, 'full')
   })
 })

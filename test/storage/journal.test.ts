@@ -365,6 +365,26 @@ describe('the segments of the journal', () => {
     assert.deepEqual(sizes(), [4, 8, 16, 16, 16])
   })
 
+  it('shrink on request while idle, and survive a power loss at every step', () => {
+    for (let steps = 0, isShrunk = false; !isShrunk; steps++) {
+      assert.ok(steps < 20, 'the journal never shrinks')
+      const harness = opened(steps + 1, { budgetBytes: 2 ** 20 })
+      const last = fill(harness, 1, 1, 40)
+      const { journal } = harness
+      assert.deepEqual(journal.pinnedBy(), [])
+      assert.equal(journal.shrink(0), false)
+      assert.deepEqual(journal.pinnedBy(), [1])
+      journal.compact(1, last - 1, 1)
+      for (let step = 0; step < steps && !isShrunk; step++) {
+        harness.settle()
+        isShrunk = journal.shrink(3 * harness.options.segmentBytes)
+      }
+      if (isShrunk) assert.ok(harness.paths().length <= 2)
+      const { recovered, damage } = harness.crash()
+      assert.deepEqual([recovered[0]!.lastIndex, recovered[0]!.damaged, damage], [last, null, []])
+    }
+  })
+
   it('do without a spare on a full disk', () => {
     const harness = new Harness(1)
     harness.disk.capacityBytes = 2.5 * harness.options.segmentBytes

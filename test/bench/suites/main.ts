@@ -24,6 +24,7 @@ import { redis } from './redis.ts'
 import { idle, move } from './rest.ts'
 import { restart } from './restart.ts'
 import { freeBytes, shortage, sparedBytes } from './room.ts'
+import { shrink } from './shrink.ts'
 import { simulated } from './simulated.ts'
 import { type Context, lineOf, type Suite, type SuiteOptions, type SuiteResult } from './suite.ts'
 
@@ -42,6 +43,7 @@ const suites: readonly Suite[] = [
     restart,
     expiry,
     memoryLimit,
+    shrink,
     move,
     redis,
     areas,
@@ -71,6 +73,7 @@ ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n'
   --restart-keys 1000000        of three nodes and of one; --restart-streams 1GiB of records on one node; 0 for none
   --expiry-keys 1000000         expire at the same moment; --expiry-nodes 1,3
   --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
+  --shrink 1GiB                 of values, of which 90% are deleted; --shrink-values 1KiB,16KiB
   --move 100MiB       comes to a node that joins; --move-rate 500 writes a second meanwhile, --move-quiet 10s before and after
   --limit 30m         a suite that takes longer is ended
   --out docs/plots    figures.json, figures.md and the plots go there; an earlier run's are replaced
@@ -96,6 +99,8 @@ const { values: flags, positionals } = parseArgs({
     'memory-limits': { type: 'string', default: '256MiB,none' },
     'memory-keys': { type: 'string', default: '1000000' },
     'memory-nodes': { type: 'string', default: '3' },
+    shrink: { type: 'string', default: '1GiB' },
+    'shrink-values': { type: 'string', default: '1KiB,16KiB' },
     'restart-keys': { type: 'string', default: '1000000' },
     'restart-streams': { type: 'string', default: '1GiB' },
     ...{ move: { type: 'string', default: '100MiB' }, 'move-rate': { type: 'string', default: '500' } },
@@ -131,6 +136,8 @@ function optionsOf(): SuiteOptions {
     memoryLimits: flags['memory-limits'].split(','),
     memoryKeys: one('memory-keys'),
     memoryNodes: one('memory-nodes'),
+    shrinkBytes: one('shrink', size),
+    shrinkValues: list('shrink-values', size),
     restartKeys: one('restart-keys', integer, 0),
     restartStreamBytes: one('restart-streams', size, 0),
     ...{ moveBytes: one('move', size), moveRate: one('move-rate') },

@@ -37,6 +37,9 @@ export interface SuiteOptions {
   readonly memoryNodes: number
   readonly expiryKeys: number
   readonly expiryNodes: readonly number[]
+  /** Total size of the values that are loaded before 90% are deleted. */
+  readonly shrinkBytes: number
+  readonly shrinkValues: readonly number[]
   readonly restartKeys: number
   /** Total size of the record values on the single node. */
   readonly restartStreamBytes: number

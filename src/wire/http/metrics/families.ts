@@ -189,6 +189,11 @@ export const families: readonly Family[] = [
   gauge('disk_free_bytes', 'Free space on the disk of the data directory.', 'disk_free_bytes'),
   gauge('disk_reserved_bytes', 'Disk space reserved for votes and compaction.', 'disk_reserved_bytes'),
   gauge(
+    'disk_reusable_bytes',
+    'Free space inside the state file that has not been returned to the file system.',
+    'disk_reusable_bytes',
+  ),
+  gauge(
     'disk_nearly_full',
     'Whether the disk is nearly full. A shard rejects writes while this is true for a quorum of its replicas.',
     ({ own }) => (own === undefined ? null : Number((own.disk ?? 'ok') !== 'ok')),

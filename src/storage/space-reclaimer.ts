@@ -1,0 +1,153 @@
+/**
+ * Decides when the space of deleted data is returned to the file system: the free pages of the state file (state-space.ts),
+ * and the journal that was retained for a much larger data set. It keeps nothing on disk, so a restart simply measures again.
+ */
+import type { Clock } from '../lib/clock.ts'
+import type { Logger } from '../lib/logger.ts'
+import type { PunchResult, StateUsage } from './state-space.ts'
+
+export interface ReclaimedState {
+  measure(): Promise<StateUsage>
+  /** One step of a pass over the state file. A pass starts at page 0. */
+  punch(fromPage: number): Promise<PunchResult>
+}
+
+export interface SpaceReclaimerOptions {
+  readonly clock: Clock
+  readonly log: Logger
+  readonly state: ReclaimedState
+  /** See `Journal.shrink`. */
+  readonly journal: { shrink(budgetBytes: number): boolean }
+  /** Whether the file system is nearly full, not counting reusable pages. */
+  readonly isShort: () => boolean
+  /** Called at every check while space is short: a deletion frees no page until it is checkpointed. */
+  readonly checkpointSoon: () => void
+}
+
+const checkIntervalMs = 2_000
+/** Checkpoints get the write lock between two steps. */
+const stepPauseMs = 25
+/** Checkpoints constantly free and reuse pages. This much, plus a share of the data, is left to them. */
+const slackBytes = 32 * 1024 * 1024
+const slackShare = 1 / 16
+const slackBytesWhenShort = 4 * 1024 * 1024
+/** The longest delay after passes that returned little, for example because a reader held an old snapshot. */
+const retryMsMax = 120_000
+/** The journal gets its configured budget back after this long, even if it could not shrink. */
+const journalShrinkMsMax = 120_000
+
+export class SpaceReclaimer {
+  private readonly options: SpaceReclaimerOptions
+  private usage: StateUsage = { usedBytes: 0, reusableBytes: 0 }
+  /** The most data that the state held since the journal last shrank. */
+  private peakBytes = 0
+  private shrinkJournalUntilMs: number | null = null
+  /** Reusable bytes that the last pass could not return. */
+  private leftBytes = 0
+  private retryMs = checkIntervalMs
+  private retryAtMs = 0
+  private canPunch = true
+  private lastError: string | null = null
+  private isClosed = false
+  private wake: () => void = () => {}
+  private running: Promise<void> = Promise.resolve()
+
+  constructor(options: SpaceReclaimerOptions) {
+    this.options = options
+  }
+
+  /** As of the last check. */
+  get reusableBytes(): number {
+    return this.usage.reusableBytes
+  }
+
+  start(): void {
+    this.running = this.run()
+  }
+
+  /** Waits for the current step only. */
+  async close(): Promise<void> {
+    this.isClosed = true
+    this.wake()
+    await this.running
+  }
+
+  private async run(): Promise<void> {
+    while (!this.isClosed) {
+      try {
+        await this.check()
+      } catch (error) {
+        const { message } = error as Error
+        if (message !== this.lastError)
+          this.options.log.warn('cannot return free space to the file system; will retry', { error: message })
+        this.lastError = message
+      }
+      await this.pause(checkIntervalMs)
+    }
+  }
+
+  private async check(): Promise<void> {
+    const { clock, state, isShort, checkpointSoon } = this.options
+    if (isShort()) checkpointSoon()
+    this.usage = await state.measure()
+    if (this.isClosed) return
+    const { usedBytes, reusableBytes } = this.usage
+    const worthBytes = isShort() ? slackBytesWhenShort : slackBytes + usedBytes * slackShare
+    this.shrinkJournal(worthBytes)
+    this.leftBytes = Math.min(this.leftBytes, reusableBytes)
+    if (!this.canPunch || reusableBytes < worthBytes) return
+    if (reusableBytes < this.leftBytes + worthBytes && clock.now() < this.retryAtMs) return
+    try {
+      await this.pass()
+    } finally {
+      this.leftBytes = this.usage.reusableBytes
+      const isProductive = reusableBytes - this.leftBytes >= worthBytes / 2
+      this.retryMs = isProductive ? checkIntervalMs : Math.min(2 * this.retryMs, retryMsMax)
+      this.retryAtMs = clock.now() + this.retryMs
+    }
+  }
+
+  private async pass(): Promise<void> {
+    const { state, log } = this.options
+    const beforeBytes = this.usage.reusableBytes
+    let result = await state.punch(0)
+    while (result.kind === 'more') {
+      await this.pause(stepPauseMs)
+      if (this.isClosed) return
+      // Pages that became holes are free space of the file system now, and must not be counted twice.
+      this.usage = await state.measure()
+      result = await state.punch(result.nextPage)
+    }
+    if (result.kind === 'unsupported') {
+      this.canPunch = false
+      log.warn('the file system cannot punch holes: the state file reuses its free pages but will not shrink')
+      return
+    }
+    this.usage = await state.measure()
+    this.lastError = null
+    const bytes = beforeBytes - this.usage.reusableBytes
+    if (bytes > 0) log.info('returned free space to the file system', { bytes, used: this.usage.usedBytes })
+  }
+
+  /** Once half of the data is gone, the journal is cut to the size of the rest: a snapshot is then the cheaper way to catch up. */
+  private shrinkJournal(worthBytes: number): void {
+    const { clock, journal } = this.options
+    const { usedBytes } = this.usage
+    this.peakBytes = Math.max(this.peakBytes, usedBytes)
+    if (this.peakBytes - usedBytes >= Math.max(usedBytes, worthBytes)) {
+      this.peakBytes = usedBytes
+      this.shrinkJournalUntilMs = clock.now() + journalShrinkMsMax
+    }
+    if (this.shrinkJournalUntilMs === null) return
+    const budgetBytes = clock.now() < this.shrinkJournalUntilMs ? usedBytes : Number.POSITIVE_INFINITY
+    if (journal.shrink(budgetBytes)) this.shrinkJournalUntilMs = null
+  }
+
+  private pause(ms: number): Promise<void> {
+    if (this.isClosed) return Promise.resolve()
+    return new Promise(resolve => {
+      this.wake = resolve
+      this.options.clock.after(ms, resolve)
+    })
+  }
+}
