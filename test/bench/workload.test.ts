@@ -60,6 +60,6 @@ describe('a workload', () => {
   it('rejects a key length that is too short for distinct keys', () => {
     assert.equal(keyBytesMin(100_000), 11)
     assert.equal(keyBytesMin(100_001), 12)
-    assert.throws(() => new Workload('set', { ...space, keyBytes: 8 }, 1, new Prng(1)), /too short/)
+    assert.throws(() => new Workload('set', { ...space, keyBytes: 8 }, 1, new Prng(1)), /too small/)
   })
 })

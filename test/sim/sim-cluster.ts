@@ -10,6 +10,7 @@ import type { ClusterClock } from '../../src/node/cluster/cluster-clock.ts'
 import { Node } from '../../src/node/node.ts'
 import type { NodeOptions } from '../../src/node/node-options.ts'
 import type { Identity } from '../../src/node/ports.ts'
+import { planMemory } from '../../src/server/memory-plan.ts'
 import type { HostLimits, HostOptions } from '../../src/shard/host-options.ts'
 import {
   nodeUncommittedBytesMax,
@@ -265,6 +266,11 @@ export class SimMachine {
       },
       raft: { ...settings.raftTicks, limits: settings.raftLimits },
       hostLimits: settings.hostLimits,
+      // A node with small memtables is also short of memory, so applying often waits for a checkpoint.
+      memory: {
+        ...planMemory(Number.POSITIVE_INFINITY),
+        memtablesBytes: settings.hostLimits.memtableBytesMax ?? Number.POSITIVE_INFINITY,
+      },
       tickMs: 50,
       heartbeatIntervalMs: 1000,
       gossipPeerCount: 2,
