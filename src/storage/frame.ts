@@ -473,7 +473,7 @@ function decodeRecord(
     return entries
   }
   // Copy it, because the underlying buffer is a whole segment.
-  const configurationAt = (at: number) => head.slice(at, at + view.getUint32(at - 4, true))
+  const configurationAt = (at: number) => new Uint8Array(head.subarray(at, at + view.getUint32(at - 4, true)))
   const hardState = () => ({ term: number(0), vote: number(1), commit: number(2) })
   switch (about.kind) {
     case 'append': {
