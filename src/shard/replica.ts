@@ -204,7 +204,7 @@ export class Replica {
   private readonly senders = new Map<number, string>()
   private voters: { readonly of: Configuration; readonly nodes: readonly string[] } | null = null
   private wasLeader = false
-  /** The first complete commit index received from a leader since startup. Stale reads wait until it is applied. */
+  /** The first complete commit index since startup, as leader or from one. Stale reads wait until it is applied. */
   private freshFrom: number | null = null
   private readonly lastAtStart: { readonly index: number; readonly term: number }
   /** The term whose leader is known to have committed an entry of its own, so that its commit index is complete. */
@@ -715,6 +715,11 @@ export class Replica {
     const isThrough = this.applyQueued(untilMs, budget)
     // End the batch on every path: this turn may freeze the rows for a checkpoint, which must include the last index.
     this.machine.endBatch()
+    // A leader receives no commit index, so it records its own for the stale reads that it serves after stepping down.
+    if (isThrough && this.isCaughtUpLeader) {
+      this.freshFrom ??= this.appliedIndex
+      this.caughtUpAtMs = this.options.clock.now()
+    }
     return isThrough
   }
 

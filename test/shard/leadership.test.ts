@@ -276,6 +276,19 @@ describe('a stale read', () => {
     assert.ok(lagOf(follower) >= 9_000, `${lagOf(follower)} ms`)
   })
 
+  it('is served by a replica that has only ever led, after it loses its quorum', async () => {
+    const cluster = await three(13)
+    const [first, ...others] = cluster.machines as [SimMachine, ...SimMachine[]]
+    assert.equal(leaderOf(cluster), first)
+    await run(cluster, 60_000)
+    await settledBy(cluster, put(first, 'k', 'v'))
+    for (const machine of others) machine.crash()
+    await run(cluster, 10_000)
+    assert.equal(replicaOf(first).isLeader, false)
+    assert.equal(stale(first, 'k'), 'v')
+    assert.ok(lagOf(first) >= 10_000 && lagOf(first) < 11_000, `${lagOf(first)} ms`)
+  })
+
   it('grows older though an early word of the leader comes late', async () => {
     const cluster = await three(15)
     const leader = leaderOf(cluster)!
