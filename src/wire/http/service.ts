@@ -47,6 +47,8 @@ const always = {
 /** Makes a browser prompt for a user name and password. */
 const challenge = { 'www-authenticate': 'Basic realm="Roundhouse", charset="UTF-8"' }
 
+const closedOutlet: Outlet = { signal: AbortSignal.abort(), write: async () => {} }
+
 /** The interface that the HTTP/1.1 and HTTP/2 servers use. */
 export type Responder = Pick<HttpService, 'answer'>
 
@@ -138,7 +140,13 @@ async function serveIf(
   parts: readonly string[],
   exists: boolean,
 ): Promise<HttpResponse> {
-  if (route.method === 'GET') return conditionalRead(conditions, await route.serve(request, parts))
+  if (route.method === 'GET') {
+    const unconditional = await route.serve(request, parts)
+    const response = conditionalRead(conditions, unconditional)
+    // A streaming body releases its watch or subscription when it ends, so one that is not sent must still end.
+    if (response !== unconditional) await unconditional.follow?.(closedOutlet)
+    return response
+  }
   if (failedCondition(conditions, { exists }) === null) return route.serve(request, parts)
   // A 404 takes precedence over a 412.
   await route.locate?.(request, parts)

@@ -155,6 +155,13 @@ describe('channels', () => {
     await until('it unsubscribes', async () => (await client.publish('open:http', '')) === 0, waitMs)
     assert.match(await (await post('SUBSCRIBE open:http')).text(), /GET \/subscribe/)
   })
+
+  it('keep no subscription for an HTTP request whose precondition fails', async () => {
+    const get = (headers: Record<string, string>) => fetch(url('/subscribe?channel=open:if'), { headers })
+    assert.equal((await get({ 'if-none-match': '*' })).status, 304)
+    assert.equal((await get({ 'if-match': '"1"' })).status, 412)
+    assert.equal(await client.publish('open:if', ''), 0)
+  })
 })
 
 describe('blocking pops', () => {
