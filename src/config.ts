@@ -81,16 +81,16 @@ export function readFiles(flags: Flags, env: Env, directory = '.'): Files {
 
 /**
  * Merges flags, environment variables and files. A flag's value is a string, a boolean, or an array if it was repeated.
- * `mistakes` holds errors that the CLI parser already found, such as unknown options. Throws CONFIG with all errors.
+ * `problems` holds errors that the CLI parser already found, such as unknown options. Throws CONFIG with all errors.
  */
 export function readSettings(
   flags: Flags,
   env: Env,
-  mistakes: readonly string[] = [],
+  problems: readonly string[] = [],
   files: Files = noFiles,
 ): Settings {
   const { settings, missing, wrong } = find(flags, env, files)
-  const all = [...mistakes, ...missing, ...wrong]
+  const all = [...problems, ...missing, ...wrong]
   if (all.length > 0) throw new RoundhouseError('CONFIG', { mistakes: all })
   return settings
 }
@@ -162,16 +162,16 @@ function isHidden(setting: Setting<unknown>, env: Env): boolean {
 
 /** The errors and warnings of a settings file, and the settings it gives. The files that it names are not opened. */
 export function checkFile(file: SettingsFile): {
-  readonly mistakes: readonly string[]
+  readonly problems: readonly string[]
   readonly notes: readonly string[]
   readonly count: number
   readonly settings: Settings
 } {
-  const mistakes: string[] = []
-  const found = valuesIn(file, mistakes)
-  const settings = settle(found, mistakes)
-  mistakes.push(...timingMistakes(settings), ...halfTls(settings), ...notesOn(file))
-  return { mistakes, notes: emptyNote(file), count: found.size, settings }
+  const problems: string[] = []
+  const found = valuesIn(file, problems)
+  const settings = settle(found, problems)
+  problems.push(...timingErrors(settings), ...halfTls(settings), ...notesOn(file))
+  return { problems, notes: emptyNote(file), count: found.size, settings }
 }
 
 /** Finds a certificate without a key or the reverse. The files are not opened, since they may be on another machine. */
@@ -219,16 +219,16 @@ function settle(found: ReadonlyMap<SettingName, Found>, wrong: string[]): Settin
 
 /** Errors that involve more than one setting. */
 function contradictions(settings: Settings): string[] {
-  const wrong = timingMistakes(settings)
+  const wrong = timingErrors(settings)
   const tls = tlsFilesOf(settings)
   if (tls !== null) {
     const certificates = loadNodeCertificates(tls, Date.now())
-    if (!certificates.ok) wrong.push(...certificates.mistakes.map(each => `TLS: ${each}`))
+    if (!certificates.ok) wrong.push(...certificates.problems.map(each => `TLS: ${each}`))
   }
   return wrong
 }
 
-function timingMistakes({ raftElectionTicks, raftHeartbeatTicks }: Settings): string[] {
+function timingErrors({ raftElectionTicks, raftHeartbeatTicks }: Settings): string[] {
   if (raftElectionTicks > raftHeartbeatTicks) return []
   return [
     `${table.raftElectionTicks.key} (${raftElectionTicks}) must be greater than ` +
@@ -296,11 +296,11 @@ export interface SettingRow {
 export function settingRows(
   flags: Flags,
   env: Env,
-  mistakes: readonly string[],
+  problems: readonly string[],
   files: Files,
 ): readonly SettingRow[] {
   const { settings, wrong } = find(flags, env, files)
-  const all = [...mistakes, ...wrong]
+  const all = [...problems, ...wrong]
   if (all.length > 0) throw new RoundhouseError('CONFIG', { mistakes: all })
   return entries.map(([name, setting]) => {
     const value: unknown = settings[name]

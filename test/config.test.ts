@@ -18,7 +18,7 @@ import { assertShown } from './docs/tables.ts'
 const read = (flags: Record<string, unknown>, env: Record<string, string> = {}): Settings =>
   readSettings({ 'node-id': 'n1', ...flags }, env)
 
-function mistakesOf(run: () => unknown): readonly string[] {
+function problemsOf(run: () => unknown): readonly string[] {
   try {
     run()
   } catch (error) {
@@ -83,11 +83,11 @@ describe('settings', () => {
     const both = read({ 'advertise-addr': 'node1', 'advertise-client-addr': '127.0.0.1:8081' })
     assert.deepEqual([both.advertiseAddr, both.advertiseClientAddr], ['node1:8080', '127.0.0.1:8081'])
     assert.equal(read({ 'advertise-addr': 'node1:1' }).advertiseClientAddr, 'node1:1')
-    assert.match(mistakesOf(() => read({ 'advertise-addr': '0.0.0.0:1' }))[0]!, /0\.0\.0\.0 is not allowed/)
+    assert.match(problemsOf(() => read({ 'advertise-addr': '0.0.0.0:1' }))[0]!, /0\.0\.0\.0 is not allowed/)
   })
 
   it('report every error at once, each with its source and the expected value', () => {
-    const mistakes = mistakesOf(() =>
+    const problems = problemsOf(() =>
       readSettings(
         {
           port: 'http',
@@ -101,7 +101,7 @@ describe('settings', () => {
         ['unknown option --prot: did you mean --port?'],
       ),
     )
-    assert.deepEqual(mistakes, [
+    assert.deepEqual(problems, [
       'unknown option --prot: did you mean --port?',
       '--node-id (or NODE_ID) is missing: expected 1 to 64 letters, digits, dots, dashes or underscores',
       '--port: "http" is not an integer from 1 to 65535',
@@ -117,7 +117,7 @@ describe('settings', () => {
   })
 
   it('reject an election timeout that is within one heartbeat', () => {
-    assert.match(mistakesOf(() => read({ 'raft-heartbeat-interval': '20' }))[0]!, /must be greater than/)
+    assert.match(problemsOf(() => read({ 'raft-heartbeat-interval': '20' }))[0]!, /must be greater than/)
   })
 
   it('have one flag each', () => {
@@ -194,7 +194,7 @@ describe('settings from files', () => {
         '  "zone": true,\n  "seed": {"a": 1},\n  "config_file": "x.json",\n  "node_name": "n1"\n}',
     )
     assert.deepEqual(
-      mistakesOf(() =>
+      problemsOf(() =>
         readSettings({ 'log-level': 'loud' }, { RAFT_TICK: '50' }, ['from the shell'], { dotenv, config }),
       ),
       [
@@ -217,7 +217,7 @@ describe('settings from files', () => {
 
   it('are validated even if a flag overrides them', () => {
     const files = { dotenv: null, config: file('n.toml', 'port = "http"\n') }
-    assert.equal(mistakesOf(() => readSettings({ 'node-id': 'n1', port: '1' }, {}, [], files)).length, 1)
+    assert.equal(problemsOf(() => readSettings({ 'node-id': 'n1', port: '1' }, {}, [], files)).length, 1)
   })
 
   it('ignore the entries of other programs in .env, and warn about likely typos', () => {
@@ -226,7 +226,7 @@ describe('settings from files', () => {
     assert.deepEqual(notesOn(dotenv), [
       '.env:3: GOSIP_PEER_COUNT is not a setting: did you mean GOSSIP_PEER_COUNT?',
     ])
-    assert.deepEqual(checkFile(file('prod.env', 'PORT1=1\n')).mistakes, [
+    assert.deepEqual(checkFile(file('prod.env', 'PORT1=1\n')).problems, [
       'prod.env:1: unknown setting PORT1: did you mean PORT?',
     ])
   })
@@ -251,13 +251,13 @@ describe('settings from files', () => {
     for (const line of lines) {
       const dotenv = file('.env', line)
       const start = () => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv, config: null })
-      assert.equal(mistakesOf(start).length > 0, true, line)
+      assert.equal(problemsOf(start).length > 0, true, line)
     }
     // Any other file belongs to Roundhouse alone.
     for (const line of ['LOG_LEVEL=verbose', 'what is this']) {
       const config = file('n1.env', line)
       assert.equal(
-        mistakesOf(() => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv: null, config })).length,
+        problemsOf(() => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv: null, config })).length,
         1,
       )
     }
@@ -277,28 +277,28 @@ describe('settings from files', () => {
       assert.deepEqual([port, logLevel], [1, 'info'], path)
     }
     assert.match(
-      checkFile(file('n.yaml', 'port: 1\nPORT: 2\n')).mistakes[0]!,
+      checkFile(file('n.yaml', 'port: 1\nPORT: 2\n')).problems[0]!,
       /2: PORT and port are the same setting/,
     )
   })
 
   it('cause a warning if the file is empty', () => {
     for (const text of ['', '\ufeff', '# port: 1\n', 'port:\n']) {
-      const { mistakes, notes, count } = checkFile(file('n.yaml', text))
-      assert.deepEqual([mistakes, notes, count], [[], ['n.yaml: the file contains no settings'], 0])
+      const { problems, notes, count } = checkFile(file('n.yaml', text))
+      assert.deepEqual([problems, notes, count], [[], ['n.yaml: the file contains no settings'], 0])
     }
     assert.deepEqual(checkFile(file('n.json', '')).notes, ['n.json: the file contains no settings'])
     assert.deepEqual(checkFile(file('.env', 'X=1\n')).notes, [])
   })
 
   it('require both a certificate and its key', () => {
-    assert.deepEqual(checkFile(file('n.env', 'TLS_KEY_PATH=a.key')).mistakes, [
+    assert.deepEqual(checkFile(file('n.env', 'TLS_KEY_PATH=a.key')).problems, [
       'TLS: a.key: the key is configured without its certificate',
     ])
-    assert.deepEqual(checkFile(file('n.yaml', 'server_tls_cert_file: a.crt')).mistakes, [
+    assert.deepEqual(checkFile(file('n.yaml', 'server_tls_cert_file: a.crt')).problems, [
       'TLS: a.crt: the certificate is configured without its key',
     ])
-    assert.deepEqual(checkFile(file('n.yaml', 'tls_cert_path: a.crt\ntls_key_path: a.key')).mistakes, [])
+    assert.deepEqual(checkFile(file('n.yaml', 'tls_cert_path: a.crt\ntls_key_path: a.key')).problems, [])
   })
 
   it('keep YAML values as written: 1.10 is not 1.1, and no is a name', () => {
@@ -308,10 +308,10 @@ describe('settings from files', () => {
   })
 
   it('can be checked without the settings that only startup needs', () => {
-    const { mistakes, notes, count } = checkFile(file('n.yaml', 'port: 1\nhost: h\n'))
-    assert.deepEqual([mistakes, notes, count], [[], [], 2])
+    const { problems, notes, count } = checkFile(file('n.yaml', 'port: 1\nhost: h\n'))
+    assert.deepEqual([problems, notes, count], [[], [], 2])
     assert.match(
-      checkFile(file('n.yaml', 'raft_heartbeat_interval: 20\n')).mistakes[0]!,
+      checkFile(file('n.yaml', 'raft_heartbeat_interval: 20\n')).problems[0]!,
       /must be greater than/,
     )
   })
@@ -408,14 +408,14 @@ describe('setting names from other systems', () => {
     assert.deepEqual([host, port, secondPort], ['0.0.0.0', 9000, null])
     assert.equal(read({ host: '10.0.0.1' }, { BIND_ADDR: '10.0.0.2' }).host, '10.0.0.1')
     assert.deepEqual(
-      mistakesOf(() => read({ host: '10.0.0.1', 'bind-addr': '10.0.0.2:1' })),
+      problemsOf(() => read({ host: '10.0.0.1', 'bind-addr': '10.0.0.2:1' })),
       ['flag --bind-addr (10.0.0.2) and flag --host (10.0.0.1) specify different hosts'],
     )
   })
 
   it('are rejected together with their native equivalents', () => {
     assert.deepEqual(
-      mistakesOf(() => read({ port: '1', 'rpc-port': '2' })),
+      problemsOf(() => read({ port: '1', 'rpc-port': '2' })),
       ['--rpc-port and --port are the same setting: use only one'],
     )
     assert.deepEqual(read({ seed: 'a:1', 'start-join-addrs': 'b:2' }).seed, ['a:1', 'b:2'])
@@ -448,10 +448,10 @@ describe('settings files', () => {
   it('are reported if they are missing or are directories', () => {
     const missing = readFiles({ 'config-file': 'none.yaml' }, { CONFIG_FILE: '' }, directory)
     assert.deepEqual(
-      mistakesOf(() => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv: null, config: missing.config })),
+      problemsOf(() => readSettings({ 'node-id': 'n1' }, {}, [], { dotenv: null, config: missing.config })),
       [`${join(directory, 'none.yaml')}: no such file`],
     )
-    assert.deepEqual(readSettingsFile(directory)?.mistakes, [`${directory}: a directory, not a file`])
+    assert.deepEqual(readSettingsFile(directory)?.problems, [`${directory}: a directory, not a file`])
   })
 })
 

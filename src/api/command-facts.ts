@@ -1,7 +1,7 @@
 /** What both a node and the client know about a command: where its keys are, and the type of its result. */
 
 /** Which arguments of a command are keys. That decides where the command runs. */
-export type KeyPlaces =
+export type KeyPositions =
   /** It has no key and needs no state, so it runs on any node. */
   | 'none'
   | 'first'
@@ -27,7 +27,10 @@ export type KeyPlaces =
   | 'catalogue'
 
 /** Returns the keys among `args`, in order. For `stored` it omits the destination, which only the command can find. */
-export function keysAmong<Arg extends Uint8Array>(args: readonly Arg[], places: KeyPlaces): readonly Arg[] {
+export function keysAmong<Arg extends Uint8Array>(
+  args: readonly Arg[],
+  places: KeyPositions,
+): readonly Arg[] {
   switch (places) {
     case 'first':
     case 'stored':

@@ -44,7 +44,7 @@ export async function loadRules(modelText: string | null, policyText: string): P
       modelText === null ? await resolveRights(enforcer, read.value, names) : await customRights(enforcer)
     return { ok: true, value: { roles, names, rightsOf } }
   } catch (error) {
-    return { ok: false, mistakes: [`Casbin cannot use the model: ${(error as Error).message}`] }
+    return { ok: false, problems: [`Casbin cannot use the model: ${(error as Error).message}`] }
   }
 }
 

@@ -10,14 +10,14 @@ export type Authentication =
   | { readonly caller: null; readonly error: RoundhouseError }
 
 export function checkCertificate(socket: Socket, wallMs: number): Authentication {
-  const why = isTls(socket) ? refusalOf(socket, wallMs) : 'the connection does not use TLS'
+  const why = isTls(socket) ? rejectionOf(socket, wallMs) : 'the connection does not use TLS'
   return why === null
     ? { caller: callerOfCertificate((socket as TLSSocket).getPeerX509Certificate()!), error: null }
     : { caller: null, error: new RoundhouseError('UNAUTHENTICATED', { why }) }
 }
 
 /** `authorized` alone is not enough, because a resumed session without a certificate counts as authorized. */
-function refusalOf(socket: TLSSocket, wallMs: number): string | null {
+function rejectionOf(socket: TLSSocket, wallMs: number): string | null {
   const certificate = socket.getPeerX509Certificate()
   if (certificate === undefined)
     return 'the caller presented no certificate; this node requires one signed by its CA (TLS_CERT_PATH and TLS_KEY_PATH)'

@@ -2,7 +2,7 @@
 import { LRUCache } from 'lru-cache'
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
-import { Refusals } from '../net/refusals.ts'
+import { RejectionReporter } from '../net/refusals.ts'
 import type { AuditTrail } from './audit.ts'
 
 export interface AccessEvent {
@@ -29,8 +29,8 @@ const allReportsMax = 100
 
 export function accessEvents(clock: Clock, log: Logger, audit: AuditTrail | null): OnAccess {
   const logins = new LRUCache<string, true>({ max: loginsMax, ttl: sameLoginMs })
-  const refusals = new LRUCache<string, Refusals>({ max: callersMax })
-  const all = new Refusals(
+  const rejections = new LRUCache<string, RejectionReporter>({ max: callersMax })
+  const all = new RejectionReporter(
     clock,
     ({ method: who, from, why, unreported }) => {
       const event = {
@@ -46,12 +46,12 @@ export function accessEvents(clock: Clock, log: Logger, audit: AuditTrail | null
   )
   const refuse = ({ who, from = '', what }: AccessEvent) => {
     const key = `${who} ${hostOf(from)}`
-    let own = refusals.get(key)
+    let own = rejections.get(key)
     if (own === undefined) {
-      own = new Refusals(clock, ({ method, from, why, unreported }) =>
+      own = new RejectionReporter(clock, ({ method, from, why, unreported }) =>
         all.report(method, from, why, unreported),
       )
-      refusals.set(key, own)
+      rejections.set(key, own)
     }
     own.report(who, from, what)
   }

@@ -59,31 +59,31 @@ interface Options {
 
 /** Returns every error that `openAccess` would report for these settings. */
 export async function checkAccess(paths: AccessPaths, haveCertificates: boolean): Promise<string[]> {
-  return (await loadAll(paths, haveCertificates)).mistakes
+  return (await loadAll(paths, haveCertificates)).problems
 }
 
 async function loadAll(paths: AccessPaths, haveCertificates: boolean) {
   const { usersFile, aclModelFile, aclPolicyFile, peerSecretFile, auditStream } = paths
-  const mistakes: string[] = []
-  const secret = peerSecretFile === '' ? null : await secretIn(peerSecretFile, mistakes)
+  const problems: string[] = []
+  const secret = peerSecretFile === '' ? null : await secretIn(peerSecretFile, problems)
   const hasRules = usersFile !== '' || aclPolicyFile !== ''
-  if (aclModelFile !== '' && aclPolicyFile === '') mistakes.push('acl_model_file requires acl_policy_file')
+  if (aclModelFile !== '' && aclPolicyFile === '') problems.push('acl_model_file requires acl_policy_file')
   if (hasRules && peerSecretFile === '' && !haveCertificates)
-    mistakes.push(
+    problems.push(
       'users and rules require nodes to authenticate each other, or any caller could pose as a node: give all nodes the same peer_secret_file, or certificates with a CA (tls_ca_path)',
     )
   if (auditStream !== '' && !hasRules)
-    mistakes.push('audit_stream requires users_file or acl_policy_file, which identify the callers')
+    problems.push('audit_stream requires users_file or acl_policy_file, which identify the callers')
   const first = hasRules ? await load(paths, await contentsOf(paths)) : null
-  return { secret, first, mistakes: mistakes.concat(first?.mistakes ?? []) }
+  return { secret, first, problems: problems.concat(first?.problems ?? []) }
 }
 
 /** Rejects with CONFIG, listing every error. */
 export async function openAccess(options: Options): Promise<Access> {
   const { paths, haveCertificates, clock, log } = options
   const { auditStream } = paths
-  const { secret, first, mistakes } = await loadAll(paths, haveCertificates)
-  if (mistakes.length > 0) throw new RoundhouseError('CONFIG', { mistakes })
+  const { secret, first, problems } = await loadAll(paths, haveCertificates)
+  if (problems.length > 0) throw new RoundhouseError('CONFIG', { mistakes: problems })
   if (first === null)
     return { control: null, peerProof: null, digest: () => '', open: () => {}, close: () => {} }
 
@@ -94,14 +94,14 @@ export async function openAccess(options: Options): Promise<Access> {
   const control = new AccessControl(first.files, proof, onEvent, auditStream === '' ? null : auditStream)
   let digest = digestOf(first.text)
   let inForce = first.files
-  const stop = watch(paths, first.text, options, ({ files, text, mistakes }) => {
-    const isValid = mistakes.length === 0
+  const stop = watch(paths, first.text, options, ({ files, text, problems }) => {
+    const isValid = problems.length === 0
     inForce = isValid ? files : narrow(inForce, files)
     // After an error, the rules in force depend on the previous ones, so the digest does too.
     digest = digestOf(isValid ? text : digest + text)
     control.replace(inForce)
     const what = isValid ? `reloaded the files, ${digest}` : 'rejected the changed files'
-    onEvent({ event: 'rules', who: options.nodeId, what, ...(isValid ? {} : { error: mistakes[0]! }) })
+    onEvent({ event: 'rules', who: options.nodeId, what, ...(isValid ? {} : { error: problems[0]! }) })
   })
   const close = () => {
     stop()
@@ -125,12 +125,12 @@ function digestOf(text: string): string {
   return createHash('sha256').update(text).digest('hex').slice(0, 12)
 }
 
-async function secretIn(path: string, mistakes: string[]): Promise<string | null> {
+async function secretIn(path: string, problems: string[]): Promise<string | null> {
   const text = await readFile(path, 'utf8').catch((error: Error) => error)
-  if (typeof text !== 'string') mistakes.push(`peer_secret_file: ${text.message}`)
+  if (typeof text !== 'string') problems.push(`peer_secret_file: ${text.message}`)
   else if (text.trim().length >= secretBytesMin) return text.trim()
   else
-    mistakes.push(
+    problems.push(
       `peer_secret_file: ${path} has fewer than ${secretBytesMin} characters; \`openssl rand -base64 32\` generates one`,
     )
   return null
@@ -139,7 +139,7 @@ async function secretIn(path: string, mistakes: string[]): Promise<string | null
 interface Loaded {
   /** A file that is not configured or not valid is null. */
   readonly files: AccessFiles
-  readonly mistakes: readonly string[]
+  readonly problems: readonly string[]
   /** The contents of all files, for comparison. */
   readonly text: string
 }
@@ -157,22 +157,22 @@ function contentsOf(paths: AccessPaths): Promise<Contents> {
 }
 
 async function load(paths: AccessPaths, contents: Contents): Promise<Loaded> {
-  const mistakes: string[] = []
+  const problems: string[] = []
   const [usersText, modelText, policyText] = contents.map((found, i) => {
     if (!(found instanceof Error)) return found === null ? null : decode(found)
-    mistakes.push(`${pathsOf(paths)[i]}: cannot be read: ${systemReason(found)}`)
+    problems.push(`${pathsOf(paths)[i]}: cannot be read: ${systemReason(found)}`)
     return undefined
   })
   const users = typeof usersText === 'string' ? readUsers(usersText) : null
   const hasPolicy = typeof policyText === 'string' && modelText !== undefined
   const rules = hasPolicy ? await loadRules(modelText, policyText) : null
-  if (users?.ok === false) for (const each of users.mistakes) mistakes.push(`${paths.usersFile}: ${each}`)
-  if (rules?.ok === false) for (const each of rules.mistakes) mistakes.push(`${paths.aclPolicyFile}: ${each}`)
+  if (users?.ok === false) for (const each of users.problems) problems.push(`${paths.usersFile}: ${each}`)
+  if (rules?.ok === false) for (const each of rules.problems) problems.push(`${paths.aclPolicyFile}: ${each}`)
   const files = { users: users?.ok ? users.value : null, rules: rules?.ok ? rules.value : null }
   for (const name of files.users?.keys() ?? [])
     if (files.rules?.roles.has(name))
-      mistakes.push(`${name} is both a user and a role, which Casbin cannot tell apart: rename one`)
-  return { files, mistakes, text: versionOf(contents) }
+      problems.push(`${name} is both a user and a role, which Casbin cannot tell apart: rename one`)
+  return { files, problems, text: versionOf(contents) }
 }
 
 function decode(bytes: Buffer): string {
@@ -205,7 +205,7 @@ function watch(
       const loaded = await load(paths, contents)
       if (isClosed) return
       read = now
-      errors = loaded.mistakes
+      errors = loaded.problems
       onChange(loaded)
       if (errors.length === 0) log.info('users and rules reloaded')
     }

@@ -14,8 +14,8 @@ import { executeOnNode } from '../node/pubsub/commands.ts'
 import { notifiedKey } from '../node/pubsub/key-notifications.ts'
 import type { ChannelService, Subscriber } from '../node/pubsub/ports.ts'
 import type {
+  GeoWatchService,
   OpenWatch,
-  ThingWatchService,
   WatchOptions,
   WatchResult,
   WatchService,
@@ -60,7 +60,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     authorize('admin', object)
     return noted(guard, what, run())
   }
-  const denyPeer = (what: string): never => refusePeer(guard, what)
+  const denyPeer = (what: string): never => rejectPeer(guard, what)
   const streams = guardedStreams(service.streams, { authorize, authorizeAppend, administer }, guard)
 
   const authorizeAll = (found: CommandNeeds | null): void => {
@@ -141,7 +141,7 @@ export function guardedService(service: Service, guard: Guard): Service {
       guard.rights()
       return service.stats()
     },
-    isWell: () => service.isWell(),
+    isHealthy: () => service.isHealthy(),
     isServing: () => service.isServing(),
     leave: (node, ...args) => administer(`leave ${node}`, 'cluster', () => service.leave(node, ...args)),
     replace: (dead, replacement) =>
@@ -153,19 +153,19 @@ export function guardedService(service: Service, guard: Guard): Service {
       authorize('read', 'cluster')
       return service.rebalance(action)
     },
-    figures: {
+    metrics: {
       async of(...args) {
         authorize('read', 'cluster')
-        return service.figures.of(...args)
+        return service.metrics.of(...args)
       },
       ring() {
         authorize('read', 'cluster')
-        return service.figures.ring()
+        return service.metrics.ring()
       },
     },
     streams,
     watches: guardedWatches(service.watches, authorize, guard),
-    things: guardedGeoWatches(service.things, authorize),
+    geoWatches: guardedGeoWatches(service.geoWatches, authorize),
     channels: guardedChannels(service.channels, authorize, guard),
     keyNotifications: service.keyNotifications,
     // A waiter reads and pops through its own guarded calls.
@@ -196,7 +196,7 @@ function isFlush(needs: CommandNeeds | null): boolean {
   return action === 'write' && object === 'key:*'
 }
 
-function refusePeer(guard: Guard, what: string): never {
+function rejectPeer(guard: Guard, what: string): never {
   const error = new RoundhouseError('NOT_A_PEER', { who: guard.who, what })
   guard.onDenied(error)
   throw error
@@ -204,7 +204,7 @@ function refusePeer(guard: Guard, what: string): never {
 
 /** A peer service that rejects every call, for callers that are not nodes. */
 export function noPeerService(guard: Guard): PeerService {
-  const deny = (): never => refusePeer(guard, 'speak as a peer')
+  const deny = (): never => rejectPeer(guard, 'speak as a peer')
   return { admit: deny, receive: deny, ask: async () => deny() }
 }
 
@@ -337,12 +337,12 @@ function guardedCopies(copies: CopyService, authorize: Authorize, guard: Guard):
   }
 }
 
-function guardedGeoWatches(things: ThingWatchService, authorize: Authorize): ThingWatchService {
+function guardedGeoWatches(geoWatches: GeoWatchService, authorize: Authorize): GeoWatchService {
   return {
     async open(options) {
       const check = () => authorize('read', objectOf('geo', options.namespace))
       check()
-      return checkedWatch(await things.open(options), check, news => news)
+      return checkedWatch(await geoWatches.open(options), check, news => news)
     },
   }
 }

@@ -186,34 +186,36 @@ export class OwnCluster {
     })
   }
 
-  private anywhere<Answer>(method: (admin: AdminClient) => UnaryMethod<object, Answer>): Promise<Answer> {
+  private anywhere<Response>(
+    method: (admin: AdminClient) => UnaryMethod<object, Response>,
+  ): Promise<Response> {
     const tried = this.running().map(({ address }) => this.ask(address, AdminClient, method, {}))
     return Promise.any(tried).catch((error: AggregateError) => {
       throw error.errors[0] ?? new Error('no node is running')
     })
   }
 
-  private ofStreams<Request, Answer>(
-    method: (streams: StreamsClient) => UnaryMethod<Request, Answer>,
+  private ofStreams<Request, Response>(
+    method: (streams: StreamsClient) => UnaryMethod<Request, Response>,
     request: Request,
-  ): Promise<Answer> {
+  ): Promise<Response> {
     return this.ask(this.running()[0]!.address, StreamsClient, method, request, streamMsMax)
   }
 
   /** Makes one call to one node. Rejects with the node's error. */
-  async ask<Service, Request, Answer>(
+  async ask<Service, Request, Response>(
     address: string,
     service: Stub<Service>,
-    method: (service: Service) => UnaryMethod<Request, Answer>,
+    method: (service: Service) => UnaryMethod<Request, Response>,
     request: Request,
     msMax = callMsMax,
-  ): Promise<Answer> {
+  ): Promise<Response> {
     const link = this.links.get(address) ?? new NodeLink(address, linkOptions)
     this.links.set(address, link)
     const attempt = await link.call(service, method, request, msMax)
     if (attempt.ok) return attempt.answer
     // Drop the link, so that a call to a restarted node does not wait for the old connection's backoff.
-    if (!attempt.failure.isHeard && this.links.get(address) === link) {
+    if (!attempt.failure.isFromNode && this.links.get(address) === link) {
       this.links.delete(address)
       link.close()
     }

@@ -1,4 +1,4 @@
-import type { KeyPlaces, ResultKind } from '../api/command-facts.ts'
+import type { KeyPositions, ResultKind } from '../api/command-facts.ts'
 import type { Keyspace } from '../keyspace/keyspace.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
@@ -23,7 +23,7 @@ export interface Command {
    * Which arguments are keys. Several keys must be in one slot, unless `gather` or `across` defines how the command
    * runs on several shards.
    */
-  readonly keys: KeyPlaces
+  readonly keys: KeyPositions
   /** For `keys: 'stored'`: returns the destination key, if an option names one. */
   readonly destination?: (args: readonly Bytes[]) => Bytes | undefined
   readonly access: 'read' | 'write'

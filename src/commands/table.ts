@@ -1,6 +1,6 @@
 import { slotOf } from '../api/slot.ts'
 import { RoundhouseError } from '../errors.ts'
-import { limits, wideLimits } from '../keyspace/limits.ts'
+import { largeLimits, limits } from '../keyspace/limits.ts'
 import { type Bytes, quote } from '../lib/bytes.ts'
 import { nearest } from '../lib/nearest.ts'
 import { bitmapCommands } from './bitmaps/bitmaps.ts'
@@ -77,7 +77,7 @@ export function parseCall(
   }
   let bytes = 0
   for (const { length } of args) {
-    if (command.isPacked !== true) checkSize('value', length, wideLimits.valueBytesMax)
+    if (command.isPacked !== true) checkSize('value', length, largeLimits.valueBytesMax)
     bytes += length
   }
   checkSize('command', bytes, limits.argumentBytesMax)

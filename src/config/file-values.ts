@@ -51,7 +51,7 @@ export function valuesIn(
 ): ReadonlyMap<SettingName, Found> {
   const found = new Map<SettingName, Found>()
   if (file === null) return found
-  wrong.push(...file.mistakes.filter(each => !isForeignLine(file, each)))
+  wrong.push(...file.problems.filter(each => !isForeignLine(file, each)))
   const isEnv = file.format === 'env'
   for (const { key, value, line } of file.entries) {
     const name = nameOf(file, key)
@@ -88,8 +88,8 @@ export function valuesIn(
 }
 
 /** An unparsable line is assumed to belong to another program if it mentions none of our variables. */
-function isForeignLine(file: SettingsFile, mistake: string): boolean {
-  const line = file.unreadLines.get(mistake)
+function isForeignLine(file: SettingsFile, problem: string): boolean {
+  const line = file.unreadLines.get(problem)
   return (
     isShared(file) && line !== undefined && !(line.match(/\w+/g) ?? []).some(word => byVariable.has(word))
   )
@@ -145,7 +145,7 @@ function unknownText(key: string, isEnv: boolean): string {
 
 /** Warns about a file without settings, which may have been emptied by accident or saved too early. */
 export function emptyNote(file: SettingsFile | null): string[] {
-  if (file === null || isShared(file) || file.mistakes.length > 0) return []
+  if (file === null || isShared(file) || file.problems.length > 0) return []
   return file.entries.some(({ value }) => value.kind !== 'nothing')
     ? []
     : [`${file.path}: the file contains no settings`]

@@ -37,7 +37,7 @@ export interface SettingsFile {
   readonly format: FileFormat
   readonly entries: readonly FileEntry[]
   /** Read and syntax errors, each with its location. */
-  readonly mistakes: readonly string[]
+  readonly problems: readonly string[]
   /** For a `.env` file, maps each single-line error to the text of that line. */
   readonly unreadLines: ReadonlyMap<string, string>
 }
@@ -84,8 +84,8 @@ export function readSettingsFile(path: string, isOptional = false): SettingsFile
 }
 
 function broken(path: string, why: string): SettingsFile {
-  const mistakes = [`${path}: ${why}`]
-  return { path, format: formatOf(path) ?? 'env', entries: [], mistakes, unreadLines: new Map() }
+  const problems = [`${path}: ${why}`]
+  return { path, format: formatOf(path) ?? 'env', entries: [], problems, unreadLines: new Map() }
 }
 
 const tooLarge = `larger than ${fileBytesMax / 1024} KiB, the limit for a configuration file`
@@ -115,10 +115,10 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
     )
   if (format !== 'env' && isNested(text))
     return broken(path, 'nested too deeply: expected flat key-value pairs')
-  const { entries, mistakes: found } = parsers[format](text)
+  const { entries, problems: found } = parsers[format](text)
   const space = text.indexOf('\u00a0')
   // A no-break space, often pasted from a web page, looks like a space and causes misleading parser errors.
-  const mistakes =
+  const problems =
     found.length === 0 || space === -1
       ? found
       : [
@@ -128,11 +128,11 @@ export function parseSettingsFile(path: string, bytes: Uint8Array): SettingsFile
             why: 'this line contains a no-break space (U+00A0)',
           },
         ]
-  const textOfMistake = ({ line, why }: Mistake) => `${placeOf(path, line)}: ${printable(why)}`
-  const unread = mistakes.flatMap(each =>
-    each.written === undefined ? [] : [[textOfMistake(each), each.written] as const],
+  const errorText = ({ line, why }: FileError) => `${placeOf(path, line)}: ${printable(why)}`
+  const unread = problems.flatMap(each =>
+    each.written === undefined ? [] : [[errorText(each), each.written] as const],
   )
-  return { path, format, entries, mistakes: mistakes.map(textOfMistake), unreadLines: new Map(unread) }
+  return { path, format, entries, problems: problems.map(errorText), unreadLines: new Map(unread) }
 }
 
 /** Sanitizes file content for messages, so that it cannot send control sequences to a terminal. */
@@ -148,7 +148,7 @@ function isNested(text: string): boolean {
     .some(line => (line.replace(/(^|\s)#.*/, '').match(/[-?:](?=\s)/g) ?? []).length > levelsPerLineMax)
 }
 
-interface Mistake {
+interface FileError {
   readonly line: number | null
   readonly why: string
   readonly isDuplicate?: boolean
@@ -158,7 +158,7 @@ interface Mistake {
 
 interface Parsed {
   readonly entries: readonly FileEntry[]
-  readonly mistakes: readonly Mistake[]
+  readonly problems: readonly FileError[]
 }
 
 const parsers: Readonly<Record<FileFormat, (text: string) => Parsed>> = {
@@ -179,14 +179,14 @@ const assignment = /^[ \t]*(?:export[ \t]+)?([A-Za-z_][A-Za-z0-9_.-]*)[ \t]*=[ \
 function parseDotenv(text: string): Parsed {
   const lines = text.split('\n')
   const entries = new Map<string, FileEntry>()
-  const mistakes: Mistake[] = []
+  const problems: FileError[] = []
   for (let at = 0; at < lines.length; at++) {
     const line = at + 1
     const written = lines[at]!
     if (/^\s*(#|$)/.test(written)) continue
     const match = assignment.exec(written)
     if (match === null) {
-      mistakes.push({ line, why: `${JSON.stringify(printable(written, 40))} is not NAME=value`, written })
+      problems.push({ line, why: `${JSON.stringify(printable(written, 40))} is not NAME=value`, written })
       continue
     }
     const [, key, value] = match as unknown as [string, string, string]
@@ -196,7 +196,7 @@ function parseDotenv(text: string): Parsed {
       // The value continues to the line with the closing quote.
       const end = lines.findIndex((each, place) => place > at && each.includes(quote))
       if (end === -1) {
-        mistakes.push({ line, why: `${key}: the quote ${quote} is not closed`, written })
+        problems.push({ line, why: `${key}: the quote ${quote} is not closed`, written })
         continue
       }
       assigned = [assigned, ...lines.slice(at + 1, end + 1)].join('\n')
@@ -206,7 +206,7 @@ function parseDotenv(text: string): Parsed {
     // As in a shell, the last assignment wins.
     entries.set(key, { key, line, value: textValue(parsed) })
   }
-  return { entries: [...entries.values()], mistakes }
+  return { entries: [...entries.values()], problems }
 }
 
 const textValue = (text: string): FileValue => (text === '' ? { kind: 'nothing' } : { kind: 'text', text })
@@ -226,18 +226,18 @@ function parseYaml(text: string): Parsed {
       logLevel: 'error',
       lineCounter,
     })
-    const mistakes = document.errors.map(({ pos, message, code }) =>
+    const problems = document.errors.map(({ pos, message, code }) =>
       code === 'DUPLICATE_KEY'
         ? { line: lineAt(pos[0]), why: 'duplicate key', isDuplicate: true }
         : { line: lineAt(pos[0]), why: `invalid YAML: ${message}` },
     )
     // After a syntax error the keys are unreliable. After a duplicate key they can still be checked.
-    if (document.errors.some(error => error.code !== 'DUPLICATE_KEY')) return { entries: [], mistakes }
+    if (document.errors.some(error => error.code !== 'DUPLICATE_KEY')) return { entries: [], problems }
     const { contents } = document
-    if (contents === null || (isScalar(contents) && isNull(contents))) return { entries: [], mistakes }
+    if (contents === null || (isScalar(contents) && isNull(contents))) return { entries: [], problems }
     if (!isMap(contents)) {
       const line = lineAt(contents.range[0])
-      return { entries: [], mistakes: [...mistakes, { line, why: shape }] }
+      return { entries: [], problems: [...problems, { line, why: shape }] }
     }
     const readNode = (node: unknown): FileValue => {
       if (isAlias(node)) return { kind: 'other', what: 'an alias' }
@@ -250,9 +250,9 @@ function parseYaml(text: string): Parsed {
       const line = isScalar(key) ? lineAt(key.range?.[0]) : null
       return { key: isScalar(key) ? String(key.value) : '', value: readNode(value), line }
     })
-    return { entries, mistakes }
+    return { entries, problems }
   } catch (error) {
-    return { entries: [], mistakes: [{ line: null, why: `invalid YAML: ${(error as Error).message}` }] }
+    return { entries: [], problems: [{ line: null, why: `invalid YAML: ${(error as Error).message}` }] }
   }
 }
 
@@ -275,7 +275,7 @@ function listOf(items: readonly FileValue[]): FileValue {
 // --- JSON and TOML --------------------------------------------------------------------------------------------------
 
 function parseJson(text: string): Parsed {
-  if (text.trim() === '') return { entries: [], mistakes: [] }
+  if (text.trim() === '') return { entries: [], problems: [] }
   let root: unknown
   try {
     root = JSON.parse(text)
@@ -283,12 +283,12 @@ function parseJson(text: string): Parsed {
     const { message } = error as Error
     const position = /position (\d+)/.exec(message)?.[1]
     const line = position === undefined ? null : text.slice(0, Number(position)).split('\n').length
-    return { entries: [], mistakes: [{ line, why: `invalid JSON: ${message}` }] }
+    return { entries: [], problems: [{ line, why: `invalid JSON: ${message}` }] }
   }
   if (typeof root !== 'object' || root === null || Array.isArray(root))
-    return { entries: [], mistakes: [{ line: null, why: shape }] }
+    return { entries: [], problems: [{ line: null, why: shape }] }
   // JSON is valid YAML, and the YAML parser reports line numbers and duplicate keys.
-  const { entries, mistakes } = parseYaml(text)
+  const { entries, problems } = parseYaml(text)
   const lines = new Map(entries.map(({ key, line }) => [key, line]))
   return {
     entries: Object.entries(root).map(([key, value]) => ({
@@ -296,7 +296,7 @@ function parseJson(text: string): Parsed {
       value: valueOfScript(value),
       line: lines.get(key) ?? null,
     })),
-    mistakes: mistakes.filter(({ isDuplicate }) => isDuplicate === true),
+    problems: problems.filter(({ isDuplicate }) => isDuplicate === true),
   }
 }
 
@@ -309,12 +309,12 @@ function parseTomlText(text: string): Parsed {
         value: valueOfScript(value),
         line: tomlLineOf(text, key),
       })),
-      mistakes: [],
+      problems: [],
     }
   } catch (error) {
     const why = (error as Error).message.split('\n')[0]!.replace(/^Invalid TOML document: /, '')
     const line = error instanceof TomlError ? error.line : null
-    return { entries: [], mistakes: [{ line, why: `invalid TOML: ${why}` }] }
+    return { entries: [], problems: [{ line, why: `invalid TOML: ${why}` }] }
   }
 }
 

@@ -6,11 +6,11 @@ import { Absences } from './absences.ts'
 import {
   type ApplyLimits,
   firstLimits,
+  largeLimits,
   largeLimitsLevel,
   limits,
   readLevel,
   readLimits,
-  wideLimits,
 } from './limits.ts'
 import type { RowStore } from './rows/row-store.ts'
 import {
@@ -87,7 +87,7 @@ export class Keys {
     this.births = 0
     this.isEntry = true
     this.level = level
-    this.limits = level >= largeLimitsLevel ? wideLimits : firstLimits
+    this.limits = level >= largeLimitsLevel ? largeLimits : firstLimits
     this.entryRandom = null
   }
 

@@ -32,7 +32,7 @@ export class Keyspace {
   readonly groups: Groups
   readonly partitions: Partitions
   readonly fences: Fences
-  readonly places: GeoObjects
+  readonly geoObjects: GeoObjects
   private readonly sweeper: Sweeper
 
   constructor(rows: RowStore) {
@@ -46,8 +46,15 @@ export class Keyspace {
     this.partitions = new Partitions(this.keys)
     this.groups = new Groups(this.keys)
     this.fences = new Fences(this.keys, this.partitions)
-    this.places = new GeoObjects(this.keys, this.fences)
-    this.sweeper = new Sweeper(this.keys, this.hashes, this.sessions, this.groups, this.places, this.fences)
+    this.geoObjects = new GeoObjects(this.keys, this.fences)
+    this.sweeper = new Sweeper(
+      this.keys,
+      this.hashes,
+      this.sessions,
+      this.groups,
+      this.geoObjects,
+      this.fences,
+    )
   }
 
   /** `revision` and `term` are those of the entry. `logNowMs` is the log clock, including the entry's timestamp. */

@@ -10,7 +10,7 @@ export const limits = {
   keyBytesMax: 1024,
   /** The name of a geo namespace. */
   namespaceBytesMax: 512,
-  /** Applies below feature level 3. See `wideLimits` for later levels. */
+  /** Applies below feature level 3. See `largeLimits` for later levels. */
   valueBytesMax: 1024 * 1024,
   replyBytesMax: 8 * 1024 * 1024,
   /** A sorted set command of this size blocks a busy node for half an election timeout. */
@@ -90,17 +90,17 @@ export interface ApplyLimits {
   readonly listedMax: number
 }
 
-/** The feature level that introduced `wideLimits`, long element names and more than 20,001 arguments. */
+/** The feature level that introduced `largeLimits`, long element names and more than 20,001 arguments. */
 export const largeLimitsLevel = 3
 
 /** The limits for entries below feature level 3. */
 export const firstLimits: ApplyLimits = { ...limits, listedMax: 0 }
-export const wideLimits: ApplyLimits = {
+export const largeLimits: ApplyLimits = {
   valueBytesMax: 8 * 1024 * 1024,
   rowsVisitedMax: 100_000,
   listedMax: 128,
 }
 /** Reads may visit more rows, because a read blocks only one replica. */
-export const readLimits: ApplyLimits = { ...wideLimits, rowsVisitedMax: 1_000_000 }
+export const readLimits: ApplyLimits = { ...largeLimits, rowsVisitedMax: 1_000_000 }
 /** Reads are not replicated, so they always behave as at the newest feature level. */
 export const readLevel = 255

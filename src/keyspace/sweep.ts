@@ -20,7 +20,7 @@ export class Sweeper {
   private readonly hashes: Hashes
   private readonly sessions: SessionTable
   private readonly groups: Groups
-  private readonly places: GeoObjects
+  private readonly geoObjects: GeoObjects
   private readonly fences: Fences
 
   constructor(
@@ -28,14 +28,14 @@ export class Sweeper {
     hashes: Hashes,
     sessions: SessionTable,
     groups: Groups,
-    places: GeoObjects,
+    geoObjects: GeoObjects,
     fences: Fences,
   ) {
     this.keys = keys
     this.hashes = hashes
     this.sessions = sessions
     this.groups = groups
-    this.places = places
+    this.geoObjects = geoObjects
     this.fences = fences
   }
 
@@ -71,7 +71,7 @@ export class Sweeper {
       if (kind === 'session') swept += this.sessions.sweep(name, dueMs, keys.logNowMs, rowsMax - swept)
       else if (kind === 'group') swept += this.groups.sweep(name, dueMs)
       else if (kind === 'thing') {
-        this.places.sweep(name)
+        this.geoObjects.sweep(name)
         swept++
       } else if (kind === 'absence') {
         keys.absences.drop(name)
@@ -89,7 +89,7 @@ export class Sweeper {
       }
     }
     if (swept < rowsMax) swept += this.sessions.receipts.sweep(keys.logNowMs, rowsMax - swept)
-    if (swept < rowsMax) swept += this.places.beginFences(rowsMax - swept)
+    if (swept < rowsMax) swept += this.geoObjects.beginFences(rowsMax - swept)
     return swept < rowsMax ? swept + this.sweepGarbage(rowsMax - swept, limits.sweepBytesMax - bytes) : swept
   }
 

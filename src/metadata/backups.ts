@@ -2,7 +2,7 @@ import type { Command } from '../commands/command.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { BackupRecord } from '../node/ports.ts'
 import { loadFences } from './fences.ts'
-import type { Register } from './metadata.ts'
+import type { ClusterMetadata } from './metadata.ts'
 import {
   type ClusterRow,
   define,
@@ -80,8 +80,11 @@ const restoreCommands: ReadonlySet<string> = new Set([
 ])
 
 /** Throws RESTORING. */
-export function refuseWhileRestoring(register: Pick<Register, 'restore'> | null, command: string): void {
-  if (register?.restore?.holdsClients === true && !restoreCommands.has(command.toUpperCase()))
+export function rejectWhileRestoring(
+  metadata: Pick<ClusterMetadata, 'restore'> | null,
+  command: string,
+): void {
+  if (metadata?.restore?.holdsClients === true && !restoreCommands.has(command.toUpperCase()))
     throw new RoundhouseError('RESTORING', {})
 }
 

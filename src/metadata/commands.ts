@@ -6,15 +6,15 @@ import { type Bytes, equalBytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { Member } from '../shard/configuration.ts'
 import { backupCommands } from './backups.ts'
 import { commonLevel, levelOfNode } from './feature-level.ts'
-import { type FenceCatalogue, fenceCommands } from './fences.ts'
+import { type FenceCatalog, fenceCommands } from './fences.ts'
 import {
+  type ClusterMetadata,
   type ClusterSettings,
   differencesOf,
+  type MembershipState,
   metaGroup,
+  type NodeRecord,
   type Operation,
-  type Register,
-  type RegisteredNode,
-  type RegisteredState,
   type ShardRecord,
   type StreamRecord,
   storeExpected,
@@ -53,7 +53,7 @@ import { nextStreamOf, streamCommands } from './streams.ts'
 export interface FoundRequest {
   readonly clusterId: string
   readonly settings: ClusterSettings
-  readonly node: Omit<RegisteredNode, 'state'>
+  readonly node: Omit<NodeRecord, 'state'>
   /** The first replica of shard i has the ID `firstReplica + i`. */
   readonly firstReplica: number
 }
@@ -84,7 +84,7 @@ export interface UnfitRequest {
   readonly replica: number
 }
 
-export interface UnfitAnswer {
+export interface UnfitResponse {
   /** The node's current meta replica, or null if the group does not know the unfit replica. */
   readonly metaReplica: number | null
 }
@@ -146,7 +146,7 @@ function initialRecord(birth: Member): ShardRecord {
   return { birth, voters: [birth], learners: [], index: 1, operation: null, former: [], unfit: [] }
 }
 
-function storeNode(keyspace: Keyspace, node: RegisteredNode): void {
+function storeNode(keyspace: Keyspace, node: NodeRecord): void {
   const nodes = loadNodes(keyspace)
   store(
     keyspace,
@@ -155,7 +155,7 @@ function storeNode(keyspace: Keyspace, node: RegisteredNode): void {
   )
 }
 
-function unknownNode(node: string, nodes: readonly RegisteredNode[]): RoundhouseError {
+function unknownNode(node: string, nodes: readonly NodeRecord[]): RoundhouseError {
   return new RoundhouseError('UNKNOWN_NODE', { node, known: nodes.map(({ nodeId }) => nodeId).join(' ') })
 }
 
@@ -166,7 +166,7 @@ const found = define<FoundRequest>('META.FOUND', foundShape, (keyspace, request)
   for (let shard = 0; shard < shardCount; shard++)
     storeShard(keyspace, shard, initialRecord({ replica: firstReplica + shard, node: node.nodeId }))
   storeShard(keyspace, metaGroup, initialRecord({ replica: node.metaReplica, node: node.nodeId }))
-  store(keyspace, nodesKey, [{ ...node, state: 'member' } satisfies RegisteredNode])
+  store(keyspace, nodesKey, [{ ...node, state: 'member' } satisfies NodeRecord])
   const nextReplica = Math.max(node.metaReplica, firstReplica + shardCount - 1) + 1
   storeCluster(keyspace, {
     clusterId,
@@ -206,17 +206,17 @@ const join = define<JoinRequest>('META.JOIN', joiner, (keyspace, { expected, ...
   }
   if (known !== undefined && known.storeId === request.storeId)
     throw new RoundhouseError('NOT_MEMBER', { node: known.nodeId })
-  const node: RegisteredNode = { ...request, state: 'joining', metaReplica: cluster.nextReplica }
+  const node: NodeRecord = { ...request, state: 'joining', metaReplica: cluster.nextReplica }
   store(keyspace, nodesKey, [...nodes.filter(each => each !== known), node])
   storeCluster(keyspace, { ...cluster, nextReplica: cluster.nextReplica + 1 })
   return json(node)
 })
 
-const states: readonly RegisteredState[] = ['joining', 'member', 'leaving', 'left']
+const states: readonly MembershipState[] = ['joining', 'member', 'leaving', 'left']
 
-const setState = define<{ nodeId: string; state: RegisteredState }>(
+const setState = define<{ nodeId: string; state: MembershipState }>(
   'META.STATE',
-  { nodeId: text, state: value => states.includes(value as RegisteredState) },
+  { nodeId: text, state: value => states.includes(value as MembershipState) },
   (keyspace, { nodeId, state }) => {
     const cluster = loadCluster(keyspace)
     const nodes = loadNodes(keyspace)
@@ -366,7 +366,7 @@ const replace = define<ReplaceRequest>('META.REPLACE', replaceShape, (keyspace, 
     const all = [...new Set([...record.unfit, ...lost.map(each => each.replica)])]
     storeShard(keyspace, group, { ...record, unfit: all })
   }
-  const updated: RegisteredNode = {
+  const updated: NodeRecord = {
     ...known,
     storeId: storeExpected,
     lostStoreId: known.storeId,
@@ -417,17 +417,17 @@ export const metaCommands: CommandTable = new Map(
 )
 
 /** Reads the metadata through `get`, which returns the bytes of a row. An unchanged row keeps its parsed object. */
-export class RegisterReader {
+export class MetadataReader {
   private readonly seen = new Map<string, { readonly bytes: Bytes; readonly value: unknown }>()
-  private readonly noStreams: Register['streams'] = new Map()
-  private last: Register | null = null
+  private readonly noStreams: ClusterMetadata['streams'] = new Map()
+  private last: ClusterMetadata | null = null
 
-  read(get: (key: Bytes) => Bytes | undefined): Register | null {
+  read(get: (key: Bytes) => Bytes | undefined): ClusterMetadata | null {
     const bytes = get(clusterKey)
     if (bytes === undefined) return null
     const cluster = JSON.parse(toUtf8(bytes)) as ClusterRow
     if (this.last?.epoch === cluster.epoch) return this.last
-    const nodes = JSON.parse(toUtf8(get(nodesKey) ?? fromUtf8('[]'))) as RegisteredNode[]
+    const nodes = JSON.parse(toUtf8(get(nodesKey) ?? fromUtf8('[]'))) as NodeRecord[]
     const groups = [...Array.from({ length: cluster.settings.shardCount }, (_, shard) => shard), metaGroup]
     const shards = new Map<number, ShardRecord>()
     for (const group of groups) {
@@ -440,7 +440,7 @@ export class RegisterReader {
     const level = cluster.level ?? 1
     this.last = {
       ...{ ...cluster, level, nextStream: nextStreamOf(cluster), nodes, shards, streams },
-      ...(fenceRow && { fences: this.cached<FenceCatalogue>('fences', fenceRow) }),
+      ...(fenceRow && { fences: this.cached<FenceCatalog>('fences', fenceRow) }),
     }
     return this.last
   }

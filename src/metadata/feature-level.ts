@@ -2,7 +2,7 @@ import type { CommandTable } from '../commands/machine/machine.ts'
 import { levelOf } from '../commands/machine/release.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { Bytes } from '../lib/bytes.ts'
-import type { Register, RegisteredNode } from './metadata.ts'
+import type { ClusterMetadata, NodeRecord } from './metadata.ts'
 
 /**
  * The cluster's feature level defines what every member understands, and therefore what may be written to a log
@@ -11,25 +11,25 @@ import type { Register, RegisteredNode } from './metadata.ts'
  */
 
 /** A node that registered before feature levels existed has level 1. */
-export const levelOfNode = ({ level }: Pick<RegisteredNode, 'level'>) => level ?? 1
+export const levelOfNode = ({ level }: Pick<NodeRecord, 'level'>) => level ?? 1
 
 /** The highest level that all nodes support, ignoring those that have left. */
-export function commonLevel(nodes: readonly Pick<RegisteredNode, 'level' | 'state'>[]): number {
+export function commonLevel(nodes: readonly Pick<NodeRecord, 'level' | 'state'>[]): number {
   const levels = nodes.filter(({ state }) => state !== 'left').map(levelOfNode)
   return levels.length === 0 ? 1 : Math.min(...levels)
 }
 
 /** Throws LEVEL_TOO_LOW if these operations need a higher feature level than the cluster has. */
-export function refuseAbove(
-  register: Pick<Register, 'level' | 'nodes'> | null,
+export function rejectAbove(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
   operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
   table: CommandTable,
 ): void {
   const needed = levelOf(operations, table)
-  const level = register?.level ?? 1
+  const level = metadata?.level ?? 1
   if (needed <= level) return
   const { command } = operations.find(each => levelOf([each], table) === needed)!
-  const behind = (register?.nodes ?? []).filter(node => node.state !== 'left' && levelOfNode(node) < needed)
+  const behind = (metadata?.nodes ?? []).filter(node => node.state !== 'left' && levelOfNode(node) < needed)
   throw new RoundhouseError('LEVEL_TOO_LOW', {
     ...{ command, needed, level },
     behind: behind.map(node => `${node.nodeId} (${levelOfNode(node)})`).join(', '),

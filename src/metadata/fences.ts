@@ -34,13 +34,13 @@ export interface FenceRecord extends FenceRequest {
   readonly createdMs: number
 }
 
-export interface FenceCatalogue {
+export interface FenceCatalog {
   readonly version: number
   readonly nextFence: number
   readonly fences: readonly FenceRecord[]
 }
 
-export const fenceCatalogueLimits = {
+export const fenceCatalogLimits = {
   /** The limit per namespace. Every write to a geo object checks all fences of its namespace. */
   fencesMax: 1_000,
   /** The limit on the size of all fences, which every shard receives with every change. */
@@ -54,9 +54,9 @@ export interface DeleteFenceRequest {
   readonly name: string
 }
 
-export const noFences: FenceCatalogue = { version: 0, nextFence: 1, fences: [] }
+export const noFences: FenceCatalog = { version: 0, nextFence: 1, fences: [] }
 
-export const loadFences = (keyspace: Keyspace) => load<FenceCatalogue>(keyspace, fencesKey) ?? noFences
+export const loadFences = (keyspace: Keyspace) => load<FenceCatalog>(keyspace, fencesKey) ?? noFences
 
 const namespace = (value: unknown) => typeof value === 'string' && value.length <= 512
 const createShape: Shape<CreateFenceRequest> = {
@@ -82,7 +82,7 @@ const create = define<CreateFenceRequest>('META.FENCE.CREATE', createShape, (key
     if (sameFence(rest, request)) return json(known)
     throw new RoundhouseError('FENCE_EXISTS', { fence: name })
   }
-  const { fencesMax, bytesMax } = fenceCatalogueLimits
+  const { fencesMax, bytesMax } = fenceCatalogLimits
   if (fences.filter(each => each.namespace === namespace).length >= fencesMax)
     throw new RoundhouseError('OVERLOADED', { what: 'fences of a namespace', max: fencesMax })
   const fence: FenceRecord = { ...request, id: nextFence, createdMs: keyspace.nowMs }
@@ -116,7 +116,7 @@ const remove = define<DeleteFenceRequest>(
 )
 
 /** The fences and their streams, read together so that a version means the same on every shard. */
-export interface KnownFences extends FenceCatalogue {
+export interface KnownFences extends FenceCatalog {
   readonly streams: readonly StreamRecord[]
 }
 

@@ -1,7 +1,7 @@
 import type { BackupRecord } from '../node/ports.ts'
 import type { Member } from '../shard/configuration.ts'
 import type { RestoreRecord } from './backups.ts'
-import type { FenceCatalogue } from './fences.ts'
+import type { FenceCatalog } from './fences.ts'
 
 /**
  * The group ID of the meta shard, which holds the cluster metadata: the members, the cluster's settings, each shard's
@@ -43,12 +43,12 @@ export function expectedOf(value: unknown): Partial<ClusterSettings> {
 }
 
 /** A node is `joining` until its meta replica has caught up, `leaving` while it is drained, and `left` permanently. */
-export type RegisteredState = 'joining' | 'member' | 'leaving' | 'left'
+export type MembershipState = 'joining' | 'member' | 'leaving' | 'left'
 
 /** The placeholder store ID of a node whose directory is lost (`replace`). Real store IDs are random. */
 export const storeExpected = 'expected'
 
-export interface RegisteredNode {
+export interface NodeRecord {
   readonly nodeId: string
   /** The ID of the node's data directory. With `storeExpected`, the next directory that joins is accepted. */
   readonly storeId: string
@@ -57,7 +57,7 @@ export interface RegisteredNode {
   readonly peerAddress: string
   readonly clientAddress: string
   readonly zone: string
-  readonly state: RegisteredState
+  readonly state: MembershipState
   /** The ID of the node's meta replica. */
   readonly metaReplica: number
   /** The feature level that the node supports. The default is 1. */
@@ -95,7 +95,7 @@ export interface ShardRecord {
   readonly forcedAt?: number
 }
 
-export interface Register {
+export interface ClusterMetadata {
   readonly clusterId: string
   readonly settings: ClusterSettings
   /** Increases with every change. */
@@ -105,7 +105,7 @@ export interface Register {
   readonly level: number
   readonly nextReplica: number
   readonly nextOperation: number
-  readonly nodes: readonly RegisteredNode[]
+  readonly nodes: readonly NodeRecord[]
   /** The record of each group, including the meta shard. */
   readonly shards: ReadonlyMap<number, ShardRecord>
   /** The number of shard replicas that operations have added since the cluster was created. */
@@ -115,7 +115,7 @@ export interface Register {
   /** The next stream ID. This copy of the metadata knows nothing about this ID or higher ones. */
   readonly nextStream: number
   /** Absent if no fence was ever created. */
-  readonly fences?: FenceCatalogue
+  readonly fences?: FenceCatalog
   /** The restore in progress, if any. */
   readonly restore?: RestoreRecord
   /** The scheduled backups, newest first. */
@@ -143,10 +143,10 @@ export interface StreamRecord {
 }
 
 /** Whether the replica has left its group permanently, so that its data may be deleted. */
-export function isOut(register: Register, group: number, replica: number): boolean {
+export function isOut(metadata: ClusterMetadata, group: number, replica: number): boolean {
   // An ID that this copy has not assigned yet belongs to a later operation, so nothing is known about it.
-  if (replica >= register.nextReplica) return false
-  const record = register.shards.get(group)
+  if (replica >= metadata.nextReplica) return false
+  const record = metadata.shards.get(group)
   if (record === undefined) return false
   const wanted = record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
   const named = [...record.voters, ...record.learners, ...record.former, ...wanted]
@@ -154,9 +154,9 @@ export function isOut(register: Register, group: number, replica: number): boole
 }
 
 /** Finds the group of a replica that has lost its configuration. Returns null if no group names it. */
-export function groupNaming(register: Register, replica: number): number | null {
-  if (replica >= register.nextReplica) return null
-  for (const group of register.shards.keys()) if (!isOut(register, group, replica)) return group
+export function groupNaming(metadata: ClusterMetadata, replica: number): number | null {
+  if (replica >= metadata.nextReplica) return null
+  for (const group of metadata.shards.keys()) if (!isOut(metadata, group, replica)) return group
   return null
 }
 

@@ -1,7 +1,7 @@
 import { hashTag, shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../api/slot.ts'
 import { type Bytes, fromUtf8 } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
-import type { PartitionPlace } from '../node/ports.ts'
+import type { PartitionLocation } from '../node/ports.ts'
 import type { StreamRecord } from './metadata.ts'
 
 /**
@@ -89,6 +89,6 @@ function isLess(one: readonly number[], other: readonly number[]): boolean {
 }
 
 /** The leading arguments of every command on a partition. */
-export function argsOf({ key, id, partition }: PartitionPlace): Bytes[] {
+export function argsOf({ key, id, partition }: PartitionLocation): Bytes[] {
   return [key, fromUtf8(String(id)), fromUtf8(String(partition))]
 }

@@ -4,7 +4,7 @@ import type { Keyspace } from '../keyspace/keyspace.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
 import type { BackupRecord } from '../node/ports.ts'
 import type { RestoreRecord } from './backups.ts'
-import type { ClusterSettings, RegisteredNode } from './metadata.ts'
+import type { ClusterSettings, NodeRecord } from './metadata.ts'
 
 /**
  * Building blocks of the metadata commands: JSON rows, request validation and responses.
@@ -51,7 +51,7 @@ export function loadCluster(keyspace: Keyspace): ClusterRow {
   return row
 }
 
-export const loadNodes = (keyspace: Keyspace) => load<RegisteredNode[]>(keyspace, nodesKey) ?? []
+export const loadNodes = (keyspace: Keyspace) => load<NodeRecord[]>(keyspace, nodesKey) ?? []
 
 export function storeCluster(keyspace: Keyspace, row: ClusterRow): void {
   store(keyspace, clusterKey, { ...row, epoch: row.epoch + 1 })

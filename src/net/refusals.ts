@@ -3,7 +3,7 @@
  */
 import type { Clock } from '../lib/clock.ts'
 
-export interface Refusal {
+export interface Rejection {
   /** The method that was called, or `connection` if the connection itself was rejected. */
   readonly method: string
   /** The caller's host:port. */
@@ -19,9 +19,9 @@ const reportLimits = {
   windowMs: 10_000,
 } as const
 
-export class Refusals {
+export class RejectionReporter {
   private readonly clock: Clock
-  private readonly onRefused: (refusal: Refusal) => void
+  private readonly onRejected: (rejection: Rejection) => void
   private readonly reportsMax: number
   private windowFromMs = Number.NEGATIVE_INFINITY
   private reports = 0
@@ -29,11 +29,11 @@ export class Refusals {
 
   constructor(
     clock: Clock,
-    onRefused: (refusal: Refusal) => void,
+    onRejected: (rejection: Rejection) => void,
     reportsMax: number = reportLimits.reportsMax,
   ) {
     this.clock = clock
-    this.onRefused = onRefused
+    this.onRejected = onRejected
     this.reportsMax = reportsMax
   }
 
@@ -50,7 +50,7 @@ export class Refusals {
       return
     }
     this.reports++
-    this.onRefused({ method, from, why, unreported: this.unreported })
+    this.onRejected({ method, from, why, unreported: this.unreported })
     this.unreported = 0
   }
 }

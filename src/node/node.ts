@@ -5,9 +5,9 @@ import type { Bytes } from '../lib/bytes.ts'
 import { sleep } from '../lib/clock.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
 import { Intervals } from '../lib/intervals.ts'
-import { refuseWhileRestoring } from '../metadata/backups.ts'
+import { rejectWhileRestoring } from '../metadata/backups.ts'
 import { metaCommands } from '../metadata/commands.ts'
-import { metaGroup, type Register } from '../metadata/metadata.ts'
+import { type ClusterMetadata, metaGroup } from '../metadata/metadata.ts'
 import { Host } from '../shard/host.ts'
 import type { PeerMessage } from '../shard/ports.ts'
 import { ShardCopies } from './backup/shard-copies.ts'
@@ -16,14 +16,14 @@ import { ClusterClock } from './cluster/cluster-clock.ts'
 import { Controller } from './cluster/controller.ts'
 import { Heartbeats } from './cluster/heartbeats.ts'
 import { Membership } from './cluster/membership.ts'
-import { Figures } from './cluster/metrics.ts'
+import { MetricsSampler } from './cluster/metrics.ts'
 import { NodeTable } from './cluster/node-table.ts'
 import { ProcessGuard } from './cluster/process-guard.ts'
 import { Replication } from './cluster/replication.ts'
 import { ClusterView } from './cluster/status.ts'
 import { dueCheckMs, Verifier } from './cluster/verifier.ts'
 import { Fences } from './geo/fences.ts'
-import { ThingWatches } from './geo/watches.ts'
+import { GeoWatches } from './geo/watches.ts'
 import type { NodeEnd, NodeOptions } from './node-options.ts'
 import { callPeer } from './peer-methods.ts'
 import { PeerRequests } from './peer-requests.ts'
@@ -53,7 +53,7 @@ import { ScanCursors } from './routing/scan-cursors.ts'
 import { batchCommand } from './routing/write-batch.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
-import { changesOfThings } from './watch/watched-changes.ts'
+import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
 const lookIntervalMs = 50
@@ -78,14 +78,14 @@ export class Node implements Service, PeerService {
   readonly streams: Streams
   readonly fences: Fences
   readonly watches: Watches
-  readonly things: ThingWatches
+  readonly geoWatches: GeoWatches
   private readonly movements: Watches
   readonly channels: Channels
   readonly pops: WaitingPops
   readonly keyNotifications: KeyNotifications
   private readonly promptExpiry: PromptExpiry
   readonly copies: ShardCopies
-  readonly figures: Figures
+  readonly metrics: MetricsSampler
   readonly replication: Replication
   readonly scanCursors: ScanCursors
   /** Resolves when the node has left the cluster or failed. */
@@ -127,7 +127,7 @@ export class Node implements Service, PeerService {
     const nodes = new NodeTable(
       options,
       this.detector,
-      () => this.controller.register,
+      () => this.controller.metadata,
       () => this.host.isDiskHung,
     )
     this.nodes = nodes
@@ -158,7 +158,7 @@ export class Node implements Service, PeerService {
       fetch: (node, request) => this.fetch(node, request),
       fetchBytesPerSecond: options.rebalanceBytesPerSecond,
       reportFailure: (node, group, receiver) => this.reportFailure(node, group, receiver),
-      room: {
+      freeSpace: {
         isFull: () => options.disk?.state === 'full',
         // This comes from gossip, so a leader learns it a few rounds late. That is safe: what it sends in the meantime
         // fits between "nearly full" and "full", and a full node drops it.
@@ -181,13 +181,13 @@ export class Node implements Service, PeerService {
     this.host = host
     const context: NodeContext = {
       ...{ nodeId, host, peers, clock, random, log, commands, hash64: options.hash64 },
-      register: () => this.controller.register,
-      shardCount: () => this.controller.register?.settings.shardCount ?? null,
+      metadata: () => this.controller.metadata,
+      shardCount: () => this.controller.metadata?.settings.shardCount ?? null,
       meta: (command, request) => this.administration.execute(command, request),
       candidates: shard => this.view.candidates(shard),
       leaderOf: shard => this.view.leaderOf(shard)?.nodeId ?? null,
       isDown: node => nodes.isDown(node),
-      isSilent: node => !this.detector.isHeard(node, Number.POSITIVE_INFINITY),
+      isSilent: node => !this.detector.isResponsive(node, Number.POSITIVE_INFINITY),
       addressOf: node => nodes.addressOf(node),
       clientAddressOf: node => nodes.clientAddressOf(node),
       timeMs: () => this.clusterClock.timeMs,
@@ -202,12 +202,12 @@ export class Node implements Service, PeerService {
       movesMax: options.rebalanceMovesMax,
       quarantine: options.quarantine,
       members: () => nodes.known,
-      onRegister: register => this.onRegister(register),
+      onMetadata: metadata => this.onMetadata(metadata),
     })
     const processGuard = new ProcessGuard({
       node: options,
       detector: this.detector,
-      register: () => this.controller.register,
+      metadata: () => this.controller.metadata,
       onAdmitted: () => {
         if (this.isStopping) return
         this.heartbeats.sendToAll()
@@ -230,7 +230,7 @@ export class Node implements Service, PeerService {
     this.verifier = new Verifier({ ...context, intervalMs: options.verifyIntervalMs })
     this.sessionPressure = new SessionPressure({
       leaders: () => [...host.all()].filter(replica => replica.isLeader),
-      level: () => this.controller.register?.level ?? 1,
+      level: () => this.controller.metadata?.level ?? 1,
       log,
     })
     this.copies = new ShardCopies(context)
@@ -252,7 +252,7 @@ export class Node implements Service, PeerService {
       callBytesMax: memory?.callsBytes,
       leaderTerm: shard => this.view.leaderOf(shard)?.term ?? 0,
       hasQuorum: shard => this.view.hasQuorum(shard),
-      catalogue: (command, args) => this.fences.execute(command, args),
+      catalog: (command, args) => this.fences.execute(command, args),
     })
     this.streams = new Streams({ ...context, router: this.router })
     this.fences = new Fences({
@@ -263,9 +263,9 @@ export class Node implements Service, PeerService {
     this.watches = new Watches({ ...context, router: this.router, ringsBytesMax: memory?.changesBytes })
     this.movements = new Watches(
       { ...context, router: this.router, ringsBytesMax: memory?.changesBytes },
-      changesOfThings,
+      geoChanges,
     )
-    this.things = new ThingWatches({ ...context, watches: this.movements, router: this.router })
+    this.geoWatches = new GeoWatches({ ...context, watches: this.movements, router: this.router })
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
     this.channels = new Channels({ peers, others, log })
@@ -284,7 +284,7 @@ export class Node implements Service, PeerService {
       hasListeners: () => this.keyNotifications.areWanted,
       sweep: () => host.sweep(),
     })
-    this.figures = new Figures({
+    this.metrics = new MetricsSampler({
       ...context,
       router: this.router,
       clockAheadMs: () => this.clusterClock.offMs(nodeId),
@@ -303,7 +303,7 @@ export class Node implements Service, PeerService {
       controller: this.controller,
       membership: this.membership,
       verifier: this.verifier,
-      figures: this.figures,
+      metrics: this.metrics,
       replication: this.replication,
       scanCursors: this.scanCursors,
       copies: this.copies,
@@ -312,7 +312,7 @@ export class Node implements Service, PeerService {
       movements: this.movements,
       channels: this.channels,
       promptExpiry: this.promptExpiry,
-      isMetadataCurrent: () => this.isReady && !this.heartbeats.isRegisterStale(),
+      isMetadataCurrent: () => this.isReady && !this.heartbeats.isMetadataStale(),
     })
     peers.onRefused(node => {
       host.refused(node)
@@ -345,8 +345,8 @@ export class Node implements Service, PeerService {
       this.watches.fit()
       this.movements.fit()
     })
-    intervals.every(ShardCopies.lookMs, () => this.copies.dropIdle())
-    intervals.every(Figures.lookMs, () => this.figures.look())
+    intervals.every(ShardCopies.idleCheckMs, () => this.copies.dropIdle())
+    intervals.every(MetricsSampler.pollMs, () => this.metrics.look())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
     // A leader needs the other nodes' clocks before it timestamps its first entry.
@@ -354,17 +354,17 @@ export class Node implements Service, PeerService {
     if (!this.isStopping) void this.heartbeats.search()
     for (let waited = 0; !this.isStopping && !this.isMember(); waited++) {
       await sleep(options.clock, 20)
-      if (waited % 150 === 149 && controller.register === null) await membership.enterAgain()
+      if (waited % 150 === 149 && controller.metadata === null) await membership.enterAgain()
     }
-    membership.refuseOtherSettings()
-    membership.refuseOlderRelease()
+    membership.rejectOtherSettings()
+    membership.rejectOlderRelease()
     membership.reportHold()
     this.isReady = true
     void membership.announce()
   }
 
   private isMember(): boolean {
-    const own = this.controller.register?.nodes.find(node => node.nodeId === this.nodeId)
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.nodeId)
     return own !== undefined && own.state !== 'joining'
   }
 
@@ -411,14 +411,14 @@ export class Node implements Service, PeerService {
     this.end.resolve({ kind: 'left', hadLeft: !this.membership.wasMember })
   }
 
-  private onRegister(register: Register): void {
-    this.nodes.update(register)
-    for (const { nodeId, storeId, state } of register.nodes) {
+  private onMetadata(metadata: ClusterMetadata): void {
+    this.nodes.update(metadata)
+    for (const { nodeId, storeId, state } of metadata.nodes) {
       if (state !== 'left') continue
       this.clusterClock.forget(nodeId)
       if (nodeId === this.nodeId && storeId === this.options.storeId) this.left()
     }
-    this.streams.registered(register)
+    this.streams.registered(metadata)
     if (this.isReady) void this.membership.announce()
   }
 
@@ -443,7 +443,7 @@ export class Node implements Service, PeerService {
     if (this.isStopping) return Promise.reject(new RoundhouseError('SHUTTING_DOWN', {}))
     try {
       // Forwarded calls were admitted by another node.
-      if (call.hops === 0) refuseWhileRestoring(this.controller.register, call.command)
+      if (call.hops === 0) rejectWhileRestoring(this.controller.metadata, call.command)
     } catch (error) {
       return Promise.reject(error)
     }
@@ -482,7 +482,7 @@ export class Node implements Service, PeerService {
       entries_applied: this.host.applier.count,
       proposals: this.router.shards.proposals.count,
       calls: this.router.counters.calls,
-      calls_under_way: this.router.callsUnderWay,
+      calls_under_way: this.router.callsInFlight,
       calls_forwarded: this.router.counters.forwarded,
       calls_retried: this.router.counters.retried,
       calls_refused: this.router.counters.refused,
@@ -518,12 +518,12 @@ export class Node implements Service, PeerService {
     return this.view.rebalance()
   }
 
-  isWell(): boolean {
+  isHealthy(): boolean {
     return this.isReady && !this.host.isDiskHung
   }
 
   isServing(): boolean {
-    return this.isWell() && this.view.hasAnyQuorum()
+    return this.isHealthy() && this.view.hasAnyQuorum()
   }
 
   // --- PeerService: called by other nodes ----------------------------------------------------------------------------

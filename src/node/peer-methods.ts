@@ -7,9 +7,9 @@
  */
 import { RoundhouseError } from '../errors.ts'
 import type { JoinRequest } from '../metadata/commands.ts'
-import type { RegisteredNode } from '../metadata/metadata.ts'
+import type { NodeRecord } from '../metadata/metadata.ts'
 import type { RowsDigest } from '../shard/ports.ts'
-import type { NodeFigures, Peers, ShardCopy, ShardCut, VerifyResult } from './ports.ts'
+import type { NodeMetrics, Peers, ShardCopy, ShardCut, VerifyResult } from './ports.ts'
 import type { ChannelCounts, ChannelQuery } from './pubsub/ports.ts'
 import type { ChangesJson, ChangesRequest } from './watch/changes-request.ts'
 
@@ -37,8 +37,8 @@ export interface ProcessInfo {
 
 export interface JoinResponse {
   readonly clusterId: string
-  readonly node: RegisteredNode
-  readonly nodes: readonly RegisteredNode[]
+  readonly node: NodeRecord
+  readonly nodes: readonly NodeRecord[]
 }
 
 export interface DigestRequest {
@@ -141,7 +141,7 @@ const peerMethods = {
     command: isString,
     request: checkedByHandler,
   }),
-  figures: method<{ after: number }, NodeFigures>({ after: Number.isFinite }),
+  figures: method<{ after: number }, NodeMetrics>({ after: Number.isFinite }),
 
   // Replicas
   transfer: method<{ group: number; to: string }>({ group: isInteger, to: isName }),

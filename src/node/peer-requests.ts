@@ -1,12 +1,12 @@
 import { RoundhouseError } from '../errors.ts'
 import { type JoinRequest, metaCommands } from '../metadata/commands.ts'
 import { levelOfNode } from '../metadata/feature-level.ts'
-import { expectedOf, type RegisteredNode } from '../metadata/metadata.ts'
+import { expectedOf, type NodeRecord } from '../metadata/metadata.ts'
 import type { Host } from '../shard/host.ts'
 import type { ShardCopies } from './backup/shard-copies.ts'
 import type { Controller } from './cluster/controller.ts'
 import type { Membership } from './cluster/membership.ts'
-import type { Figures } from './cluster/metrics.ts'
+import type { MetricsSampler } from './cluster/metrics.ts'
 import type { ProcessGuard } from './cluster/process-guard.ts'
 import type { Replication } from './cluster/replication.ts'
 import type { Verifier } from './cluster/verifier.ts'
@@ -43,7 +43,7 @@ interface PeerRequestsOptions {
   readonly membership: Membership
   readonly processGuard: ProcessGuard
   readonly verifier: Verifier
-  readonly figures: Figures
+  readonly metrics: MetricsSampler
   readonly replication: Replication
   readonly scanCursors: ScanCursors
   readonly copies: ShardCopies
@@ -72,7 +72,7 @@ export class PeerRequests {
         if (!metaCommands.has(command)) throw new RoundhouseError('UNKNOWN_COMMAND', { command })
         return controller.execute(command, request, 1)
       },
-      figures: ({ after }) => options.figures.own(after),
+      figures: ({ after }) => options.metrics.own(after),
 
       transfer: ({ group, to }) => controller.transfer(group, to),
       'snapshot-failed': ({ group, receiver }) => {
@@ -103,10 +103,10 @@ export class PeerRequests {
   admit({ clusterId, nodeId, storeId }: Identity): void {
     const { controller, isMetadataCurrent } = this.options
     this.checkCluster(clusterId)
-    const { register } = controller
+    const { metadata } = controller
     // A joining node has no metadata until its first messages arrive, so it can check only the cluster ID.
-    if (register === null) return
-    const known = register.nodes.find(node => node.nodeId === nodeId)
+    if (metadata === null) return
+    const known = metadata.nodes.find(node => node.nodeId === nodeId)
     if (known === undefined) {
       // The local metadata may predate the caller's admission. The caller may even lead the meta shard, if it joined
       // while this node was down.
@@ -145,7 +145,7 @@ export class PeerRequests {
 
   private clusterFor(from: Identity): ClusterResponse {
     const { controller, membership } = this.options
-    const known = controller.register?.nodes.find(node => node.nodeId === from.nodeId)
+    const known = controller.metadata?.nodes.find(node => node.nodeId === from.nodeId)
     const hasLeft = known?.storeId === from.storeId && known.state === 'left'
     return { clusterId: membership.clusterId, hasLeft }
   }
@@ -163,8 +163,8 @@ export class PeerRequests {
     const expected = expectedOf(request.expected)
     const level = levelOfNode(request)
     const joiner: JoinRequest = { nodeId, storeId, peerAddress, clientAddress, zone, level, expected }
-    const node = await controller.execute<RegisteredNode>('META.JOIN', joiner)
-    const nodes = controller.register?.nodes.filter(each => each.state !== 'left') ?? []
+    const node = await controller.execute<NodeRecord>('META.JOIN', joiner)
+    const nodes = controller.metadata?.nodes.filter(each => each.state !== 'left') ?? []
     return { clusterId: membership.clusterId!, node, nodes }
   }
 }

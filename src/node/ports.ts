@@ -8,7 +8,7 @@ import type { StreamRecord } from '../metadata/metadata.ts'
 import type { Outbox, PeerMessage, ReplicaState, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
-import type { ThingWatchService, WatchService } from './watch/ports.ts'
+import type { GeoWatchService, WatchService } from './watch/ports.ts'
 
 /** A node's interfaces: `Service` for client protocols, `PeerService` for other nodes, and `Peers` for calling them. */
 
@@ -97,16 +97,16 @@ export interface Service {
   /** Compares the replicas of a data shard or of the meta shard. */
   verify(shard: number): Promise<VerifyResult>
   rebalance(action: 'show' | 'pause' | 'resume'): Promise<RebalanceStatus>
-  readonly figures: FigureService
+  readonly metrics: MetricsService
   /** Shard copies for backups (backup/shard-copies.ts). */
   readonly copies: CopyService
   /** True if the node has joined, is not stopping, and its disk responds. Other nodes do not affect this. */
-  isWell(): boolean
-  /** True if `isWell` and the node can reach a quorum of at least one shard. */
+  isHealthy(): boolean
+  /** True if `isHealthy` and the node can reach a quorum of at least one shard. */
   isServing(): boolean
   readonly streams: StreamService
   readonly watches: WatchService
-  readonly things: ThingWatchService
+  readonly geoWatches: GeoWatchService
   readonly channels: ChannelService
   readonly keyNotifications: KeyNotificationService
   readonly pops: PopService
@@ -134,14 +134,14 @@ export interface ReplicationService {
 }
 
 /** Node metrics and the ring layout, for display to operators. */
-export interface FigureService {
+export interface MetricsService {
   /** Returns a node's metrics after the second `after`, or all of them for 0. Rejects if the node does not respond. */
-  of(node: string, after: number): Promise<NodeFigures>
+  of(node: string, after: number): Promise<NodeMetrics>
   /** Returns null until the cluster metadata is known. */
   ring(): RingLayout | null
 }
 
-export interface NodeFigures {
+export interface NodeMetrics {
   /** The last second in `rows`, in cluster time since 1970, or 0 if there is none yet. */
   readonly second: number
   /** One row per second, oldest first: reads, writes, failures, then latency buckets (lib/durations.ts). */
@@ -313,7 +313,7 @@ export interface RebalanceStatus {
  * The location of a partition. It includes the stream's ID, because a recreated stream has new partitions under the
  * same name.
  */
-export interface PartitionPlace {
+export interface PartitionLocation {
   readonly stream: string
   /** The stream's ID. */
   readonly id: number
@@ -344,7 +344,7 @@ export interface Batch {
   readonly timeoutMs: number
   readonly signal?: AbortSignal
   /** Checked before a queued batch starts. If absent, `signal` decides. */
-  readonly isCalledOff?: () => boolean
+  readonly isCanceled?: () => boolean
   /** Batches that share this object keep their order. */
   readonly order?: CallOrder
 }
@@ -460,15 +460,15 @@ export interface StreamService {
    * Throws NO_SUCH_STREAM, NO_SUCH_PARTITION, and STREAM_REMADE if `id` is nonzero and the name now refers to another
    * stream.
    */
-  find(name: string, partition: number, id?: number): Promise<PartitionPlace>
+  find(name: string, partition: number, id?: number): Promise<PartitionLocation>
   /** Reads records starting at an offset. Throws OFFSET_OUT_OF_RANGE, with the current range. */
-  read(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords>
+  read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords>
   /** Returns the first offset with a timestamp at or after `timestampMs`, or the end. */
-  seek(place: PartitionPlace, timestampMs: number): Promise<number>
+  seek(place: PartitionLocation, timestampMs: number): Promise<number>
   /** Returns the partition's start and end, as known to the leader. */
-  rangeOf(place: PartitionPlace): Promise<{ readonly start: number; readonly end: number }>
+  rangeOf(place: PartitionLocation): Promise<{ readonly start: number; readonly end: number }>
   /** Resolves to true when there may be records from `offset` on, and to false on timeout or abort. */
-  wait(place: PartitionPlace, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
+  wait(place: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean>
   /** Lists the cluster's nodes and marks the partition's leader. */
   servers(name: string, partition: number): readonly LogServer[]
 }

@@ -350,7 +350,7 @@ async function bind(
     },
     ...(tls === null ? {} : { certificates: tls.server }),
     ...(access.control === null ? {} : { access: access.control }),
-    onRefused: refusal => log.warn('a request was rejected', { ...refusal }),
+    onRejected: refusal => log.warn('a request was rejected', { ...refusal }),
     onUnexpected: error => {
       log.error('a request failed with an unexpected error', { error })
       // Continuing after a broken invariant could lose data, so it stops the process here as it does elsewhere.
@@ -447,7 +447,7 @@ async function openTls(
       clock: systemClock,
       log,
     },
-    mistakes => new RoundhouseError('CONFIG', { mistakes: mistakes.map(each => `TLS: ${each}`) }),
+    problems => new RoundhouseError('CONFIG', { mistakes: problems.map(each => `TLS: ${each}`) }),
   )
   opened.push(() => watch.close())
   if (clusterName !== null) opened.push(await keepResolving(clusterName, log))

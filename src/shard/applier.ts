@@ -53,7 +53,11 @@ export class Applier {
     for (const replica of released.length === 0 ? dirty : new Set([...released, ...dirty])) {
       if (replica.halted !== null || replica.isInstalling) continue
       // To Raft this is a slow state machine. The entries are in the journal, and their callers wait.
-      if (isShortOfMemory && replica.hasCommitted && this.options.room?.isOfUsers(replica.group) !== false) {
+      if (
+        isShortOfMemory &&
+        replica.hasCommitted &&
+        this.options.freeSpace?.isOfUsers(replica.group) !== false
+      ) {
         this.held.add(replica)
         this.finish(replica, true)
         continue
@@ -119,7 +123,7 @@ export class Applier {
 
   private mayGather(replica: Replica, nowMs: number): boolean {
     // System groups never delay, because the node reads the cluster metadata constantly.
-    const isOfUsers = this.options.room?.isOfUsers(replica.group) === true
+    const isOfUsers = this.options.freeSpace?.isOfUsers(replica.group) === true
     return isOfUsers && nowMs - replica.readAtMs >= readMs && replica.mayApplyLater
   }
 

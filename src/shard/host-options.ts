@@ -32,7 +32,7 @@ export interface HostOptions {
   /** Notifies the node that offered a snapshot that the download failed. */
   readonly reportFailure: (node: string, group: number, receiver: number) => void
   /** If absent, disks are assumed never to fill up. */
-  readonly room?: FreeSpace
+  readonly freeSpace?: FreeSpace
   /** Called when writes can no longer be made durable (a failed sync or commit). The node must stop serving. */
   readonly onFatal: (error: Error) => void
   /** Called after a turn with the replicas that applied entries or changed leadership or configuration. */

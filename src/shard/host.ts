@@ -319,10 +319,10 @@ export class Host implements Loop {
     this.dirty = new Set()
     if (dirty.some(replica => replica.hasQueuedWrites)) this.countUncommitted()
     const { isHolding: isHeld } = this
-    const { room } = this.options
+    const { freeSpace } = this.options
     for (const replica of dirty) {
       this.noticeLeadership(replica)
-      if (isHeld && replica.hasQueued && room?.isOfUsers(replica.group) !== false) this.held.add(replica)
+      if (isHeld && replica.hasQueued && freeSpace?.isOfUsers(replica.group) !== false) this.held.add(replica)
       else replica.proposeQueued(this.uncommitted)
     }
     for (const replica of dirty) {
@@ -357,17 +357,17 @@ export class Host implements Loop {
 
   private stepInbox(): void {
     if (this.inbox.length === 0) return
-    const { room, tableOf } = this.options
+    const { freeSpace, tableOf } = this.options
     const inbox = this.inbox
     this.inbox = []
     this.counters.messagesIn += inbox.length
-    const isFull = room?.isFull() === true
+    const isFull = freeSpace?.isFull() === true
     for (const { from, message } of inbox) {
       const replica = this.replicas.get(message.to)
       // Drop messages for unknown or halted replicas. A message never creates a replica.
       if (replica === undefined || replica.halted !== null) continue
       if (this.elections.isStandingDown && message.kind === 'MsgTimeoutNow') continue
-      if (isFull && room.isOfUsers(replica.group) && storesData(message, tableOf(replica.group))) {
+      if (isFull && freeSpace.isOfUsers(replica.group) && storesData(message, tableOf(replica.group))) {
         this.counters.messagesWithoutRoom++
         continue
       }

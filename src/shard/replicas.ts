@@ -113,7 +113,7 @@ export class Replicas {
   /** Starts a replica that is already durable. */
   open({ id, configuration, applied, hardState }: StartingPoint): Replica {
     const { host, loop, snapshotFor, onHalt } = this.options
-    const { journal, state, clock, random, raft, clusterMs, tableOf, log, room } = host
+    const { journal, state, clock, random, raft, clusterMs, tableOf, log, freeSpace } = host
     const replica = new Replica({
       id,
       journal,
@@ -132,7 +132,9 @@ export class Replicas {
       },
       snapshotFor,
       clusterMs,
-      ...(room?.isOfUsers(configuration.group) ? { isNearlyFull: node => room.isNearlyFull(node) } : {}),
+      ...(freeSpace?.isOfUsers(configuration.group)
+        ? { isNearlyFull: node => freeSpace.isNearlyFull(node) }
+        : {}),
     })
     this.byId.set(id, replica)
     const sibling = this.byGroup.get(replica.group)

@@ -24,7 +24,7 @@ interface SnapshotterOptions {
   readonly find: (replica: number) => Replica | undefined
   readonly journal: Pick<Journal, 'bytesAfter'>
   readonly durations: Durations
-  readonly room?: FreeSpace
+  readonly freeSpace?: FreeSpace
 }
 
 /**
@@ -207,7 +207,7 @@ export class Snapshotter {
   }
 
   private liftPins(): void {
-    const { clock, journal, log, nodeId, room } = this.options
+    const { clock, journal, log, nodeId, freeSpace } = this.options
     const now = clock.now()
     if (now < this.nextPinCheckMs) return
     this.nextPinCheckMs = now + pinCheckMs
@@ -216,7 +216,7 @@ export class Snapshotter {
         if (pin.isLifted) continue
         const bytes = journal.bytesAfter(replica, pin.index)
         const isTooMuch = bytes > pinnedBytesMax || now - pin.usedAtMs > ageMsMax
-        if (!isTooMuch && room?.isNearlyFull(nodeId) !== true) continue
+        if (!isTooMuch && freeSpace?.isNearlyFull(nodeId) !== true) continue
         pin.isLifted = true
         log.warn('the journal no longer retains the entries after a snapshot', {
           ...{ replica, index: pin.index, bytes, ms: Math.round(now - pin.sinceMs) },

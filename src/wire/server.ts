@@ -1,7 +1,7 @@
 /** Assembles the protocols that a node serves, and the listener and limits that they share. */
 
 import { authenticator } from '../auth/authenticator.ts'
-import { Refusals } from '../net/refusals.ts'
+import { RejectionReporter } from '../net/refusals.ts'
 import { GrpcService } from './grpc/service.ts'
 import { Http1Wire } from './http/http1.ts'
 import { Http2Requests } from './http/http2.ts'
@@ -46,10 +46,10 @@ export function createServer(given: ServerOptions): Server {
   const { service, peerService, access = null, certificates = null, ...settings } = given
   const options: ProtocolOptions = { ...settings, node: service }
   const { clock } = options
-  const refusals = new Refusals(clock, given.onRefused ?? (() => {}))
+  const rejections = new RejectionReporter(clock, given.onRejected ?? (() => {}))
   const connectionsMax = connectionsWithin(given.openFilesMax ?? null)
   const limits = { ...connectionLimits, connectionsMax, ...given.limits }
-  const connections = new Connections(limits, clock, refusals, given.isShortOfMemory)
+  const connections = new Connections(limits, clock, rejections, given.isShortOfMemory)
   const checksCertificates = certificates !== null && certificates.current.server.caPem !== null
   const authenticate = authenticator({ service, peerService, clock, checksCertificates, access })
   const grpc = new GrpcService(options, connections)

@@ -125,7 +125,7 @@ describe('a custom Casbin model', () => {
       [modelOf('r.obj == (p.obj'), 'p, bob, key:a, read, deny', /cannot use the model/],
     ] as const) {
       const rules = await loadRules(text, policy)
-      assert.match(rules.ok ? 'accepted' : rules.mistakes.join(), why)
+      assert.match(rules.ok ? 'accepted' : rules.problems.join(), why)
     }
   })
 })
@@ -157,6 +157,6 @@ describe('a policy file', () => {
   it('is rejected for an unclosed quote, an empty field or another encoding', () => {
     const text = `p, a, "key:a, read\np, , key:a, read\n${Buffer.from('p, a, key:ö, read', 'latin1')}`
     const read = readPolicy(text, null)
-    assert.match(read.ok ? '' : read.mistakes.join(), /line 1: a quote.*line 2: field 2.*line 3: .*UTF-8/)
+    assert.match(read.ok ? '' : read.problems.join(), /line 1: a quote.*line 2: field 2.*line 3: .*UTF-8/)
   })
 })

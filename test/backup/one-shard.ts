@@ -19,7 +19,11 @@ export function linesOf(rows: RowStore): string[] {
 }
 
 /** The stream `sN` gets the ID N, and `s` gets 1. */
-export async function restored(lines: readonly string[], clockMs: number, hasPlaces = false): Promise<Shard> {
+export async function restored(
+  lines: readonly string[],
+  clockMs: number,
+  hasGeoObjects = false,
+): Promise<Shard> {
   const shard = new Shard()
   shard.nowMs = clockMs
   const place = (stream: string, partition: number) => [
@@ -56,7 +60,7 @@ export async function restored(lines: readonly string[], clockMs: number, hasPla
   const selection = {
     key: (name: Buffer) => name,
     stream: (name: string) => name,
-    hasPlaces,
+    hasGeoObjects,
     hasGroups: false,
   }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }

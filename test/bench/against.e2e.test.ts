@@ -171,7 +171,7 @@ describe('a child process of the bench', () => {
 
 describe('bench --against', () => {
   const plan = (options: Record<string, unknown>, positionals: string[] = []) =>
-    againstPlanOf({ positionals, options, mistakes: [] })
+    againstPlanOf({ positionals, options, problems: [] })
 
   it('runs SET and GET twice each at 1, 64 and 256 in flight, and kills leaders on request', () => {
     const { calls, inFlight, rounds, kills, shardCount } = plan({})
@@ -189,7 +189,7 @@ describe('bench --against', () => {
         ),
     )
     assert.throws(
-      () => planOf({ positionals: ['failover'], options: { kills: '1' }, mistakes: [] }),
+      () => planOf({ positionals: ['failover'], options: { kills: '1' }, problems: [] }),
       /--kills/,
     )
   })

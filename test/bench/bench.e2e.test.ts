@@ -334,7 +334,7 @@ describe('the bench', () => {
 
 describe("the bench's plan", () => {
   const plan = (options: Record<string, unknown>, positionals: string[] = []) =>
-    planOf({ positionals, options, mistakes: [] })
+    planOf({ positionals, options, problems: [] })
 
   it('defaults to unary SET and GET, 64 in flight, 16-byte keys and 128-byte values', () => {
     const { workloads, calls, inFlight, keyBytes, valueBytes, rate } = plan({})

@@ -30,18 +30,18 @@ function server(ms: number, from = 0, to = 0): Begin {
 
 describe('a closed loop', () => {
   it('keeps the requested number of operations in flight, and never more', async () => {
-    let underWay = 0
+    let running = 0
     let most = 0
     const { operations, bytes, durationMs } = await run((slot, done) => {
       assert.ok(slot >= 0 && slot < 4)
-      underWay += 1
-      most = Math.max(most, underWay)
+      running += 1
+      most = Math.max(most, running)
       setTimeout(() => {
-        underWay -= 1
+        running -= 1
         done(null, 10)
       }, 2)
     })
-    assert.deepEqual([most, underWay], [4, 0])
+    assert.deepEqual([most, running], [4, 0])
     assert.ok(operations > 4)
     assert.equal(bytes, operations * 10)
     assert.ok(durationMs >= 295)

@@ -268,7 +268,7 @@ describe('a response parsed by a consumer', () => {
 
 describe("the bench's plan for streams", () => {
   const plan = (options: { [name: string]: unknown }, ...positionals: string[]) =>
-    planOf({ positionals, options, mistakes: [] })
+    planOf({ positionals, options, problems: [] })
 
   it('defaults to one record per request, one partition, a fixed end-to-end rate and one consumer per partition', () => {
     const { records, batch, partitions, rate, endToEndRate, followers } = plan({}, 'produce')

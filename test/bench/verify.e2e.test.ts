@@ -236,7 +236,7 @@ describe('the verdict', () => {
 
 describe("bench --verify's plan", () => {
   const plan = (options: Record<string, unknown>, positionals: string[] = []) =>
-    verifyPlanOf({ positionals, options, mistakes: [] }, 100)
+    verifyPlanOf({ positionals, options, problems: [] }, 100)
 
   it('defaults to 16 closed-loop clients on 24 keys for ten seconds', () => {
     const { clients, keys, durationMs, rate, historyPath, keepsKeys } = plan({})

@@ -395,18 +395,18 @@ describe('an AbortSignal', () => {
 
 describe('the limits of a client', () => {
   it('queue excess calls in order', async () => {
-    let underWay = 0
+    let inFlight = 0
     let most = 0
     const gate = deferred<void>()
     nodes[0]!.onExecute = async () => {
-      most = Math.max(most, ++underWay)
+      most = Math.max(most, ++inFlight)
       await gate.promise
-      underWay--
+      inFlight--
       return done
     }
     const client = await connected({ maxInFlight: 4 })
     const writes = Array.from({ length: 50 }, (_, turn) => client.set('k', turn))
-    await eventually('four are under way', 2_000, () => underWay === 4)
+    await eventually('four are under way', 2_000, () => inFlight === 4)
     gate.resolve()
     await Promise.all(writes)
     assert.equal(most, 4)

@@ -86,12 +86,12 @@ describe('sessions of a client', () => {
 
   it('stay few under a steady load that exceeds the in-flight limit of one session', () => {
     const sessions = new Sessions()
-    const underWay: SequenceNumber[] = []
+    const inFlight: SequenceNumber[] = []
     const ids = new Set<Buffer>()
     for (let write = 0; write < 50_000; write++) {
-      underWay.push(sessions.take()!)
-      ids.add(underWay.at(-1)!.id)
-      if (underWay.length > 1_500) underWay.shift()!.settle()
+      inFlight.push(sessions.take()!)
+      ids.add(inFlight.at(-1)!.id)
+      if (inFlight.length > 1_500) inFlight.shift()!.settle()
     }
     assert.ok(ids.size <= 4, `${ids.size} sessions`)
   })

@@ -92,8 +92,8 @@ describe('Redis Cluster clients of three nodes', () => {
       const keys = Array.from({ length: 20 }, (_, i) => `lock:${i}`)
       await Promise.all(keys.map(key => writer.set(key, '1', 'PX', 100)))
       const all = keys.flatMap(key => ['set', 'expire', 'expired'].map(event => `${event} ${key}`)).sort()
-      const isHeard = async () => Object.values(heard).every(({ length }) => length >= all.length) || null
-      await eventually('all expire', 10_000, isHeard)
+      const isFromNode = async () => Object.values(heard).every(({ length }) => length >= all.length) || null
+      await eventually('all expire', 10_000, isFromNode)
       assert.deepEqual(heard.any.sort(), all)
       assert.deepEqual(heard.own.sort(), all)
     }),

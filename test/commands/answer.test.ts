@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { ListItem, Reply } from '../../src/commands/command.ts'
-import { type Answer, decodeAnswer, encodeAnswer } from '../../src/commands/shared/answer.ts'
+import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/answer.ts'
 import { countOf } from '../../src/commands/shared/integer.ts'
 import { isError, RoundhouseError } from '../../src/errors.ts'
 
@@ -27,29 +27,29 @@ describe('a stored response', () => {
   it('round-trips its replies', () =>
     fc.assert(
       fc.property(fc.array(replies, { maxLength: 4 }), fc.maxSafeNat(), (replies, revision) => {
-        const answer: Answer = { kind: 'replies', replies, revision }
-        assert.deepEqual(decodeAnswer(encodeAnswer(answer)), answer)
+        const answer: EntryResult = { kind: 'replies', replies, revision }
+        assert.deepEqual(decodeResult(encodeResult(answer)), answer)
       }),
     ))
 
   it('fails only with CORRUPT when its bytes are damaged', () =>
     fc.assert(
       fc.property(replies, fc.nat(), fc.nat(255), (reply, at, byte) => {
-        const whole = encodeAnswer({ kind: 'replies', replies: [reply], revision: 7 })
+        const whole = encodeResult({ kind: 'replies', replies: [reply], revision: 7 })
         const broken = Uint8Array.from(whole)
         broken[at % broken.byteLength] = byte
         try {
-          decodeAnswer(broken)
+          decodeResult(broken)
         } catch (error) {
           assert.ok(isError(error, 'CORRUPT'), String(error))
         }
-        assert.throws(() => decodeAnswer(whole.subarray(0, at % whole.byteLength)), { code: 'CORRUPT' })
+        assert.throws(() => decodeResult(whole.subarray(0, at % whole.byteLength)), { code: 'CORRUPT' })
       }),
     ))
 
   it('round-trips an error with its details', () => {
     const error = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
-    const back = decodeAnswer(encodeAnswer({ kind: 'refused', error, operation: 2, revision: 9 }))
+    const back = decodeResult(encodeResult({ kind: 'refused', error, operation: 2, revision: 9 }))
     assert.ok(back.kind === 'refused' && isError(back.error, 'WRONG_TYPE'))
     assert.deepEqual(
       [back.operation, back.revision, back.error.facts, back.error.message],
@@ -59,9 +59,9 @@ describe('a stored response', () => {
 
   it('over 4 KiB is replaced by one success per reply', () => {
     const large: Reply = { kind: 'value', value: new Uint8Array(4096) }
-    const bytes = encodeAnswer({ kind: 'replies', replies: [large, large], revision: 300 })
+    const bytes = encodeResult({ kind: 'replies', replies: [large, large], revision: 300 })
     assert.equal(bytes.byteLength, 4)
     const success: Reply = { kind: 'success', success: true }
-    assert.deepEqual(decodeAnswer(bytes), { kind: 'replies', replies: [success, success], revision: 300 })
+    assert.deepEqual(decodeResult(bytes), { kind: 'replies', replies: [success, success], revision: 300 })
   })
 })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import type { Reply } from '../../src/commands/command.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { refusal, Shard } from './shard.ts'
 
@@ -30,7 +30,7 @@ function readFrom(shard: Shard, from: number, bytes = 200): [offset: number, tex
       return found
     }
     for (const [i, { key, value }] of items.entries()) {
-      const { key: name, value: text } = decodeKept(value!)
+      const { key: name, value: text } = decodeStored(value!)
       const offset = key === undefined ? next + i : Number(toUtf8(key))
       found.push([offset, `${name === null ? '-' : toUtf8(name)}=${toUtf8(text)}`])
     }

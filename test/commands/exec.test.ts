@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { atomicReply, repliesOf } from '../../src/commands/server/atomic.ts'
-import { refusalIn } from '../../src/commands/server/exec.ts'
+import { rejectionIn } from '../../src/commands/server/exec.ts'
 import { commands } from '../../src/commands/table.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
@@ -17,7 +17,7 @@ function exec(shard: Shard, lines: readonly string[], session: SessionUse | null
   const applied = shard.apply(encodeEnvelope(envelope))
   if (applied.kind === 'refused') return applied.error.code
   // Round-trip the replies through their network encoding.
-  return repliesOf(atomicReply(applied.replies)).map(reply => refusalIn(reply)?.code ?? plain(reply))
+  return repliesOf(atomicReply(applied.replies)).map(reply => rejectionIn(reply)?.code ?? plain(reply))
 }
 
 describe('a transaction', () => {

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import type { Shape } from '../../src/geometry/area.ts'
 import { type Fence, fenceLimits } from '../../src/keyspace/geo/fences.ts'
 import { Keyspace } from '../../src/keyspace/keyspace.ts'
-import { decodeKept } from '../../src/keyspace/streams/record.ts'
+import { decodeStored } from '../../src/keyspace/streams/record.ts'
 import { toLatin1, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { refusal, Shard } from './shard.ts'
@@ -41,7 +41,7 @@ class Fenced extends Shard {
     const { records, end } = keyspace.partitions.read({ stream: 1, partition: 0 }, this.seen, 100_000, 1e9)
     this.seen = end
     return records.map(bytes => {
-      const { key, value } = decodeKept(bytes)
+      const { key, value } = decodeStored(bytes)
       const { fence, event, id, lat, lon, at } = JSON.parse(toUtf8(value)) as Record<string, unknown>
       assert.equal(id, toLatin1(key!))
       return `${fence} ${event} ${id} ${lat} ${lon} +${(at as number) - 1_700_000_000_000}`

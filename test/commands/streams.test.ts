@@ -5,7 +5,7 @@ import { commands } from '../../src/commands/table.ts'
 import { Keyspace } from '../../src/keyspace/keyspace.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import { Shard, sessionId } from './shard.ts'
@@ -115,7 +115,7 @@ describe('a copy of a partition', () => {
       1 << 20,
     )
     return records.map(each => {
-      const { timestampMs, value } = decodeKept(each)
+      const { timestampMs, value } = decodeStored(each)
       return [timestampMs, toUtf8(value)]
     })
   }
@@ -207,7 +207,7 @@ describe('STREAM.BATCH', () => {
     const read = (shard: Shard) =>
       new Keyspace(shard.rows).partitions.read({ stream: 1, partition: 0 }, 0, 9, 9_999)
     assert.deepEqual(
-      read(one).records.map(each => toUtf8(decodeKept(each).value)),
+      read(one).records.map(each => toUtf8(decodeStored(each).value)),
       ['a', 'b', 'c', 'd'],
     )
     assert.deepEqual(read(one), read(other))

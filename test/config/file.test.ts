@@ -28,7 +28,7 @@ describe('a settings file', () => {
       'yaml',
     ]
     assert.deepEqual(paths.map(formatOf), ['yaml', 'yaml', 'toml', 'json', 'env', 'env', 'env', null, null])
-    assert.deepEqual(parse('d.conf', 'port=1').mistakes, [
+    assert.deepEqual(parse('d.conf', 'port=1').problems, [
       'd.conf: unknown file extension: expected .yaml, .yml, .toml, .json or .env',
     ])
   })
@@ -90,7 +90,7 @@ describe('a settings file', () => {
       ['a.toml', 'a = 1\na = 2\n', /^a\.toml:2: invalid TOML: /],
     ]
     for (const [path, text, expected] of cases)
-      assert.match(parse(path, text).mistakes.join('\n'), expected, text)
+      assert.match(parse(path, text).problems.join('\n'), expected, text)
     assert.equal(parse('a.env', 'A=1\nwhat is this\nB=2').entries.length, 2)
   })
 
@@ -112,23 +112,23 @@ describe('a settings file', () => {
       }
       // Mixed line endings, as left by different editors.
       assert.deepEqual(parse(path, text.replace('\n', '\r')), expected)
-      assert.deepEqual(parse(path, `${text}\0`).mistakes, [
+      assert.deepEqual(parse(path, `${text}\0`).problems, [
         `${path}: line ${text.split('\n').length} contains a NUL byte: expected a text file`,
       ])
     }
   })
 
   it('is rejected before parsing if it is too large, too deeply nested or binary', () => {
-    const refused = (path: string, bytes: Uint8Array) => parseSettingsFile(path, bytes).mistakes[0]
+    const refused = (path: string, bytes: Uint8Array) => parseSettingsFile(path, bytes).problems[0]
     assert.match(refused('a.yaml', new Uint8Array(32 * 1024 + 1))!, /larger than 32 KiB/)
     assert.match(refused('a.toml', Uint8Array.of(0x61, 0xff))!, /not UTF-8/)
     // A longer version of each of these crashes the process that parses it.
     for (const deep of ['[ ', '{"a":', '- ', '? ', 'a: '])
-      assert.match(parse('a.yaml', deep.repeat(5_000)).mistakes[0]!, /nested too deep/, deep)
+      assert.match(parse('a.yaml', deep.repeat(5_000)).problems[0]!, /nested too deep/, deep)
     let steps = ''
     for (let level = 0; steps.length < 31_000; level += 16) steps += `${' '.repeat(level)}${'- '.repeat(8)}\n`
-    for (const format of ['yaml', 'json']) assert.ok(parse(`a.${format}`, steps).mistakes.length > 0)
-    assert.ok(parse('a.toml', `a=${'['.repeat(190)}`).mistakes.length > 0)
+    for (const format of ['yaml', 'json']) assert.ok(parse(`a.${format}`, steps).problems.length > 0)
+    assert.ok(parse('a.toml', `a=${'['.repeat(190)}`).problems.length > 0)
   })
 
   it('of arbitrary bytes yields settings or errors that name the file, and never throws', () => {
@@ -179,8 +179,8 @@ describe('a settings file', () => {
     )
     fc.assert(
       fc.property(path, bytes, (name, content) => {
-        const { mistakes } = checkFile(parseSettingsFile(name, content))
-        for (const each of mistakes) {
+        const { problems } = checkFile(parseSettingsFile(name, content))
+        for (const each of problems) {
           assert.ok(each.startsWith(name) || each.startsWith('raft_') || each.includes(' says '), each)
           // biome-ignore lint/suspicious/noControlCharactersInRegex: the test asserts that there are none
           assert.doesNotMatch(each, /[\u0000-\u001f\u007f]/)

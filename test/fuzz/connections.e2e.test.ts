@@ -26,7 +26,7 @@ const grownBytesMax = 256 * 2 ** 20
 /** V8's heap: on a large machine it would let garbage lie until there are gigabytes of it. What leaks ends the node. */
 const heapFlags = '--max-old-space-size=128 --max-semi-space-size=4'
 const alone = { nodes: 1, shardCount: 4, runtime: [], env: { NODE_OPTIONS: heapFlags } }
-const answerMsMax = 5_000
+const responseMsMax = 5_000
 
 const preface = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n')
 const emptySettings = Buffer.from('000000040000000000', 'hex')
@@ -53,7 +53,7 @@ class Bystander {
     this.done = (async () => {
       while (!this.isOver) {
         const startedMs = performance.now()
-        await client.run(address, { command: 'GET', key: 'k' }, answerMsMax)
+        await client.run(address, { command: 'GET', key: 'k' }, responseMsMax)
         this.times.push(performance.now() - startedMs)
         await new Promise(resolve => setTimeout(resolve, 5))
       }
@@ -240,7 +240,7 @@ describe('a node', () => {
           [...all, ...all].map(async bytes => {
             const socket = await opened(connect(node.port, '127.0.0.1'))
             socket.write(bytes)
-            return closed(socket, answerMsMax)
+            return closed(socket, responseMsMax)
           }),
         )
         assert.deepEqual(
@@ -276,7 +276,7 @@ describe('a node', () => {
               )
               if (i % 2 === 0) socket.write(Buffer.concat([preface, emptySettings]))
               socket.end()
-              return closed(socket, answerMsMax)
+              return closed(socket, responseMsMax)
             }),
           )
           assert.deepEqual(
@@ -349,7 +349,7 @@ describe('a node', () => {
           const kind = number++ % 4
           if (kind === 1) socket.write(preface)
           if (kind === 2) socket.write(Buffer.concat([preface, emptySettings]))
-          const gone = closed(socket, answerMsMax)
+          const gone = closed(socket, responseMsMax)
           if (kind === 3) socket.resetAndDestroy()
           else socket.end()
           assert.ok(await gone)

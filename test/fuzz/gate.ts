@@ -14,7 +14,7 @@ import { type Bytes, fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Clock } from '../../src/lib/clock.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { Refusals } from '../../src/net/refusals.ts'
+import { RejectionReporter } from '../../src/net/refusals.ts'
 import type { Call, CallResult, PeerService, Service } from '../../src/node/ports.ts'
 import { PeerHandlers, type PeerHandlersOptions } from '../../src/peer/service.ts'
 import { CallMemory, Connections } from '../../src/wire/shared/connections.ts'
@@ -97,7 +97,11 @@ export function throwUnexpected(): void {
 
 export const frozenClock: Clock = { now: () => 0, wall: () => 1_700_000_000_000, after: () => () => {} }
 
-export const connections = new Connections(connectionLimits, frozenClock, new Refusals(frozenClock, () => {}))
+export const connections = new Connections(
+  connectionLimits,
+  frozenClock,
+  new RejectionReporter(frozenClock, () => {}),
+)
 /** Of calls that come without a connection. */
 const uncounted = new CallMemory(connections, null)
 

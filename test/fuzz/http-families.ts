@@ -2,7 +2,7 @@
 
 import { systemClock } from '../../src/lib/clock.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { Refusals } from '../../src/net/refusals.ts'
+import { RejectionReporter } from '../../src/net/refusals.ts'
 import type { IncomingRequest } from '../../src/wire/http/exchange.ts'
 import { httpService } from '../../src/wire/http/routes.ts'
 import { type Connection, Connections } from '../../src/wire/shared/connections.ts'
@@ -155,7 +155,7 @@ function serve(): (random: Prng) => Promise<'taken' | 'refused'> {
     ...{ node: service, isKeyed: () => true, messageTimeoutMs: 1_000 },
     ...{ clock: systemClock, onUnexpected: error => unexpected.push(error) },
   }
-  const refusals = new Refusals(systemClock, () => {})
+  const refusals = new RejectionReporter(systemClock, () => {})
   const connections = new Connections(connectionLimits, systemClock, refusals)
   const http = httpService(options, service, connections)
   const connection = openConnection({}, service, connections)

@@ -77,12 +77,12 @@ const callsPerInput = 3
 const turnsMax = 2_000
 
 /** What came back of one call. */
-interface Answer {
+interface Response {
   readonly status: number | null
   readonly messages: Buffer[]
 }
 
-function answerOf(frames: readonly Frame[], stream: number): Answer | null {
+function answerOf(frames: readonly Frame[], stream: number): Response | null {
   const own = frames.filter(each => each.stream === stream)
   // One that is answered before its request is over is reset after its end.
   const last = own.find(
@@ -175,7 +175,7 @@ const grpcCalls: Family = {
           caller.wire.come(end === 0 ? resetFrame(stream) : dataFrame(stream, '', endStream))
         }
         for (const [stream, method] of open) {
-          let answer: Answer | null = null
+          let answer: Response | null = null
           for (let turns = 0; ; turns++) {
             answer = answerOf(heard, stream)
             if (answer !== null) break

@@ -4,13 +4,13 @@ import type { Reply } from '../../src/commands/command.ts'
 import { decodeEnvelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { supportedLevel } from '../../src/commands/machine/release.ts'
-import { type Answer, decodeAnswer, encodeAnswer } from '../../src/commands/shared/answer.ts'
+import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/answer.ts'
 import { RoundhouseError } from '../../src/errors.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
-import { metaCommands, RegisterReader } from '../../src/metadata/commands.ts'
-import { metaGroup, type Register } from '../../src/metadata/metadata.ts'
+import { MetadataReader, metaCommands } from '../../src/metadata/commands.ts'
+import { type ClusterMetadata, metaGroup } from '../../src/metadata/metadata.ts'
 import {
   decodeChange,
   decodeConfiguration,
@@ -62,13 +62,13 @@ const answers: Family = {
   share: 1,
   open: async random => {
     const error = new RoundhouseError('NOT_INTEGER', { what: 'x' })
-    const all: Answer[] = [
+    const all: EntryResult[] = [
       { kind: 'replies', revision: 5_000, replies: replies(random) },
       { kind: 'replies', revision: 5_001, replies: [{ kind: 'value', value: random.bytes(5_000) }] },
       { kind: 'refused', revision: 5_002, error, operation: 1 },
     ]
-    const mutator = new Mutator(all.map(encodeAnswer), { isText: true })
-    return { run: each => decodes(['CORRUPT'], () => decodeAnswer(mutator.next(each))) }
+    const mutator = new Mutator(all.map(encodeResult), { isText: true })
+    return { run: each => decodes(['CORRUPT'], () => decodeResult(mutator.next(each))) }
   },
 }
 
@@ -141,9 +141,9 @@ const areMembers = (value: unknown) =>
   Array.isArray(value) && value.every(each => isId(each?.replica) && typeof each?.node === 'string')
 
 /** What all who read the register take for granted. */
-function registerTrouble(register: Register): string | null {
-  const { clusterId, nodes, shards, nextReplica, nextOperation, isPaused } = register
-  if (clusterId !== 'c1' || JSON.stringify(register.settings) !== JSON.stringify(settings)) return 'cluster'
+function metadataDefect(metadata: ClusterMetadata): string | null {
+  const { clusterId, nodes, shards, nextReplica, nextOperation, isPaused } = metadata
+  if (clusterId !== 'c1' || JSON.stringify(metadata.settings) !== JSON.stringify(settings)) return 'cluster'
   if (!isId(nextReplica) || !isId(nextOperation) || typeof isPaused !== 'boolean') return 'counters'
   if (shards.size !== settings.shardCount + 1) return 'shards'
   for (const { nodeId, storeId, peerAddress, clientAddress, zone, state, metaReplica } of nodes) {
@@ -183,11 +183,11 @@ const metaRequests: Family = {
           : (JSON.stringify(damagedJson(request, each)) ?? 'null')
       const applied = apply(command, args)
       const read = metaCommands.get('META.READ')!
-      const register = new RegisterReader().read(key => {
+      const metadata = new MetadataReader().read(key => {
         const answer = machine.read(read, [key], { wallNowMs: null })
         return answer.kind === 'reply' && answer.reply.kind === 'value' ? answer.reply.value : undefined
       })
-      const trouble = register === null ? 'it is gone' : registerTrouble(register)
+      const trouble = metadata === null ? 'it is gone' : metadataDefect(metadata)
       if (trouble !== null)
         throw new Error(`${command} ${args.slice(0, 300)} leaves a register with bad ${trouble}`)
       return applied.kind === 'refused' ? 'refused' : 'taken'

@@ -34,8 +34,8 @@ import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { prefixes } from '../../src/keyspace/rows/rows.ts'
 import { decodePartition } from '../../src/keyspace/streams/partitions.ts'
 import {
-  decodeKept,
   decodeRecord,
+  decodeStored,
   encodeRecord,
   keepRecord,
   recordStamp,
@@ -494,7 +494,7 @@ const records: Family = {
             ? mutator.next(each)
             : keepRecord(record, recordStamp(each.below(2 ** 31), each.below(100)))
         decodes(['CORRUPT'], () => timestampOf(kept))
-        decodes(['CORRUPT'], () => decodeKept(kept))
+        decodes(['CORRUPT'], () => decodeStored(kept))
         return decodes(['CORRUPT'], () => {
           const { value, key, headers, type } = decodeRecord(record)
           if (!isForged && record.byteLength > 4 && !written.has(Buffer.from(record).toString('hex')))
@@ -622,7 +622,7 @@ const packedCalls: Family = {
           if (kept.length !== sent.length)
             throw new Error(`${sent.length} were sent, ${kept.length} are kept`)
           for (const [i, record] of kept.entries()) {
-            decodeKept(record)
+            decodeStored(record)
             if (!equalBytes(record, keepRecord(sent[i]!, recordStamp(1_000, 1))))
               throw new Error(`record ${i} is not what was sent`)
           }

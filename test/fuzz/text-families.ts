@@ -74,10 +74,10 @@ const settingsFiles: Family = {
       run: each => {
         const { path, mutator } = kinds[each.below(kinds.length)]!
         const file = parseSettingsFile(path, mutator.next(each))
-        const { mistakes } = checkFile(file)
+        const { problems } = checkFile(file)
         const files = path === '.env' ? { dotenv: file, config: null } : { dotenv: null, config: file }
         const outcome = decodes(['CONFIG'], () => readSettings({}, {}, [], files))
-        return mistakes.length > 0 ? 'refused' : outcome
+        return problems.length > 0 ? 'refused' : outcome
       },
     }
   },
@@ -130,7 +130,7 @@ function inertSubcommands(): Subcommand[] {
       ...subcommand,
       run: (input, shell) => {
         // `serve` reads its settings itself.
-        if (subcommand.path[0] === 'serve') readSettings(input.options, shell.env, input.mistakes)
+        if (subcommand.path[0] === 'serve') readSettings(input.options, shell.env, input.problems)
         return Promise.resolve(0)
       },
     }),

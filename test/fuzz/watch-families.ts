@@ -6,7 +6,7 @@ import { WatchRequest, WatchResponse } from '../../src/gen/roundhouse/v1/watch.t
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { decodeMessage, encodeMessage } from '../../src/net/grpc/proto-io.ts'
 import { parsePeerRequest } from '../../src/node/peer-methods.ts'
-import { readAnswer } from '../../src/node/watch/changes-request.ts'
+import { readResponse } from '../../src/node/watch/changes-request.ts'
 import { streamsHandlers, streamsMethods } from '../../src/wire/grpc/streams.ts'
 import { WatchHandlers, watchMethods } from '../../src/wire/grpc/watch.ts'
 import { SimCluster } from '../sim/sim-cluster.ts'
@@ -48,7 +48,7 @@ const questions: Family = {
       run: each => {
         if (each.below(2) === 0) {
           try {
-            return readAnswer(JSON.parse(Buffer.from(answers.next(each)).toString('utf8'))) === null
+            return readResponse(JSON.parse(Buffer.from(answers.next(each)).toString('utf8'))) === null
               ? 'refused'
               : 'taken'
           } catch {

@@ -32,9 +32,9 @@ export function operationsOf(rows: readonly Row[], key = ''): Operation[] {
 
 /** Tries every order of every subset that has all answered operations. For a handful of operations. */
 export function isOrderable(operations: readonly Operation[], model: Model): boolean {
-  const isAnswered = (each: Operation) => each.returnedAt !== Number.POSITIVE_INFINITY
+  const hasResponded = (each: Operation) => each.returnedAt !== Number.POSITIVE_INFINITY
   const go = (state: State, left: readonly Operation[]): boolean => {
-    if (!left.some(isAnswered)) return true
+    if (!left.some(hasResponded)) return true
     return left.some(next => {
       // Nobody who returned before it was called may come after it.
       if (left.some(other => other.returnedAt < next.calledAt)) return false

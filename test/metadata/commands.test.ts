@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
-import { RegisterReader } from '../../src/metadata/commands.ts'
+import { MetadataReader } from '../../src/metadata/commands.ts'
 import { groupNaming, isOut, metaGroup } from '../../src/metadata/metadata.ts'
 import { foundRequest, joinRequest, MetaShard, settings } from '../node/cluster-register.ts'
 
@@ -20,8 +20,8 @@ const alone = (replica: number) => ({
 
 describe('META.FOUND', () => {
   it('registers the first node as a member with the only replica of every shard', () => {
-    const { register } = new MetaShard().found({ settings: { ...settings, shardCount: 2 } })
-    assert.deepEqual(register, {
+    const { metadata } = new MetaShard().found({ settings: { ...settings, shardCount: 2 } })
+    assert.deepEqual(metadata, {
       clusterId: 'c1',
       settings: { ...settings, shardCount: 2 },
       epoch: 1,
@@ -43,9 +43,9 @@ describe('META.FOUND', () => {
 
   it('changes nothing if the cluster is already bootstrapped', () => {
     const meta = new MetaShard().found()
-    const before = meta.register
+    const before = meta.metadata
     meta.run('META.FOUND', foundRequest({ clusterId: 'c2', firstReplica: 500 }))
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('must precede every other command', () => {
@@ -67,30 +67,30 @@ describe('META.JOIN', () => {
     const meta = new MetaShard().found()
     const node = meta.join('node2')
     assert.deepEqual(node, { ...joinRequest('node2'), state: 'joining', metaReplica: 10 })
-    assert.deepEqual(meta.register.nodes[1], node)
-    assert.equal(meta.register.nextReplica, 11)
+    assert.deepEqual(meta.metadata.nodes[1], node)
+    assert.equal(meta.metadata.nextReplica, 11)
   })
 
   it('returns the same replica to the same store on every retry, and changes nothing', () => {
     const meta = new MetaShard().found()
     const node = meta.join('node2')
-    const before = meta.register
+    const before = meta.metadata
     assert.deepEqual(meta.join('node2'), node)
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('updates the addresses of a member and keeps its state', () => {
     const meta = new MetaShard().found().admit('node2')
     const moved = meta.join('node2', { peerAddress: 'elsewhere:1' })
     assert.deepEqual([moved.peerAddress, moved.state, moved.metaReplica], ['elsewhere:1', 'member', 10])
-    assert.deepEqual(meta.register.nodes[1], moved)
+    assert.deepEqual(meta.metadata.nodes[1], moved)
   })
 
   it('rejects a known node with a different store, because its volume was lost', () => {
     const meta = new MetaShard().found().admit('node2')
-    const before = meta.register
+    const before = meta.metadata
     assert.throws(() => meta.join('node2', { storeId: 'another' }), refusal('STORE_MISMATCH'))
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('also rejects that node while it is leaving', () => {
@@ -110,7 +110,7 @@ describe('META.JOIN', () => {
     meta.run('META.STATE', { nodeId: 'node2', state: 'left' })
     const again = meta.join('node2', { storeId: 'another' })
     assert.deepEqual([again.state, again.storeId, again.metaReplica], ['joining', 'another', 11])
-    assert.equal(meta.register.nodes.length, 2)
+    assert.equal(meta.metadata.nodes.length, 2)
   })
 })
 
@@ -126,7 +126,7 @@ describe('META.STATE', () => {
           highest = Math.max(highest, order.indexOf(state))
           const answer = meta.run<{ state: string }>('META.STATE', { nodeId: 'node2', state })
           assert.equal(answer.state, order[highest])
-          assert.equal(meta.register.nodes[1]!.state, order[highest])
+          assert.equal(meta.metadata.nodes[1]!.state, order[highest])
         }
       }),
     )
@@ -158,7 +158,7 @@ describe('META.OPEN', () => {
       ],
       learners: [{ node: 'node3', replica: 13 }],
     })
-    const { shards, nextReplica, nextOperation } = meta.register
+    const { shards, nextReplica, nextOperation } = meta.metadata
     assert.deepEqual(shards.get(0), { ...alone(2), operation })
     assert.deepEqual([nextReplica, nextOperation], [14, 2])
   })
@@ -166,9 +166,9 @@ describe('META.OPEN', () => {
   it('opens one operation at a time, so the second of two concurrent plans has no effect', () => {
     const meta = new MetaShard().found().admit('node2', 'node3')
     assert.notEqual(meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] }), null)
-    const before = meta.register
+    const before = meta.metadata
     assert.equal(meta.open({ group: 0, replaces: 0, voters: fresh('node3'), learners: [] }), null)
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('does not replace an operation that no longer exists', () => {
@@ -186,10 +186,10 @@ describe('META.OPEN', () => {
   it('opens nothing with a removed or unknown node', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.run('META.STATE', { nodeId: 'node2', state: 'left' })
-    const before = meta.register
+    const before = meta.metadata
     assert.equal(meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] }), null)
     assert.equal(meta.open({ group: 0, replaces: 0, voters: fresh('node1'), learners: fresh('x') }), null)
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('remembers the nodes that replaced operations were adding, until the close', () => {
@@ -199,9 +199,9 @@ describe('META.OPEN', () => {
     const second = meta.open({ group: 0, replaces: first.id, voters: [voter], learners: fresh('node3') })!
     meta.open({ group: 0, replaces: second.id, voters: [voter], learners: [] })
     const former = [voter, { node: 'node2', replica: 12 }, voter, { node: 'node3', replica: 13 }]
-    assert.deepEqual(meta.register.shards.get(0)!.former, former)
+    assert.deepEqual(meta.metadata.shards.get(0)!.former, former)
     meta.close(0)
-    assert.deepEqual(meta.register.shards.get(0)!.former, [])
+    assert.deepEqual(meta.metadata.shards.get(0)!.former, [])
   })
 })
 
@@ -210,7 +210,7 @@ describe('META.CLOSE', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: [{ node: 'node1', replica: 2 }], learners: fresh('node2') })
     meta.close(0, 17)
-    const { shards, movesDone } = meta.register
+    const { shards, movesDone } = meta.metadata
     assert.deepEqual(shards.get(0), {
       ...alone(2),
       learners: [{ node: 'node2', replica: 11 }],
@@ -224,16 +224,16 @@ describe('META.CLOSE', () => {
     const [voters, learners] = [[{ node: 'node1', replica: 1 }], [{ node: 'node2', replica: 10 }]]
     meta.open({ group: metaGroup, replaces: 0, voters, learners })
     meta.close(metaGroup)
-    assert.equal(meta.register.movesDone, 0)
+    assert.equal(meta.metadata.movesDone, 0)
   })
 
   it('closes only the operation that it names', () => {
     const meta = new MetaShard().found().admit('node2')
     const first = meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })!
     meta.open({ group: 0, replaces: first.id, voters: fresh('node1'), learners: [] })
-    const before = meta.register
+    const before = meta.metadata
     meta.run('META.CLOSE', { group: 0, operation: first.id, voters: [], learners: [], index: 9 })
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 })
 
@@ -242,7 +242,7 @@ describe('the initial membership of a group', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })
     meta.close(0)
-    const { birth, voters } = meta.register.shards.get(0)!
+    const { birth, voters } = meta.metadata.shards.get(0)!
     assert.deepEqual([birth, voters], [{ replica: 2, node: 'node1' }, [{ replica: 11, node: 'node2' }]])
   })
 })
@@ -251,12 +251,12 @@ describe('META.PAUSE', () => {
   it('pauses and resumes, and is idempotent', () => {
     const meta = new MetaShard().found()
     meta.run('META.PAUSE', { isPaused: true })
-    const { isPaused, epoch } = meta.register
+    const { isPaused, epoch } = meta.metadata
     assert.deepEqual([isPaused, epoch], [true, 2])
     meta.run('META.PAUSE', { isPaused: true })
-    assert.equal(meta.register.epoch, 2)
+    assert.equal(meta.metadata.epoch, 2)
     meta.run('META.PAUSE', { isPaused: false })
-    assert.equal(meta.register.isPaused, false)
+    assert.equal(meta.metadata.isPaused, false)
   })
 })
 
@@ -266,11 +266,11 @@ describe('a replica', () => {
   it('is in its group while a record or an operation names it', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: [voter], learners: fresh('node2') })
-    assert.equal(isOut(meta.register, 0, 2), false, 'the record names it')
-    assert.equal(isOut(meta.register, 0, 11), false, 'the operation names it')
-    assert.equal(isOut(meta.register, 1, 2), true, 'it is not of that group')
-    const { register } = meta
-    const groups = [1, 2, 11, register.nextReplica].map(replica => groupNaming(register, replica))
+    assert.equal(isOut(meta.metadata, 0, 2), false, 'the record names it')
+    assert.equal(isOut(meta.metadata, 0, 11), false, 'the operation names it')
+    assert.equal(isOut(meta.metadata, 1, 2), true, 'it is not of that group')
+    const { metadata } = meta
+    const groups = [1, 2, 11, metadata.nextReplica].map(replica => groupNaming(metadata, replica))
     assert.deepEqual(groups, [metaGroup, 0, 0, null])
   })
 
@@ -278,27 +278,27 @@ describe('a replica', () => {
     const meta = new MetaShard().found().admit('node2')
     const first = meta.open({ group: 0, replaces: 0, voters: [voter], learners: fresh('node2') })!
     meta.open({ group: 0, replaces: first.id, voters: [voter], learners: [] })
-    assert.equal(isOut(meta.register, 0, 11), false, 'the shard may have taken it in')
+    assert.equal(isOut(meta.metadata, 0, 11), false, 'the shard may have taken it in')
     meta.close(0)
-    assert.equal(isOut(meta.register, 0, 11), true)
+    assert.equal(isOut(meta.metadata, 0, 11), true)
   })
 
   it('that was moved away is removed after the close', () => {
     const meta = new MetaShard().found().admit('node2')
     meta.open({ group: 0, replaces: 0, voters: fresh('node2'), learners: [] })
-    assert.equal(isOut(meta.register, 0, 2), false)
+    assert.equal(isOut(meta.metadata, 0, 2), false)
     meta.close(0)
-    assert.equal(isOut(meta.register, 0, 2), true)
+    assert.equal(isOut(meta.metadata, 0, 2), true)
   })
 
   it('with an ID that has not been issued yet is not reported as removed, because the metadata is behind', () => {
     const meta = new MetaShard().found()
-    assert.equal(isOut(meta.register, 0, meta.register.nextReplica), false)
-    assert.equal(isOut(meta.register, 0, 1_000_000), false)
+    assert.equal(isOut(meta.metadata, 0, meta.metadata.nextReplica), false)
+    assert.equal(isOut(meta.metadata, 0, 1_000_000), false)
   })
 
   it('of an unknown group is not reported as removed', () => {
-    assert.equal(isOut(new MetaShard().found().register, 99, 2), false)
+    assert.equal(isOut(new MetaShard().found().metadata, 99, 2), false)
   })
 })
 
@@ -315,7 +315,7 @@ describe('a replica ID', () => {
       fc.property(fc.array(asked, { maxLength: 30 }), requests => {
         const meta = new MetaShard().found({ settings: { ...settings, shardCount: 4 } })
         const given = new Map<number, string>(
-          [...meta.register.shards].flatMap(([group, { voters }]) =>
+          [...meta.metadata.shards].flatMap(([group, { voters }]) =>
             voters.map(({ replica, node: on }) => [replica, `${group} ${on}`] as const),
           ),
         )
@@ -331,15 +331,15 @@ describe('a replica ID', () => {
             if (request.node !== 'node1') meta.apply('META.STATE', { nodeId: request.node, state: 'left' })
           } else if (request.kind === 'open') {
             const { group, nodes } = request
-            const replaces = meta.register.shards.get(group)!.operation?.id ?? 0
+            const replaces = meta.metadata.shards.get(group)!.operation?.id ?? 0
             const operation = meta.open({ group, replaces, voters: fresh(...nodes), learners: [] })
             for (const { replica, node: on } of operation?.voters ?? []) note(replica, `${group} ${on}`)
-          } else if (meta.register.shards.get(request.group)!.operation !== null) {
+          } else if (meta.metadata.shards.get(request.group)!.operation !== null) {
             meta.close(request.group)
           }
-          for (const { nodeId, storeId, metaReplica } of meta.register.nodes)
+          for (const { nodeId, storeId, metaReplica } of meta.metadata.nodes)
             if (nodeId !== 'node1') note(metaReplica, `${metaGroup} ${nodeId} ${storeId}`)
-          assert.ok(Math.max(...given.keys()) < meta.register.nextReplica)
+          assert.ok(Math.max(...given.keys()) < meta.metadata.nextReplica)
         }
       }),
       { numRuns: 200 },
@@ -350,19 +350,19 @@ describe('a replica ID', () => {
 describe('the cluster metadata reader', () => {
   it('returns null before bootstrap', () => {
     assert.equal(
-      new RegisterReader().read(() => undefined),
+      new MetadataReader().read(() => undefined),
       null,
     )
   })
 
   it('returns the same object while nothing changes', () => {
     const meta = new MetaShard().found()
-    assert.equal(meta.register, meta.register)
+    assert.equal(meta.metadata, meta.metadata)
   })
 
   it('returns a new object after each change, and reuses unchanged records', () => {
     const rows = new Map<string, Uint8Array>()
-    const reader = new RegisterReader()
+    const reader = new MetadataReader()
     const put = (key: string, row: unknown) => rows.set(key, fromUtf8(JSON.stringify(row)))
     const read = () => reader.read(key => rows.get(Buffer.from(key).toString()))!
     const cluster = { clusterId: 'c1', settings: { ...settings, shardCount: 2 }, epoch: 1 }
@@ -380,31 +380,31 @@ describe('the cluster metadata reader', () => {
 })
 
 describe('META.UNFIT', () => {
-  const unfitOf = (meta: MetaShard, group: number) => meta.register.shards.get(group)!.unfit
+  const unfitOf = (meta: MetaShard, group: number) => meta.metadata.shards.get(group)!.unfit
 
   it('marks a member of the group once, and never marks a non-member', () => {
     const meta = new MetaShard().found()
-    const { replica } = meta.register.shards.get(0)!.voters[0]!
+    const { replica } = meta.metadata.shards.get(0)!.voters[0]!
     meta.run('META.UNFIT', { group: 0, replica })
-    const before = meta.register
+    const before = meta.metadata
     meta.run('META.UNFIT', { group: 0, replica })
     assert.deepEqual(meta.run('META.UNFIT', { group: 0, replica: 999 }), { metaReplica: null })
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
     assert.deepEqual(unfitOf(meta, 0), [replica])
   })
 
   it('gives a node a new replica of the meta shard, and the same one on every retry', () => {
     const meta = new MetaShard().found().admit('node2')
-    const { metaReplica: old } = meta.register.nodes[0]!
+    const { metaReplica: old } = meta.metadata.nodes[0]!
     const answer = meta.run<{ metaReplica: number }>('META.UNFIT', { group: metaGroup, replica: old })
     assert.notEqual(answer.metaReplica, old)
     assert.deepEqual(meta.run('META.UNFIT', { group: metaGroup, replica: old }), answer)
-    assert.equal(meta.register.nodes[0]!.metaReplica, answer.metaReplica)
+    assert.equal(meta.metadata.nodes[0]!.metaReplica, answer.metaReplica)
   })
 
   it('is cleared when the operation that removes the replica closes', () => {
     const meta = new MetaShard().found().admit('node2')
-    const old = meta.register.shards.get(0)!.voters[0]!
+    const old = meta.metadata.shards.get(0)!.voters[0]!
     meta.run('META.UNFIT', { group: 0, replica: old.replica })
     const { operation } = meta.run<{
       operation: { id: number; voters: { replica: number; node: string }[] }
@@ -426,9 +426,9 @@ describe('META.UNFIT', () => {
 describe('META.REPLACE', () => {
   it("releases a node's replicas and accepts the next store under its name, but never the lost one", () => {
     const meta = new MetaShard().found()
-    const old = meta.register.nodes[0]!
+    const old = meta.metadata.nodes[0]!
     meta.run('META.REPLACE', { nodeId: 'node1' })
-    for (const { voters, unfit } of meta.register.shards.values())
+    for (const { voters, unfit } of meta.metadata.shards.values())
       assert.deepEqual(
         unfit,
         voters.map(({ replica }) => replica),
@@ -442,20 +442,20 @@ describe('META.REPLACE', () => {
 
   it('changes nothing if it arrives after the node has returned with another store', () => {
     const meta = new MetaShard().found()
-    const request = { nodeId: 'node1', storeId: meta.register.nodes[0]!.storeId }
+    const request = { nodeId: 'node1', storeId: meta.metadata.nodes[0]!.storeId }
     meta.run('META.REPLACE', request)
     meta.join('node1', { storeId: 'another' })
-    const before = meta.register
+    const before = meta.metadata
     meta.run('META.REPLACE', request)
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('is idempotent, and rejects an unknown node', () => {
     const meta = new MetaShard().found()
     meta.run('META.REPLACE', { nodeId: 'node1' })
-    const before = meta.register
+    const before = meta.metadata
     meta.run('META.REPLACE', { nodeId: 'node1' })
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
     assert.throws(() => meta.run('META.REPLACE', { nodeId: 'node9' }), refusal('UNKNOWN_NODE'))
   })
 })
@@ -476,7 +476,7 @@ describe('an invalid request', () => {
 
   it('is rejected identically by every replica and changes nothing', () => {
     const meta = new MetaShard().found().admit('node2')
-    const before = meta.register
+    const before = meta.metadata
     const garbage = fc.oneof(
       fc.jsonValue(),
       fc.dictionary(fc.constantFrom(...fields), fc.oneof(fc.jsonValue(), fc.array(fc.jsonValue()))),
@@ -490,6 +490,6 @@ describe('an invalid request', () => {
       }),
       { numRuns: 3_000 },
     )
-    assert.deepEqual(meta.register, before)
+    assert.deepEqual(meta.metadata, before)
   })
 })

@@ -15,17 +15,17 @@ function clusterOf(...levels: readonly number[]): MetaShard {
 
 describe('the feature level', () => {
   it('starts at the level of the first node', () => {
-    assert.equal(clusterOf(3).register.level, 3)
-    assert.equal(new MetaShard().found().register.level, 1)
+    assert.equal(clusterOf(3).metadata.level, 3)
+    assert.equal(new MetaShard().found().metadata.level, 1)
   })
 
   it('rises to the level that all members support, once all have registered it', () => {
     const meta = clusterOf(1, 2, 3)
     meta.run('META.LEVEL', {})
-    assert.equal(meta.register.level, 1)
+    assert.equal(meta.metadata.level, 1)
     meta.join('node1', { level: 2 })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.register.level, 2)
+    assert.equal(meta.metadata.level, 2)
   })
 
   it('waits for a node that is leaving, but not for one that has left', () => {
@@ -34,15 +34,15 @@ describe('the feature level', () => {
     meta.join('old', { level: 1 })
     meta.run('META.STATE', { nodeId: 'old', state: 'leaving' })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.register.level, 1)
+    assert.equal(meta.metadata.level, 1)
     meta.run('META.STATE', { nodeId: 'old', state: 'left' })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.register.level, 2)
+    assert.equal(meta.metadata.level, 2)
   })
 
   it('never falls, so an older release can neither join nor return', () => {
     const meta = clusterOf(2, 2)
-    const { epoch } = meta.register
+    const { epoch } = meta.metadata
     for (const [nodeId, level] of [
       ['node2', { level: 1 }],
       ['node2', {}],
@@ -50,7 +50,7 @@ describe('the feature level', () => {
     ] as const)
       assert.throws(() => meta.join(nodeId, level), refusal('RELEASE_TOO_OLD'))
     meta.run('META.LEVEL', {})
-    assert.deepEqual([meta.register.level, meta.register.epoch], [2, epoch])
+    assert.deepEqual([meta.metadata.level, meta.metadata.epoch], [2, epoch])
   })
 
   it('does not rise if a member lowers its supported level first', () => {
@@ -58,7 +58,7 @@ describe('the feature level', () => {
     meta.join('node1', { level: 2 })
     meta.join('node2', { level: 1 })
     meta.run('META.LEVEL', {})
-    assert.equal(meta.register.level, 1)
+    assert.equal(meta.metadata.level, 1)
   })
 
   it('defaults to that of the first release', () => {

@@ -24,9 +24,9 @@ class Catalogue extends MetaShard {
 }
 
 const founded = () => {
-  const catalogue = new Catalogue()
-  catalogue.found()
-  return catalogue
+  const catalog = new Catalogue()
+  catalog.found()
+  return catalog
 }
 
 describe('META.STREAM.PLACE', () => {
@@ -34,7 +34,7 @@ describe('META.STREAM.PLACE', () => {
     const meta = founded()
     const orders = { ...request('orders', { partitions: 2 }), slots: [7, 16_383] }
     const made = meta.run<StreamRecord>('META.STREAM.PLACE', orders)
-    assert.deepEqual([made.slots, meta.register.streams.get('orders')], [[7, 16_383], made])
+    assert.deepEqual([made.slots, meta.metadata.streams.get('orders')], [[7, 16_383], made])
     for (const slots of [[7], [7, 16_384], [7, -1], 'none']) {
       const refused = { ...request('audit', { partitions: 2 }), slots }
       assert.throws(() => meta.run('META.STREAM.PLACE', refused), refusal('INVALID_ARGUMENT'))
@@ -48,14 +48,14 @@ describe('META.STREAM.CREATE', () => {
     const orders = meta.create('orders', { partitions: 8, retentionMs: 7 * 86_400_000 })
     const audit = meta.create('audit')
     assert.deepEqual(
-      [...meta.register.streams],
+      [...meta.metadata.streams],
       [
         ['orders', orders],
         ['audit', audit],
       ],
     )
     assert.deepEqual([orders.id, orders.partitions, orders.retentionMs], [1, 8, 7 * 86_400_000])
-    assert.deepEqual([audit.id, meta.register.nextStream], [2, 3])
+    assert.deepEqual([audit.id, meta.metadata.nextStream], [2, 3])
   })
 
   it('rejects a name that is taken', () => {
@@ -69,7 +69,7 @@ describe('META.STREAM.CREATE', () => {
     const first = request('orders')
     const made = meta.run('META.STREAM.CREATE', first)
     assert.deepEqual(meta.run('META.STREAM.CREATE', first), made)
-    assert.equal(meta.register.nextStream, 2)
+    assert.equal(meta.metadata.nextStream, 2)
   })
 
   it('returns the existing stream if the request only requires that one exists', () => {
@@ -104,7 +104,7 @@ describe('META.STREAM.CREATE', () => {
       { retentionBytes: 2 ** 60 },
     ])
       assert.throws(() => meta.create('orders', wrong), refusal('INVALID_ARGUMENT'), JSON.stringify(wrong))
-    assert.equal(meta.register.streams.size, 0)
+    assert.equal(meta.metadata.streams.size, 0)
   })
 
   it('rejects streams beyond the limits of the cluster', () => {
@@ -139,10 +139,10 @@ describe('META.STREAM.CHANGE', () => {
     const meta = founded()
     const made = meta.create('orders', { retentionMs: 60_000, retentionBytes: 2 ** 30 })
     meta.run('META.STREAM.CHANGE', { name: 'orders', id: made.id, retentionMs: null })
-    assert.deepEqual(meta.register.streams.get('orders'), { ...made, retentionMs: null })
-    const before = meta.register
+    assert.deepEqual(meta.metadata.streams.get('orders'), { ...made, retentionMs: null })
+    const before = meta.metadata
     meta.run('META.STREAM.CHANGE', { name: 'orders', id: made.id })
-    assert.equal(meta.register, before)
+    assert.equal(meta.metadata, before)
   })
 
   it('rejects a deleted stream, even if its name was reused', () => {
@@ -164,7 +164,7 @@ describe('META.STREAM.DELETE', () => {
     const other = meta.create('audit')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
-    assert.deepEqual([...meta.register.streams.values()], [other])
+    assert.deepEqual([...meta.metadata.streams.values()], [other])
   })
 
   it('does not delete a newer stream of the same name if it arrives late', () => {
@@ -173,7 +173,7 @@ describe('META.STREAM.DELETE', () => {
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
     const next = meta.create('orders')
     meta.run('META.STREAM.DELETE', { name: 'orders', id })
-    assert.deepEqual([...meta.register.streams.values()], [next])
+    assert.deepEqual([...meta.metadata.streams.values()], [next])
   })
 })
 
@@ -181,13 +181,13 @@ describe('the cluster metadata', () => {
   it('reuses the cached catalog when other records change', () => {
     const meta = founded()
     meta.create('orders')
-    const { streams } = meta.register
+    const { streams } = meta.metadata
     meta.join('node2')
-    assert.equal(meta.register.streams, streams)
+    assert.equal(meta.metadata.streams, streams)
   })
 
   it('has no streams until one is created', () => {
-    const { streams, nextStream } = founded().register
+    const { streams, nextStream } = founded().metadata
     assert.deepEqual([streams.size, nextStream], [0, 1])
   })
 })

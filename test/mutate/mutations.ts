@@ -38,7 +38,7 @@ export const mutations: readonly Mutation[] = [
     name: 'deleted-thing-stays-in-fence',
     why: 'Deletion and expiry are no exits: whoever counts events believes that the thing is still there.',
     file: 'src/keyspace/geo/objects.ts',
-    find: 'this.fences.changed(namespace, id, thing, null)',
+    find: 'this.fences.changed(namespace, id, object, null)',
     replace: '',
   },
   {
@@ -383,7 +383,7 @@ export const mutations: readonly Mutation[] = [
     name: 'unknown-id-is-out',
     why: 'A node whose copy of the register is old takes a new replica for a removed one, and deletes it.',
     file: 'src/metadata/metadata.ts',
-    find: '  if (replica >= register.nextReplica) return false\n  const record',
+    find: '  if (replica >= metadata.nextReplica) return false\n  const record',
     replace: '  const record',
   },
   {
@@ -1001,7 +1001,7 @@ export const mutations: readonly Mutation[] = [
     name: 'diverged-data-discarded',
     why: 'A diverged replica is replaced before its rows are saved, which destroys the only copy of the lost writes.',
     file: 'src/node/cluster/controller.ts',
-    find: 'if (replica?.isDiverged) this.saveDiverged(register, replica)',
+    find: 'if (replica?.isDiverged) this.saveDiverged(metadata, replica)',
     replace: 'if (replica?.isDiverged && replica.halted !== null) replica.abandonDiverged()',
   },
   {

@@ -7,10 +7,10 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import {
   type FoundRequest,
   type JoinRequest,
+  MetadataReader,
   metaCommands,
-  RegisterReader,
 } from '../../src/metadata/commands.ts'
-import type { ClusterSettings, Operation, Register, RegisteredNode } from '../../src/metadata/metadata.ts'
+import type { ClusterMetadata, ClusterSettings, NodeRecord, Operation } from '../../src/metadata/metadata.ts'
 
 const { h64 } = await xxhash()
 export const hash64 = (text: string) => h64(text)
@@ -38,7 +38,7 @@ export const foundRequest = (changed: Partial<FoundRequest> = {}): FoundRequest 
 export class MetaShard {
   readonly rows = new MemoryRows()
   private readonly machine = new StateMachine(this.rows, metaCommands)
-  private readonly reader = new RegisterReader()
+  private readonly reader = new MetadataReader()
   private index = 0
 
   apply(command: string, request: unknown): Applied {
@@ -47,12 +47,12 @@ export class MetaShard {
   }
 
   /** Answers what the command answers; throws what it refuses with. */
-  run<Answer>(command: string, request: unknown): Answer {
+  run<Response>(command: string, request: unknown): Response {
     const applied = this.apply(command, request)
     if (applied.kind === 'refused') throw applied.error
     const reply = applied.replies[0]
     if (reply?.kind !== 'value') throw new Error(`${command} answers no JSON`)
-    return JSON.parse(toUtf8(reply.value)) as Answer
+    return JSON.parse(toUtf8(reply.value)) as Response
   }
 
   found(changed: Partial<FoundRequest> = {}): this {
@@ -60,7 +60,7 @@ export class MetaShard {
     return this
   }
 
-  join(nodeId: string, changed: Partial<JoinRequest> = {}): RegisteredNode {
+  join(nodeId: string, changed: Partial<JoinRequest> = {}): NodeRecord {
     return this.run('META.JOIN', joinRequest(nodeId, changed))
   }
 
@@ -79,13 +79,13 @@ export class MetaShard {
 
   /** Closes the group's operation as if all its steps had been taken. */
   close(group: number, index = 100): void {
-    const operation = this.register.shards.get(group)?.operation
+    const operation = this.metadata.shards.get(group)?.operation
     if (operation === undefined || operation === null) throw new Error(`nothing is open at ${group}`)
     const { id, voters, learners } = operation
     this.run('META.CLOSE', { group, operation: id, voters, learners, index })
   }
 
-  get known(): Register | null {
+  get known(): ClusterMetadata | null {
     const command = metaCommands.get('META.READ')!
     return this.reader.read(key => {
       const result = this.machine.read(command, [key], { wallNowMs: null })
@@ -93,7 +93,7 @@ export class MetaShard {
     })
   }
 
-  get register(): Register {
+  get metadata(): ClusterMetadata {
     const { known } = this
     if (known === null) throw new Error('no cluster was founded')
     return known

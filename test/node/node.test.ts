@@ -49,7 +49,7 @@ function withNewVolume(made: SimCluster, old: SimMachine): SimMachine {
 }
 
 const stateOf = (at: SimMachine, nodeId: string) =>
-  at.node?.controller.register?.nodes.find(node => node.nodeId === nodeId)?.state
+  at.node?.controller.metadata?.nodes.find(node => node.nodeId === nodeId)?.state
 
 const call = (command: string, ...args: readonly string[]): Call => ({
   command,
@@ -220,7 +220,7 @@ describe('settings of the cluster', () => {
     begin(same, { seeds, expected: { shardCount: 2, vNodeCount: 32 } })
     await until(made, 'it does not join', () => same.node?.isServing() === true)
     assert.deepEqual(
-      Object.keys(made.machines[0]!.node!.controller.register!.nodes[1]!).includes('expected'),
+      Object.keys(made.machines[0]!.node!.controller.metadata!.nodes[1]!).includes('expected'),
       false,
     )
   })
@@ -275,7 +275,7 @@ describe('a name that stands for many nodes', () => {
     const first = made.add()
     begin(first, { isBootstrap: true, discoverSeeds: name.find })
     await run(made, 10_000)
-    assert.equal(first.node?.controller.register ?? null, null)
+    assert.equal(first.node?.controller.metadata ?? null, null)
     name.addresses = [first.address]
     await until(made, 'it founds nothing', () => first.node?.isServing() === true)
   })
@@ -287,7 +287,7 @@ describe('a name that stands for many nodes', () => {
     begin(first, { isBootstrap: true, discoverSeeds: name.find })
     begin(second, { discoverSeeds: name.find })
     await run(made, 15_000)
-    assert.equal(first.node?.controller.register ?? null, null)
+    assert.equal(first.node?.controller.metadata ?? null, null)
     begin(third, { discoverSeeds: name.find })
     await until(made, 'no cluster of three', () =>
       made.machines.every(each => each.node?.isServing() === true),
@@ -316,7 +316,7 @@ describe('a node that lost its volume', () => {
     await until(made, 'it does not leave', () => stateOf(first, 'node2') === 'left')
     begin(empty, { seeds: [first.address] })
     await until(made, 'it does not come in', () => made.isSettled(3))
-    const { nodes } = first.node!.controller.register!
+    const { nodes } = first.node!.controller.metadata!
     assert.equal(nodes.find(({ nodeId }) => nodeId === 'node2')!.storeId, 'another-node2')
   })
 })
@@ -331,7 +331,7 @@ describe('a node that leaves', () => {
     await until(made, 'it does not end', () => second.ended !== null)
     assert.deepEqual(await ended, { kind: 'left', hadLeft: false })
     await until(made, 'the others do not settle', () => made.isSettled(3))
-    const named = [...first.node!.controller.register!.shards.values()].flatMap(({ voters, learners }) => [
+    const named = [...first.node!.controller.metadata!.shards.values()].flatMap(({ voters, learners }) => [
       ...voters,
       ...learners,
     ])
@@ -425,7 +425,7 @@ describe('a node whose clock is off', () => {
 describe('a replica that can not go on', () => {
   /** The ids of `node`'s replicas of a group, by its own register. */
   const membersOn = (made: SimCluster, group: number, node: string) => {
-    const record = made.machines[0]!.node?.controller.register?.shards.get(group)
+    const record = made.machines[0]!.node?.controller.metadata?.shards.get(group)
     return [...(record?.voters ?? []), ...(record?.learners ?? [])]
       .filter(member => member.node === node)
       .map(member => member.replica)

@@ -12,7 +12,7 @@ const heartbeatMs = 250
 /** Replica 7 of a group, which follows replica 8. Group 3 is of users. */
 async function follower(group = 3) {
   const lone = new LoneHost()
-  lone.room = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
+  lone.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
   lone.open()
   const configuration = encodeConfiguration({
     ...{ group, index: 1, operation: 0 },

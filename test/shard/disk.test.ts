@@ -156,7 +156,7 @@ describe('writes on disks without room', () => {
   const make = () => {
     const lone = new LoneHost()
     const says = { nearlyFull: new Set<string>(), isFull: false }
-    lone.room = {
+    lone.freeSpace = {
       isFull: () => says.isFull,
       isNearlyFull: node => says.nearlyFull.has(node),
       isOfUsers: group => group === 3,
@@ -193,7 +193,7 @@ describe('writes on disks without room', () => {
   })
 
   it('go on while the voters with room are a quorum, in both halves of a joint configuration', async () => {
-    const cases: [nearlyFull: string[], voters: number[], outgoing: number[], hasRoom: boolean][] = [
+    const cases: [nearlyFull: string[], voters: number[], outgoing: number[], hasCapacity: boolean][] = [
       [['n8'], [7, 8, 9], [], true],
       [['n8', 'n9'], [7, 8, 9], [], false],
       [['n1', 'n8'], [7, 8, 9, 10, 11], [], true],
@@ -201,7 +201,7 @@ describe('writes on disks without room', () => {
       [['n10', 'n11'], [7, 8, 9], [7, 10, 11], false],
       [['n10'], [7, 8, 9], [7, 8, 10], true],
     ]
-    for (const [nearlyFull, voters, votersOutgoing, hasRoom] of cases) {
+    for (const [nearlyFull, voters, votersOutgoing, hasCapacity] of cases) {
       const { lone, says } = make()
       lone.start()
       await lone.found(3, 7)
@@ -213,7 +213,11 @@ describe('writes on disks without room', () => {
         confState: { ...replica.configuration.confState, voters, votersOutgoing },
       }
       for (const node of nearlyFull) says.nearlyFull.add(node)
-      assert.equal(outcome(await lone.put(7, 'k', 'v')), hasRoom ? 'done' : 'DISK_FULL', nearlyFull.join())
+      assert.equal(
+        outcome(await lone.put(7, 'k', 'v')),
+        hasCapacity ? 'done' : 'DISK_FULL',
+        nearlyFull.join(),
+      )
     }
   })
 

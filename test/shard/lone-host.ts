@@ -40,7 +40,7 @@ export class LoneHost {
   memtablesBytesMax = Number.POSITIVE_INFINITY
   limits: Partial<HostLimits> = {}
   /** What the next life knows of room on disks; null: there always is. */
-  room: FreeSpace | null = null
+  freeSpace: FreeSpace | null = null
   /** Lives started, this one included. */
   private lives = 0
   private clock: ProcessClock
@@ -103,7 +103,7 @@ export class LoneHost {
       fetch: () => Promise.reject(new Error('there is nobody to fetch from')),
       fetchBytesPerSecond: 1e9,
       reportFailure: () => {},
-      ...(this.room === null ? {} : { room: this.room }),
+      ...(this.freeSpace === null ? {} : { freeSpace: this.freeSpace }),
       onFatal: error => void fatal.push(error),
       onProgress: () => {},
     })

@@ -33,7 +33,7 @@ class Bench {
       find: () => this.replica,
       journal: { bytesAfter: () => this.bytesAfter },
       durations: new Durations(),
-      room: { isNearlyFull: () => this.isNearlyFull } as unknown as FreeSpace,
+      freeSpace: { isNearlyFull: () => this.isNearlyFull } as unknown as FreeSpace,
     },
     work => work(),
   )

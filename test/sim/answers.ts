@@ -133,9 +133,9 @@ export class Answers {
       step(message)
     }
     replica.confirm = (context, index) => {
-      const hasAnswered = rounds.confirm(context)
+      const hasResponded = rounds.confirm(context)
       const { config } = raft.raft.tracker
-      if (!isQuorum({ ...config, members: [] }, voter => voter === id || hasAnswered(voter)))
+      if (!isQuorum({ ...config, members: [] }, voter => voter === id || hasResponded(voter)))
         this.books.violated(
           `${node}: replica ${id} confirms a read of group ${group}, and no quorum of ${config.voters} ${config.votersOutgoing} has answered it since it was asked`,
         )

@@ -7,7 +7,7 @@ import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
 import type { Line } from '../../src/backup/format/lines.ts'
 import { WriteBack, type WriteTarget } from '../../src/backup/restore/write-back.ts'
 import type { RowStore } from '../../src/keyspace/rows/row-store.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { heapMapper } from '../../src/log/mapped-file.ts'
@@ -218,7 +218,7 @@ class Restored {
     const selection = {
       key: (name: Buffer) => Buffer.concat([Buffer.from(this.tag), name]),
       stream: (name: string) => name,
-      ...{ hasPlaces: false, hasGroups: false },
+      ...{ hasGeoObjects: false, hasGroups: false },
     }
     const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
     await new WriteBack(target, selection, 'replace', counts).write(
@@ -234,7 +234,7 @@ class Restored {
     if (typeof name === 'number') {
       const outcome = await this.client.read('STREAM.READ', [...this.place, String(name), '1'])
       if (outcome.kind !== 'done' || outcome.reply.kind !== 'list') return null
-      return toUtf8(decodeKept(outcome.reply.items[0]!.value!).value)
+      return toUtf8(decodeStored(outcome.reply.items[0]!.value!).value)
     }
     if (name !== 'l') {
       const outcome = await this.client.read('GET', [key])

@@ -47,8 +47,8 @@ interface HostInside {
   readonly snapshotReceiver: { readonly incoming: { readonly size: number } }
 }
 interface RouterInside {
-  readonly underWay: number
-  readonly bytesUnderWay: number
+  readonly inFlight: number
+  readonly inFlightBytes: number
 }
 
 export class Bounds {
@@ -91,7 +91,7 @@ export class Bounds {
   look(node: Node): void {
     const { host, router, nodeId } = node
     const inside = host as unknown as HostInside
-    const { underWay, bytesUnderWay } = router as unknown as RouterInside
+    const { inFlight, inFlightBytes } = router as unknown as RouterInside
     this.within(nodeId, 'messages that wait for a turn', inside.inbox.length, inside.limits.inboxMax)
     this.within(
       nodeId,
@@ -99,8 +99,8 @@ export class Bounds {
       inside.snapshotReceiver.incoming.size,
       incomingMax,
     )
-    this.within(nodeId, 'calls under way', underWay, callsMax)
-    this.within(nodeId, 'bytes of calls under way', bytesUnderWay, callBytesMax)
+    this.within(nodeId, 'calls under way', inFlight, callsMax)
+    this.within(nodeId, 'bytes of calls under way', inFlightBytes, callBytesMax)
     let uncommitted = 0
     let own = 0
     for (const replica of host.all()) {

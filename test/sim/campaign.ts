@@ -75,7 +75,7 @@ const healMs = 60_000
 const eventsOfTroubleMax = 30_000
 /** … and one that never ends shows nothing: in the time that healing may take, two nodes asking each other in vain. */
 const eventsOfHealingMax = 1_500_000
-const lookMs = 250
+const pollMs = 250
 /** One seed in this many also plays an operator accident (accidents.ts). */
 const seedsPerAccident = 4
 /** Elections a minute and group while nothing but one-way cuts happens (PreVote and CheckQuorum are to see to that). */
@@ -188,7 +188,7 @@ async function run(
   const electionsBefore = cluster.invariants!.elections
   const eventsMax = world.eventCount + eventsOfTroubleMax
   for (const endMs = beganMs + swarm.chaosMs; world.nowMs < endMs && world.eventCount < eventsMax; ) {
-    await world.run(Math.min(endMs, world.nowMs + lookMs))
+    await world.run(Math.min(endMs, world.nowMs + pollMs))
     if (isBroken()) return finish()
     cluster.census()
   }
@@ -199,7 +199,7 @@ async function run(
     if (elections > most) violations.push(`${elections} elections under one-way cuts: ${most} are bearable`)
   }
   trouble.end()
-  const isWell = () => {
+  const isHealthy = () => {
     const left = cluster.machines.filter(each => each.ended === 'left').length
     if (trouble.isMending || cluster.levelEverywhere !== trouble.newest.level) return false
     return cluster.isSettled(cluster.machines.length - left)
@@ -209,7 +209,7 @@ async function run(
     const eventsMax = world.eventCount + eventsOfHealingMax
     const isLong = () => world.eventCount > eventsMax
     const pulledBefore = pulledBytes(cluster)
-    const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isWell())
+    const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isHealthy())
     let isEnded = await wait(healMs)
     const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
     // Moves are as slow as they were told to be, and clients write faster: they must end once the clients do.

@@ -90,7 +90,7 @@ export class Session {
   private sequence = 0
   private renewAtMs = 0
   /** Sequences whose outcome nobody knows yet. */
-  private underWay = new Set<number>()
+  private inFlight = new Set<number>()
   private readonly cluster: SimCluster
   private readonly random: Prng
   /** How many sequences it leaves unacknowledged. */
@@ -106,13 +106,13 @@ export class Session {
     const { nowMs } = this.cluster.world
     if (this.id === null || nowMs > this.renewAtMs) this.renew()
     const sequence = ++this.sequence
-    this.underWay.add(sequence)
-    return { id: this.id!, sequence, ackedBelow: Math.max(0, Math.min(...this.underWay) - this.ackLag) }
+    this.inFlight.add(sequence)
+    return { id: this.id!, sequence, ackedBelow: Math.max(0, Math.min(...this.inFlight) - this.ackLag) }
   }
 
   /** The outcome is known, and the write is not sent again but as a copy. */
   end(use: SessionUse): void {
-    if (this.isOf(use)) this.underWay.delete(use.sequence)
+    if (this.isOf(use)) this.inFlight.delete(use.sequence)
   }
 
   isOf({ id }: SessionUse): boolean {
@@ -130,7 +130,7 @@ export class Session {
     }
     this.id = id
     this.sequence = 0
-    this.underWay = new Set()
+    this.inFlight = new Set()
     this.renewAtMs = world.nowMs + limits.sessionIdleMs / 5
   }
 }
@@ -281,7 +281,7 @@ export class Client {
         }
         resolve(result)
       }, reject)
-      world.at(Math.min(timeoutMs + graceMs, attemptMsMax), () => reject(noAnswer))
+      world.at(Math.min(timeoutMs + graceMs, attemptMsMax), () => reject(noResponse))
     })
   }
 
@@ -349,7 +349,7 @@ function isTransient({ code, kind }: RoundhouseError | RemoteError): boolean {
   return kind === 'unavailable' || kind === 'exhausted' || kind === 'data_loss'
 }
 
-const noAnswer = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'no answer' })
+const noResponse = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'no answer' })
 
 /** A reply as one line; null for a missing value. */
 export function textOf(reply: Reply): string | null {

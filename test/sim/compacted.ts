@@ -2,7 +2,7 @@
  * A partition that is compacted under load, by whoever comes by, from what any replica says. Never to be seen: an offset with
  * two contents, offsets that do not rise, and a record that is gone though none of its key came after it.
  */
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
@@ -88,7 +88,7 @@ export class CompactedStream {
       for (const [i, { key, value }] of outcome.reply.items.entries()) {
         const offset = key === undefined ? next + i : Number(toUtf8(key))
         if (offset < next + i) this.violated(`compacted: ${offset} comes after ${next + i - 1}`)
-        const text = toUtf8(decodeKept(value!).value)
+        const text = toUtf8(decodeStored(value!).value)
         this.seen(offset, text)
         found.set(offset, text)
       }

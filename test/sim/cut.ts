@@ -13,7 +13,7 @@ const cutMs = 10_000
 /** The longest that a node allows. */
 const callMs = 5_000
 /** From the moment at which the next leader can answer, and the node that was asked knows it. */
-const answerMsMax = 1_500
+const responseMsMax = 1_500
 /** Until the one that was cut off takes the others for suspect: seven heartbeats, and one to look. */
 const noticeMs = 8_500
 const refusalMsMax = 500
@@ -47,20 +47,20 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
     return outcome
   }
   const askedNode = asked.node
-  const underWay = read(asked)
+  const inFlight = read(asked)
   // It answers from its first commit on.
   const isElected = () => {
     const leader = machines.find(each => each !== old && each.nodeId === of(asked)?.leaderNode)
     const replica = leader === undefined ? undefined : of(leader)
     return replica?.isLeader === true && replica.appliedTerm === replica.raft.term
   }
-  await world.run(beganMs + callMs, () => isElected() || underWay.isOver)
-  await world.run(world.nowMs + answerMsMax, () => underWay.isOver)
+  await world.run(beganMs + callMs, () => isElected() || inFlight.isOver)
+  await world.run(world.nowMs + responseMsMax, () => inFlight.isOver)
   // A process that was still stopping took the call with it.
-  if (!underWay.isOver && asked.node === askedNode)
+  if (!inFlight.isOver && asked.node === askedNode)
     return `a read at ${asked.nodeId} waits for ${old.nodeId}, which is cut off, though group ${group} has another leader`
 
-  if (underWay.code === 'answered') sightings.see('cutLeaderLeft')
+  if (inFlight.code === 'answered') sightings.see('cutLeaderLeft')
 
   await world.run(beganMs + noticeMs)
   if (old.node?.isServing()) return `${old.nodeId} is cut off and calls itself ready`

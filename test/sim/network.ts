@@ -54,7 +54,7 @@ const copyMsMax = 4_000
 type Lane = 'appends' | 'control'
 /** A lane from one address to another: frames under way, and when the last of them arrives. */
 interface Stream {
-  underWay: number
+  inFlight: number
   lastAtMs: number
 }
 
@@ -177,9 +177,9 @@ export class SimNetwork {
       return
     }
     const name = `${from}>${target.address} ${lane}`
-    const stream = this.streams.get(name) ?? { underWay: 0, lastAtMs: 0 }
+    const stream = this.streams.get(name) ?? { inFlight: 0, lastAtMs: 0 }
     this.streams.set(name, stream)
-    if (stream.underWay >= queueMax) {
+    if (stream.inFlight >= queueMax) {
       this.counters.dropped++
       return
     }
@@ -190,10 +190,10 @@ export class SimNetwork {
       target.soon(atMs - nowMs, arrive)
       return
     }
-    stream.underWay++
+    stream.inFlight++
     // It leaves the queue also where its receiver has died meanwhile.
     this.world.at(atMs - nowMs, () => {
-      stream.underWay--
+      stream.inFlight--
       target.soon(0, arrive)
     })
   }
@@ -246,12 +246,12 @@ class SimPeers implements Peers {
   }
 
   /** A question and its answer, each of which may get lost. */
-  private exchange<Answer>(
+  private exchange<Response>(
     kind: string,
     address: string,
     timeoutMs: number,
-    run: (service: Service & PeerService) => Promise<Answer> | Answer,
-  ): Promise<Answer> {
+    run: (service: Service & PeerService) => Promise<Response> | Response,
+  ): Promise<Response> {
     const { network, self } = this
     return new Promise((resolve, reject) => {
       let isSettled = false

@@ -301,7 +301,7 @@ describe('a simulated cluster', () => {
     void joiner.start({ seeds: [first!.address] }).catch(() => {})
     const isNamed = () =>
       first!
-        .node!.controller.register!.shards.get(metaGroup)!
+        .node!.controller.metadata!.shards.get(metaGroup)!
         .operation?.learners.some(member => member.node === joiner.nodeId)
     assert.ok(await world.run(world.nowMs + 10_000, () => isNamed() === true), 'it was not registered')
     network.isolate(joiner.address)
@@ -310,7 +310,7 @@ describe('a simulated cluster', () => {
       hasLeft = true
     })
     assert.ok(await world.run(world.nowMs + 10_000, () => hasLeft), 'it could not be let go')
-    const isClosed = () => first!.node!.controller.register!.shards.get(metaGroup)!.operation === null
+    const isClosed = () => first!.node!.controller.metadata!.shards.get(metaGroup)!.operation === null
     assert.ok(await world.run(world.nowMs + 30_000, isClosed), 'the operation stays open')
     assert.ok(await world.run(world.nowMs + 30_000, () => cluster.isSettled(3)), 'not settled')
     assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
@@ -394,7 +394,7 @@ describe('a simulated cluster', () => {
     assert.ok(leads(fifth), 'the new one does not lead')
     void away!.start()
     const hasHeard = () =>
-      away!.node!.controller.register?.nodes.some(({ nodeId }) => nodeId === fifth.nodeId) === true
+      away!.node!.controller.metadata?.nodes.some(({ nodeId }) => nodeId === fifth.nodeId) === true
     assert.ok(await world.run(world.nowMs + 20_000, hasHeard), 'it never hears of the new one')
     assert.ok(await world.run(world.nowMs + 60_000, () => cluster.isSettled(5)), 'not settled')
     assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])

@@ -2,7 +2,7 @@
  * Rows of sessions (keyspace/sessions.ts), when they are written: within their limits, and never forgetting what was done. A write
  * whose answer is kept already was applied for the second time, and below a mark that goes back others will be.
  */
-import { decodeAnswer } from '../../src/commands/shared/answer.ts'
+import { decodeResult } from '../../src/commands/shared/answer.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.ts'
 import { ByteReader } from '../../src/lib/byte-reader.ts'
@@ -53,6 +53,6 @@ function read(row: Bytes): { readonly mark: number; readonly kept: number } {
 
 /** What a write took out of the keyspace is nowhere else, so it is kept whatever it takes. */
 function hasValues(answer: Bytes): boolean {
-  const found = decodeAnswer(answer)
+  const found = decodeResult(answer)
   return found.kind === 'replies' && found.replies.some(({ kind }) => kind === 'value' || kind === 'list')
 }

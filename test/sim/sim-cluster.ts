@@ -485,7 +485,7 @@ export class SimMachine {
   }
 
   /** Its disk takes what it is given, its process runs, and its journal does not call for other replicas' checkpoints first. */
-  get isWell(): boolean {
+  get isHealthy(): boolean {
     const { disk, clock } = this
     const { stalled } = disk as unknown as { readonly stalled: unknown }
     return (
@@ -575,12 +575,12 @@ export class SimCluster {
   }
 
   /** It rises when every member supports more: whatever is written from then on, all of them can read. */
-  private lookAtLevel({ nodeId, controller: { register } }: Node): void {
-    if (register === null || register.level <= this.level) return
-    const { level } = register
+  private lookAtLevel({ nodeId, controller: { metadata } }: Node): void {
+    if (metadata === null || metadata.level <= this.level) return
+    const { level } = metadata
     if (this.level > 0) this.sightings.see('levelRaised')
     this.level = level
-    for (const { nodeId: member, state } of register.nodes) {
+    for (const { nodeId: member, state } of metadata.nodes) {
       const machine = this.machines.find(each => each.nodeId === member)
       if (state !== 'left' && (machine?.levelShown ?? 0) < level)
         this.violations.push(`${nodeId} knows of feature level ${level}, and ${member} never supported it`)
@@ -590,7 +590,7 @@ export class SimCluster {
   /** The lowest feature level that a running node knows of. */
   get levelEverywhere(): number {
     return Math.min(
-      ...this.machines.flatMap(({ node }) => (node === null ? [] : [node.controller.register?.level ?? 0])),
+      ...this.machines.flatMap(({ node }) => (node === null ? [] : [node.controller.metadata?.level ?? 0])),
     )
   }
 
@@ -670,7 +670,7 @@ export class SimCluster {
           lastIndex: raft.lastIndex,
           confState,
           operation: configuration.operation,
-          open: node.controller.register?.shards.get(group)?.operation,
+          open: node.controller.metadata?.shards.get(group)?.operation,
           progress: [...raft.raft.tracker.progress].map(([id, { state, match, next, isRecentlyActive }]) =>
             [id, state, match, next, isRecentlyActive].join(' '),
           ),
@@ -736,7 +736,7 @@ export class SimCluster {
       if (Math.abs(machine.wallOffsetMs) > 5_000 && [...node.host.all()].some(each => each.isLeader))
         sightings.see('clockHandOver')
       for (const replica of node.host.all()) this.censusOf(replica)
-      invariants.bounds.lookAtMemtables(node, machine.isWell)
+      invariants.bounds.lookAtMemtables(node, machine.isHealthy)
     }
     if (this.network.counters.dropped > 0) sightings.see('queueFull')
   }

@@ -4,7 +4,7 @@
  * decreases. One partition is written by atomic entries alone, each with a count in a key beside it: they must agree.
  */
 import type { Reply } from '../../src/commands/command.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import type { Client, Outcome } from './client.ts'
@@ -159,7 +159,7 @@ export class Streams {
       this.violated(`${name}: nothing at ${from}, it ends at ${end}`)
     let last = 0
     for (const [i, { value }] of reply.items.entries()) {
-      const kept = decodeKept(value!)
+      const kept = decodeStored(value!)
       if (kept.timestampMs < last) this.violated(`${name}: time goes back at ${from + i}`)
       last = kept.timestampMs
       if (from + i >= end) this.violated(`${name}: a record at ${from + i}, past the end ${end}`)

@@ -7,7 +7,7 @@
 
 import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/api/slot.ts'
 import { shapeWords } from '../../src/keyspace/geo/fences.ts'
-import { decodeKept } from '../../src/keyspace/streams/record.ts'
+import { decodeStored } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { type DrawnArea, Road, wholeEarth } from './areas.ts'
 import type { Client, Outcome } from './client.ts'
@@ -324,7 +324,10 @@ export class Things {
       }
       if (outcome.reply.items.length === 0) return events
       for (const { value } of outcome.reply.items) {
-        const { id, event, lat, lon } = JSON.parse(toUtf8(decodeKept(value!).value)) as Record<string, string>
+        const { id, event, lat, lon } = JSON.parse(toUtf8(decodeStored(value!).value)) as Record<
+          string,
+          string
+        >
         if (shardOfSlot(slotOf(fromUtf8(id!)), shardCount) !== shard)
           this.violated(`shard ${shard} tells of ${id}, which is another's`)
         events.push({ id: id!, text: `${event} ${lat} ${lon}` })

@@ -304,7 +304,7 @@ export class Trouble {
   private resumeMoves(): void {
     const via = this.serving()
     // A pause may be done later than it was asked for: what counts is what the register says.
-    if (via?.controller.register?.isPaused !== true) return
+    if (via?.controller.metadata?.isPaused !== true) return
     via.rebalance('resume').catch(() => {
       // No meta leader yet: later.
     })

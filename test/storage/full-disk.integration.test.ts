@@ -78,20 +78,20 @@ describe('a checkpoint on a full disk', () => {
   })
 
   it('is refused by the twin in the same way', async () => {
-    let hasRoom = true
+    let hasCapacity = true
     const store = new MemoryStateStore({
       stateDisk: new MemoryDisk(),
       schedule: setImmediate,
       random: new Prng(1),
-      hasRoom: () => hasRoom,
+      hasCapacity: () => hasCapacity,
     })
     await fullAndBack(
       store,
       () => {
-        hasRoom = false
+        hasCapacity = false
       },
       () => {
-        hasRoom = true
+        hasCapacity = true
       },
     )
   })

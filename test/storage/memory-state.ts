@@ -70,7 +70,7 @@ export interface MemoryStateOptions {
   /** Where logs of records are kept; absent: nowhere. A crash of that disk is the caller's to play. */
   readonly recordHome?: RecordHome
   /** Asked when a transaction is to become durable; false: the disk has no room for it. Absent: there always is. */
-  readonly hasRoom?: () => boolean
+  readonly hasCapacity?: () => boolean
 }
 
 interface Step {
@@ -85,7 +85,7 @@ class MemoryBase implements StateBase {
   private readonly schedule: (run: () => void) => void
   private readonly random: Random
   private readonly partBytes: number
-  private readonly hasRoom: () => boolean
+  private readonly hasCapacity: () => boolean
   /** Begun and not yet durable, oldest first. */
   private readonly steps: Step[] = []
 
@@ -95,7 +95,7 @@ class MemoryBase implements StateBase {
     this.random = options.random
     this.partBytes = options.snapshotPartBytes ?? partBytesDefault
     this.recordHome = options.recordHome ?? null
-    this.hasRoom = options.hasRoom ?? (() => true)
+    this.hasCapacity = options.hasCapacity ?? (() => true)
   }
 
   replicas(): readonly number[] {
@@ -142,7 +142,7 @@ class MemoryBase implements StateBase {
   }
 
   private needRoom(): void {
-    if (!this.hasRoom())
+    if (!this.hasCapacity())
       throw new RoundhouseError('NO_SPACE', { what: 'state', why: 'the stateDisk is full' })
   }
 

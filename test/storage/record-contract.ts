@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, it } from 'node:test'
 import { isError } from '../../src/errors.ts'
 import { Keyspace } from '../../src/keyspace/keyspace.ts'
 import type { PartitionId } from '../../src/keyspace/streams/partitions.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import type { Disk } from '../../src/log/ports.ts'
@@ -40,7 +40,7 @@ function valuesOf(state: ReplicaState, id = one): string[] {
   while (start + values.length < end) {
     const { records } = partitions.read(id, start + values.length, 100, 1_000)
     assert.ok(records.length > 0)
-    values.push(...records.map(kept => toUtf8(decodeKept(kept).value)))
+    values.push(...records.map(kept => toUtf8(decodeStored(kept).value)))
   }
   return values
 }

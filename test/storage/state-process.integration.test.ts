@@ -7,7 +7,7 @@ import { createInterface } from 'node:readline'
 import { after, before, describe, it } from 'node:test'
 import { isError } from '../../src/errors.ts'
 import { Keyspace } from '../../src/keyspace/keyspace.ts'
-import { decodeKept, encodeRecord } from '../../src/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { pack } from '../../src/lib/packed.ts'
 import { Prng } from '../../src/lib/prng.ts'
@@ -341,7 +341,7 @@ describe('files of records that were damaged', () => {
     for (let offset = 0; offset < 40; offset++) {
       try {
         const [kept] = partitions.read(id, offset, 1, 1).records
-        assert.match(toUtf8(decodeKept(kept!).value), new RegExp(`^record ${offset} `))
+        assert.match(toUtf8(decodeStored(kept!).value), new RegExp(`^record ${offset} `))
       } catch (error) {
         assert.ok(isError(error, 'CORRUPT'), String(error))
         corrupt++

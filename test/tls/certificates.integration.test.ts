@@ -14,7 +14,7 @@ describe('certificates of a node', () => {
   })
 
   /** Returns the errors that prevent `serve` from starting. */
-  const mistakes = (flags: Record<string, string>, env: Record<string, string> = {}): readonly string[] => {
+  const problems = (flags: Record<string, string>, env: Record<string, string> = {}): readonly string[] => {
     try {
       readSettings({ 'node-id': 'node1', ...flags }, env)
       return []
@@ -32,16 +32,16 @@ describe('certificates of a node', () => {
 
   it('are accepted by flag, by variable, and by the names of other systems', () => {
     const { cert, key, ca } = own()
-    assert.deepEqual(mistakes(flagsOf(own())), [])
-    assert.deepEqual(mistakes({}, { TLS_CERT_PATH: cert, TLS_KEY_PATH: key, TLS_CA_PATH: ca }), [])
+    assert.deepEqual(problems(flagsOf(own())), [])
+    assert.deepEqual(problems({}, { TLS_CERT_PATH: cert, TLS_KEY_PATH: key, TLS_CA_PATH: ca }), [])
     const both = (side: string) => ({
       [`${side}-tls-cert-file`]: cert,
       [`${side}-tls-key-file`]: key,
       [`${side}-tls-ca-file`]: ca,
     })
-    assert.deepEqual(mistakes({ ...both('server'), ...both('peer') }), [])
-    assert.deepEqual(mistakes(both('server')), [])
-    assert.deepEqual(mistakes({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
+    assert.deepEqual(problems({ ...both('server'), ...both('peer') }), [])
+    assert.deepEqual(problems(both('server')), [])
+    assert.deepEqual(problems({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
   })
 
   it('from an intermediate CA need its root in the CA file, and a valid path to it', () => {
@@ -62,7 +62,7 @@ describe('certificates of a node', () => {
     const withCas = (files: CertificateFiles, ...others: string[]) => {
       const ca = home.file('bundle.crt')
       writeFileSync(ca, [files.ca, ...others].map(path => readFileSync(path, 'utf8')).join(''))
-      return mistakes(flagsOf({ ...files, ca })).join()
+      return problems(flagsOf({ ...files, ca })).join()
     }
     const files = intermediate('issuing', '10')
     const noRoot = /issuing is not a root CA .*: add a valid certificate of its issuer/
@@ -74,18 +74,18 @@ describe('certificates of a node', () => {
 
   it('must be configured completely or not at all', () => {
     const { cert, key, ca } = own()
-    assert.deepEqual(mistakes({ 'tls-cert-path': cert }), [
+    assert.deepEqual(problems({ 'tls-cert-path': cert }), [
       `TLS: ${cert}: the certificate is configured without its key`,
     ])
-    assert.deepEqual(mistakes({ 'tls-ca-path': ca }), [
+    assert.deepEqual(problems({ 'tls-ca-path': ca }), [
       `TLS: ${ca}: TLS is configured, but the node has no server certificate`,
     ])
     assert.deepEqual(
-      mistakes({ 'tls-key-path': key })[0],
+      problems({ 'tls-key-path': key })[0],
       `TLS: ${key}: the key is configured without its certificate`,
     )
     assert.deepEqual(
-      mistakes({ 'peer-tls-cert-file': cert, 'peer-tls-key-file': key }).map(each => each.slice(-39)),
+      problems({ 'peer-tls-cert-file': cert, 'peer-tls-key-file': key }).map(each => each.slice(-39)),
       ['TLS is configured, but the node has no server certificate'.slice(-39)],
     )
   })
@@ -93,7 +93,7 @@ describe('certificates of a node', () => {
   it('are rejected if unusable, with the file and the reason, together with all other errors', () => {
     const garbage = home.file('garbage.pem')
     writeFileSync(garbage, 'no PEM')
-    const found = mistakes({
+    const found = problems({
       port: 'eighty',
       'tls-cert-path': home.file('missing.crt'),
       'tls-key-path': garbage,
@@ -109,17 +109,17 @@ describe('certificates of a node', () => {
 
   it('need a matching, unencrypted key and valid PEM', () => {
     const wrongKey = { ...own(), key: home.of('node2').key }
-    assert.deepEqual(mistakes(flagsOf(wrongKey)), [
+    assert.deepEqual(problems(flagsOf(wrongKey)), [
       `TLS: ${wrongKey.key}: the key does not match the certificate in ${wrongKey.cert}`,
     ])
     const encrypted = home.file('encrypted.key')
     openssl('pkcs8', '-topk8', '-v2', 'aes128', '-passout', 'pass:x', '-in', own().key, '-out', encrypted)
-    assert.deepEqual(mistakes(flagsOf({ ...own(), key: encrypted })), [
+    assert.deepEqual(problems(flagsOf({ ...own(), key: encrypted })), [
       `TLS: ${encrypted}: the key is encrypted; use a key without a passphrase`,
     ])
     const broken = home.file('broken.crt')
     writeFileSync(broken, '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n')
-    assert.deepEqual(mistakes(flagsOf({ ...own(), cert: broken })), [
+    assert.deepEqual(problems(flagsOf({ ...own(), cert: broken })), [
       `TLS: ${broken}: certificate 1 of 1 cannot be parsed`,
     ])
   })
@@ -131,28 +131,28 @@ describe('certificates of a node', () => {
       alternatives: 'URI:roundhouse://node/node1',
       days: -1,
     })
-    assert.match(mistakes(flagsOf(expired)).join(), /expired\.crt: the certificate of node1 expired on 20/)
+    assert.match(problems(flagsOf(expired)).join(), /expired\.crt: the certificate of node1 expired on 20/)
     const yesterday = loadCertificates(own(), Date.now() - 86_400_000)
-    assert.match(yesterday.ok ? '' : yesterday.mistakes.join(), /of node1 is not valid until 20.*Z/)
+    assert.match(yesterday.ok ? '' : yesterday.problems.join(), /of node1 is not valid until 20.*Z/)
   })
 
   it('must belong to this node and be issued by the CA that its peers require', () => {
     const other = home.of('node2')
-    assert.deepEqual(mistakes(flagsOf(other)), [
+    assert.deepEqual(problems(flagsOf(other)), [
       `TLS: ${other.cert}: the certificate of node2 does not identify this node: roundhouse://node/node1 must be among its ` +
         'subject alternative names (found roundhouse://node/node2)',
     ])
     assert.match(
-      mistakes(flagsOf(home.of('root'))).join(),
+      problems(flagsOf(home.of('root'))).join(),
       /certificate of root does not identify this node.*found no URI/,
     )
     const abroad = new CertificateDirectory('node1')
-    assert.deepEqual(mistakes(flagsOf({ ...abroad.of('node1'), ca: own().ca })), [
+    assert.deepEqual(problems(flagsOf({ ...abroad.of('node1'), ca: own().ca })), [
       `TLS: ${abroad.of('node1').cert}: is not signed by the CA in ${own().ca}`,
     ])
     // Without client authentication, any certificate that matches its key is accepted.
     const { cert, key } = home.of('root')
-    assert.deepEqual(mistakes({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
+    assert.deepEqual(problems({ 'tls-cert-path': cert, 'tls-key-path': key }), [])
   })
 
   it('may chain to the CA through intermediates', () => {
@@ -191,16 +191,16 @@ describe('certificates of a node', () => {
     openssl('req', '-new', '-key', key, '-subj', '/CN=node1', '-out', leaf.csr)
     sign(leaf.csr, between, leaf.ext, leaf.crt)
     assert.match(
-      mistakes(flagsOf({ cert: leaf.crt, key, ca: root.crt })).join(),
+      problems(flagsOf({ cert: leaf.crt, key, ca: root.crt })).join(),
       /leaf\.crt: is not signed by the CA in .*top\.crt/,
     )
     const chain = home.file('chain.crt')
     writeFileSync(chain, openssl('x509', '-in', leaf.crt) + openssl('x509', '-in', between.crt))
-    assert.deepEqual(mistakes(flagsOf({ cert: chain, key, ca: root.crt })), [])
+    assert.deepEqual(problems(flagsOf({ cert: chain, key, ca: root.crt })), [])
     // Two CAs are trusted at once, as during a CA rotation.
     const twoCas = home.file('two.crt')
     writeFileSync(twoCas, openssl('x509', '-in', root.crt) + openssl('x509', '-in', ca))
-    assert.deepEqual(mistakes(flagsOf({ cert, key, ca: twoCas })), [])
+    assert.deepEqual(problems(flagsOf({ cert, key, ca: twoCas })), [])
   })
 })
 

@@ -6,7 +6,7 @@ import { isError } from '../../src/errors.ts'
 import { subjectOf } from '../../src/net/tls/certificates.ts'
 import { CertificateDirectory } from './certificates.ts'
 
-const mistakesOf = (run: () => unknown): string => {
+const problemsOf = (run: () => unknown): string => {
   try {
     run()
     return ''
@@ -41,16 +41,16 @@ describe('npm start with TLS', () => {
   it('does not start if a certificate is missing, and shows the command that creates it', () => {
     const { TLS_CERT_PATH, TLS_KEY_PATH } = env('root')
     assert.match(
-      mistakesOf(() => devTlsOf({ TLS_CERT_PATH, TLS_KEY_PATH })),
+      problemsOf(() => devTlsOf({ TLS_CERT_PATH, TLS_KEY_PATH })),
       /is set without TLS_CA_PATH/,
     )
-    const missing = mistakesOf(() => checkCertificates(devTlsOf(env('root')), ['node1', 'node3', 'node4']))
+    const missing = problemsOf(() => checkCertificates(devTlsOf(env('root')), ['node1', 'node3', 'node4']))
     assert.match(missing, /node3\.crt: cannot be read: ENOENT.*\n(.*\n)*.*\.\/certs\.sh node3" to create/)
     assert.match(missing, /\.\/certs\.sh node4" to create/)
     assert.doesNotMatch(missing, /node1/)
     rmSync(home.file('admin.key'))
     assert.match(
-      mistakesOf(() => devTlsOf(env('root'))),
+      problemsOf(() => devTlsOf(env('root'))),
       /admin\.key: cannot be read.*\n.*an admin certificate.*\.\/certs\.sh/,
     )
   })

@@ -177,7 +177,7 @@ describe('links between nodes with TLS', () => {
         log: memoryLogger(log),
         pollMs: 10,
       },
-      mistakes => new Error(mistakes.join()),
+      problems => new Error(problems.join()),
     )
     const lost: string[] = []
     const makePeers = (nodeId: string) =>
@@ -293,7 +293,7 @@ describe('an expiring certificate', () => {
         clock,
         log: memoryLogger(log),
       },
-      mistakes => new Error(mistakes.join()),
+      problems => new Error(problems.join()),
     )
     const counts: Record<string, number> = {}
     for (let at = 0; at <= 22 * 4; at++) {

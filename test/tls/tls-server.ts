@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import type { AccessControl } from '../../src/auth/access.ts'
 import { systemClock } from '../../src/lib/clock.ts'
 import { type LogFields, type Logger, silentLogger } from '../../src/lib/logger.ts'
-import type { Refusal } from '../../src/net/refusals.ts'
+import type { Rejection } from '../../src/net/refusals.ts'
 import { CertificateWatch } from '../../src/net/tls/certificate-watch.ts'
 import { type CertificateFiles, loadCertificates } from '../../src/net/tls/certificates.ts'
 import { TlsChannelCredentials } from '../../src/net/tls/channel.ts'
@@ -40,7 +40,7 @@ export interface TlsServer {
   readonly address: string
   readonly port: number
   readonly log: readonly LogLine[]
-  readonly refusals: readonly Refusal[]
+  readonly refusals: readonly Rejection[]
   readonly unexpected: readonly unknown[]
   /** Opens an additional port that serves only this protocol. */
   listen(protocol: string): Promise<number>
@@ -56,7 +56,7 @@ export async function startTlsServer(
   const service = new FakeService()
   const peerService = new FakePeerService()
   const log: LogLine[] = []
-  const refusals: Refusal[] = []
+  const refusals: Rejection[] = []
   const unexpected: unknown[] = []
   const all = { nodeId, server: files, peer: files }
   const watch = await CertificateWatch.start(
@@ -67,7 +67,7 @@ export async function startTlsServer(
       log: memoryLogger(log),
       pollMs: 10,
     },
-    mistakes => new Error(mistakes.join('\n')),
+    problems => new Error(problems.join('\n')),
   )
   const server = createServer({
     service,
@@ -77,7 +77,7 @@ export async function startTlsServer(
     clock: systemClock,
     onUnexpected: error => unexpected.push(error),
     certificates: watch,
-    onRefused: refusal => refusals.push(refusal),
+    onRejected: refusal => refusals.push(refusal),
     limits,
     ...(access === undefined ? {} : { access }),
   })

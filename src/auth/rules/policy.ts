@@ -44,19 +44,19 @@ const ignoredLine = /^(?:[\s,;"]*(?:#|$)|sep=.?$)/
 export function readPolicy(text: string, shape: PolicyShape | null): Read<PolicyLines> {
   const rules = new Map<string, readonly string[]>()
   const members = new Map<string, readonly [string, string]>()
-  const mistakes: string[] = []
+  const problems: string[] = []
   for (const [i, line] of text.split(/\r?\n/).entries()) {
     if (ignoredLine.test(line)) continue
     const [kind, ...fields] = cellsOf(line.trim()) ?? []
     const why = kind === undefined ? 'a quote is unclosed or misplaced' : errorIn(kind, fields, shape)
-    if (why !== null) mistakes.push(`line ${i + 1}: ${why}`)
+    if (why !== null) problems.push(`line ${i + 1}: ${why}`)
     else if (kind === 'p') rules.set(fields.join('\n'), fields)
     else members.set(fields.join('\n'), [fields[0]!, fields[1]!])
   }
   // An empty file is more likely a failed write than a decision. A comment shows that it is deliberate.
-  if (rules.size === 0 && mistakes.length === 0 && !text.includes('#'))
-    mistakes.push('the file has no rules; if that is intended, leave a comment line (#) in it')
-  if (mistakes.length > 0) return { ok: false, mistakes }
+  if (rules.size === 0 && problems.length === 0 && !text.includes('#'))
+    problems.push('the file has no rules; if that is intended, leave a comment line (#) in it')
+  if (problems.length > 0) return { ok: false, problems }
   return { ok: true, value: { rules: [...rules.values()], members: [...members.values()] } }
 }
 

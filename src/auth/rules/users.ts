@@ -20,7 +20,7 @@ const hashForm = /^([^:]*):scrypt:(\d{1,2}):(\d{1,2}):(\d{1,2}):([\w-]{16,}):([\
 
 export type Read<Value> =
   | { readonly ok: true; readonly value: Value }
-  | { readonly ok: false; readonly mistakes: readonly string[] }
+  | { readonly ok: false; readonly problems: readonly string[] }
 
 export function userLine(
   name: string,
@@ -31,22 +31,22 @@ export function userLine(
 
 export function readUsers(text: string): Read<ReadonlyMap<string, PasswordHash>> {
   const users = new Map<string, PasswordHash>()
-  const mistakes: string[] = []
+  const problems: string[] = []
   for (const [i, untrimmed] of text.split(/\r?\n/).entries()) {
     const line = untrimmed.trim()
     if (line === '' || line.startsWith('#')) continue
     const [name, hash] = userOf(line) ?? []
     if (name === undefined || hash === undefined)
       // The line may contain a password, so the message does not quote it.
-      mistakes.push(`line ${i + 1}: invalid user entry; create entries with \`roundhouse user add NAME\``)
+      problems.push(`line ${i + 1}: invalid user entry; create entries with \`roundhouse user add NAME\``)
     else if (!users.has(name)) users.set(name, hash)
     else if (userLine(name, users.get(name)!) !== userLine(name, hash))
-      mistakes.push(`line ${i + 1}: ${name} already has a different password on an earlier line`)
+      problems.push(`line ${i + 1}: ${name} already has a different password on an earlier line`)
   }
   // An empty file is more likely a failed write than a decision. A comment shows that it is deliberate.
   if (text.trim() === '')
-    mistakes.push('the file has no users; if that is intended, leave a comment line (#) in it')
-  return mistakes.length === 0 ? { ok: true, value: users } : { ok: false, mistakes }
+    problems.push('the file has no users; if that is intended, leave a comment line (#) in it')
+  return problems.length === 0 ? { ok: true, value: users } : { ok: false, problems }
 }
 
 function userOf(line: string): [string, PasswordHash] | null {

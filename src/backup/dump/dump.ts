@@ -17,9 +17,9 @@ import {
   systemRows,
 } from '../../keyspace/rows/rows.ts'
 import type { Partition, PartitionId } from '../../keyspace/streams/partitions.ts'
-import { decodeKept, type KeptRecord } from '../../keyspace/streams/record.ts'
+import { decodeStored, type StoredRecord } from '../../keyspace/streams/record.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
-import type { Element, FenceLine, GroupLine, KeyLine, PartitionLine, PlaceLine } from '../format/lines.ts'
+import type { Element, FenceLine, GeoObjectLine, GroupLine, KeyLine, PartitionLine } from '../format/lines.ts'
 import type { RangeEntry } from '../format/manifest.ts'
 
 /**
@@ -81,13 +81,13 @@ export function* dump(
     counts.keys++
     yield* keyLines(rows, name, header, nowMs)
   }
-  for (const { namespace, id, position, expiresAtMs } of choice.hasOthers ? keyspace.places.all() : []) {
+  for (const { namespace, id, position, expiresAtMs } of choice.hasOthers ? keyspace.geoObjects.all() : []) {
     if (!isLive(expiresAtMs)) continue
     counts.places++
     yield JSON.stringify({
       ...{ namespace: jsonOf(fromLatin1(namespace)), place: jsonOf(fromLatin1(id)), ...position },
       ...(expiresAtMs === null ? {} : { expires_at_ms: expiresAtMs }),
-    } satisfies PlaceLine)
+    } satisfies GeoObjectLine)
   }
   for (const partition of keyspace.partitions.all()) {
     const stream = streams.get(partition.stream)
@@ -251,7 +251,7 @@ function* recordLines(
     const from = next
     for (const [i, kept] of records.entries()) {
       const offset = offsets === null ? from + i : offsets[i]!
-      yield recordLine(stream, partition, offset, decodeKept(kept))
+      yield recordLine(stream, partition, offset, decodeStored(kept))
       next = offset + 1
       count++
     }
@@ -259,7 +259,7 @@ function* recordLines(
   return count
 }
 
-function recordLine(stream: string, partition: number, offset: number, record: KeptRecord): string {
+function recordLine(stream: string, partition: number, offset: number, record: StoredRecord): string {
   const headers = record.headers.map(({ name, value }) => [name, value] as const)
   const line: Record<string, unknown> = { stream, ...recordJson({ ...record, partition, offset, headers }) }
   if (headers.length < 2) return JSON.stringify(line)

@@ -48,7 +48,7 @@ const thisMachine: Machine = {
 }
 
 /** The interval between load samples. The kernel counts in steps of 10 ms. */
-const lookMs = 500
+const pollMs = 500
 /** Limits each pause, so that an abort signal takes effect soon even after a long step. */
 const restMsMax = 500
 
@@ -61,7 +61,7 @@ export function sharingMachine(machine = thisMachine): Pace {
   let isBusy = true
   let last = { atMs: machine.now(), ownMs: machine.ownMs() }
   const rest = async () => {
-    if (machine.now() - seen.atMs >= lookMs) {
+    if (machine.now() - seen.atMs >= pollMs) {
       const before = seen
       seen = look()
       isBusy = seen.freeMs - before.freeMs < wanted * (seen.atMs - before.atMs)

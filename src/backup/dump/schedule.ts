@@ -35,7 +35,7 @@ export interface ScheduleOptions {
   readonly note: (made: Omit<BackupRecord, 'nodeId'>) => Promise<void>
 }
 
-const lookMs = 10_000
+const pollMs = 10_000
 const closeMsMax = 500
 /** The longest wait before a failed backup is retried. */
 const retryMsMax = 600_000
@@ -52,7 +52,7 @@ export class BackupSchedule {
   }
 
   start(): void {
-    this.cancel = this.options.clock.after(lookMs, () => {
+    this.cancel = this.options.clock.after(pollMs, () => {
       if (this.running === null && this.isDue())
         this.running = this.run().finally(() => (this.running = null))
       this.start()
@@ -86,7 +86,7 @@ export class BackupSchedule {
       const source = this.options.source()
       await mkdir(directory, { recursive: true, mode: 0o700 })
       const complete = await this.complete(source.clusterId)
-      this.requireRoom(complete.at(-1)?.manifest ?? null)
+      this.requireFreeSpace(complete.at(-1)?.manifest ?? null)
       manifest = await backUp(source, {
         ...{
           directory: path,
@@ -131,7 +131,7 @@ export class BackupSchedule {
   }
 
   /** Throws unless the reserve would remain free after a backup 25% larger than the previous one. */
-  private requireRoom(before: Manifest | null): void {
+  private requireFreeSpace(before: Manifest | null): void {
     const { directory, reserveBytes } = this.options
     const free = freeBytes(directory)
     const expected = 1.25 * bytesOf(before?.shards ?? [])

@@ -7,7 +7,7 @@ import { RoundhouseError } from '../../errors.ts'
  * The lines of a backup, one JSON object each. `export` prints the same lines, and `import` reads them. Bytes are a string
  * or `{"base64": "…"}`. A record's line is the output of `consume -o json` plus the stream name.
  */
-export type Line = KeyLine | PlaceLine | StreamLine | PartitionLine | RecordLine | GroupLine | FenceLine
+export type Line = KeyLine | GeoObjectLine | StreamLine | PartitionLine | RecordLine | GroupLine | FenceLine
 
 export type Element = JsonBytes | readonly [JsonBytes, JsonBytes] | readonly [JsonBytes, JsonBytes, number]
 
@@ -25,7 +25,7 @@ export interface KeyLine {
   readonly more?: true
 }
 
-export interface PlaceLine {
+export interface GeoObjectLine {
   readonly namespace: JsonBytes
   readonly place: JsonBytes
   readonly latitude: number

@@ -4,9 +4,9 @@ import { RemoteError, RoundhouseError } from '../../errors.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import type { Certificates } from '../../net/tls/certificates.ts'
 import { tlsOptions } from '../../net/tls/channel.ts'
-import { NotRedis, type RedisReply, RefusedReply, ReplyParser } from './replies.ts'
+import { ErrorReply, NotRedis, type RedisReply, ReplyParser } from './replies.ts'
 
-export interface RedisPlace {
+export interface RedisEndpoint {
   readonly host: string
   readonly port: number
   readonly database: number
@@ -20,8 +20,8 @@ export interface RedisPlace {
 export type RedisCommand = readonly (Buffer | string)[]
 
 /** The timeout for the first reply, including the time to connect. */
-const firstAnswerMsMax = 10_000
-const answerMsMax = 60_000
+const firstResponseMsMax = 10_000
+const responseMsMax = 60_000
 /** A TLS server responds to plaintext with an alert. */
 const tlsAlert = '"\\u0015\\u0003'
 
@@ -34,7 +34,7 @@ interface Pipeline {
 
 /** A connection to the source Redis. Only one pipeline is in flight at a time, so the server can serve others in between. */
 export class RedisConnection {
-  readonly place: RedisPlace
+  readonly place: RedisEndpoint
   private readonly socket: Socket
   private readonly parser = new ReplyParser(reply => this.take(reply))
   private readonly signal: AbortSignal
@@ -42,10 +42,10 @@ export class RedisConnection {
   private pipeline: Pipeline | null = null
   /** The timeout for the next reply. */
   private timer: NodeJS.Timeout | undefined
-  private hasAnswered = false
+  private hasResponded = false
   private failure: unknown = null
 
-  private constructor(place: RedisPlace, signal: AbortSignal) {
+  private constructor(place: RedisEndpoint, signal: AbortSignal) {
     this.place = place
     this.signal = signal
     this.socket = dial(place)
@@ -56,7 +56,7 @@ export class RedisConnection {
   }
 
   /** Logs in and selects the database. Throws UNREACHABLE, TLS, UNAUTHENTICATED, DENIED, NOT_READY or IMPORT. */
-  static async open(place: RedisPlace, signal: AbortSignal): Promise<RedisConnection> {
+  static async open(place: RedisEndpoint, signal: AbortSignal): Promise<RedisConnection> {
     signal.throwIfAborted()
     const connection = new RedisConnection(place, signal)
     try {
@@ -80,7 +80,7 @@ export class RedisConnection {
     return new Promise((resolve, reject) => {
       if (this.failure !== null) return reject(this.failure)
       this.pipeline = { replies: [], length: commands.length, resolve, reject }
-      const ms = this.hasAnswered ? answerMsMax : firstAnswerMsMax
+      const ms = this.hasResponded ? responseMsMax : firstResponseMsMax
       this.timer = setTimeout(
         () => this.fail(this.unreachable(`no reply within ${ms / 1_000} s${this.hint}`)),
         ms,
@@ -90,14 +90,14 @@ export class RedisConnection {
   }
 
   /** Throws if the reply is an error. */
-  async askOne(...command: RedisCommand): Promise<Exclude<RedisReply, RefusedReply>> {
+  async askOne(...command: RedisCommand): Promise<Exclude<RedisReply, ErrorReply>> {
     const [reply] = await this.ask([command])
-    if (reply instanceof RefusedReply) throw this.refusal(reply)
-    return reply as Exclude<RedisReply, RefusedReply>
+    if (reply instanceof ErrorReply) throw this.refusal(reply)
+    return reply as Exclude<RedisReply, ErrorReply>
   }
 
   /** Converts an error reply to the error that the import reports. */
-  refusal({ code, text }: RefusedReply): Error {
+  refusal({ code, text }: ErrorReply): Error {
     const at = this.address
     switch (code) {
       case 'NOAUTH':
@@ -138,10 +138,10 @@ export class RedisConnection {
       const [reply] = await this.ask([['AUTH', ...words.map(word => Buffer.from(word))]])
       // A password that the server does not require is harmless.
       const isNeedless =
-        reply instanceof RefusedReply && /no password is set|without any password configured/.test(reply.text)
-      if (reply instanceof RefusedReply && !isNeedless)
+        reply instanceof ErrorReply && /no password is set|without any password configured/.test(reply.text)
+      if (reply instanceof ErrorReply && !isNeedless)
         throw this.refusal(
-          /invalid password/.test(reply.text) ? new RefusedReply(`WRONGPASS ${reply.text}`) : reply,
+          /invalid password/.test(reply.text) ? new ErrorReply(`WRONGPASS ${reply.text}`) : reply,
         )
     }
     if (database !== 0) await this.askOne('SELECT', String(database))
@@ -161,11 +161,11 @@ export class RedisConnection {
   }
 
   private take(reply: RedisReply): void {
-    this.hasAnswered = true
+    this.hasResponded = true
     const { pipeline } = this
     // An unsolicited error explains why the server is about to close the connection.
     if (pipeline === null) {
-      if (reply instanceof RefusedReply) this.fail(this.refusal(reply))
+      if (reply instanceof ErrorReply) this.fail(this.refusal(reply))
       return
     }
     pipeline.replies.push(reply)
@@ -174,7 +174,7 @@ export class RedisConnection {
 
   /** Suggests causes if the server has never replied. */
   private get hint(): string {
-    if (this.hasAnswered) return ''
+    if (this.hasResponded) return ''
     return this.place.tls === null
       ? '; it may not be Redis, or may require TLS (rediss://)'
       : '; it may not support TLS (redis://)'
@@ -214,7 +214,7 @@ function encode(command: RedisCommand): string {
   return `*${words.length}\r\n${words.map(word => `$${word.length}\r\n${word}\r\n`).join('')}`
 }
 
-function dial({ host, port, tls }: RedisPlace): Socket {
+function dial({ host, port, tls }: RedisEndpoint): Socket {
   if (tls === null) return connect({ host, port, noDelay: true, autoSelectFamily: true })
   const { ALPNProtocols: _, ...options } = tlsOptions(host, tls)
   return connectTls({ ...options, port })

@@ -3,9 +3,9 @@ import { slotCount, tagOfSlot } from '../../api/slot.ts'
 import { RemoteError, RoundhouseError } from '../../errors.ts'
 import { CallWindow } from '../restore/call-window.ts'
 import { type Existing, type KeyOutcome, type KeyTarget, KeyWriter } from '../restore/key-writer.ts'
-import { RedisConnection, type RedisPlace } from './connection.ts'
+import { RedisConnection, type RedisEndpoint } from './connection.ts'
 import { RedisReader } from './reader.ts'
-import { type RedisReply, RefusedReply } from './replies.ts'
+import { ErrorReply, type RedisReply } from './replies.ts'
 
 export interface ImportTarget extends KeyTarget {
   /** Returns how many of the keys exist. */
@@ -31,7 +31,7 @@ const unaskedPages = 9
 
 /** What a server reports about itself. A user with only read access learns less. */
 interface Server {
-  readonly place: RedisPlace
+  readonly place: RedisEndpoint
   /**
    * Identifies the server for as long as its cursors are valid: it changes when the process restarts or slots move within
    * its cluster. Null if unknown.
@@ -75,7 +75,7 @@ export class RedisImport {
     return this.marks.findLast(mark => mark.number <= number)?.from ?? null
   }
 
-  async run(seed: RedisPlace): Promise<void> {
+  async run(seed: RedisEndpoint): Promise<void> {
     const { from, signal } = this.options
     const owners = await ownersOf(seed, signal)
     const masters = new Map(owners.map(({ place }) => [`${place.host} ${place.port}`, place]))
@@ -175,7 +175,7 @@ export class RedisImport {
 
 /** The owner of a slot range in a Redis Cluster, with a text form for comparison. A standalone server owns all slots. */
 interface Owner {
-  readonly place: RedisPlace
+  readonly place: RedisEndpoint
   readonly text: string
 }
 
@@ -185,17 +185,17 @@ const textOf = (owners: readonly Owner[]) =>
     .sort()
     .join()
 
-async function ownersOf(seed: RedisPlace, signal: AbortSignal): Promise<readonly Owner[]> {
+async function ownersOf(seed: RedisEndpoint, signal: AbortSignal): Promise<readonly Owner[]> {
   const connection = await RedisConnection.open(seed, signal)
   try {
     const [slots] = await connection.ask([['CLUSTER', 'SLOTS']])
-    if (slots instanceof RefusedReply && slots.code === 'NOPERM') {
+    if (slots instanceof ErrorReply && slots.code === 'NOPERM') {
       // The user cannot list the nodes. If this is a cluster, fail instead of missing the other nodes' keys.
       const names = Array.from({ length: 64 }, (_, i) => `{${tagOfSlot((i * slotCount) / 64)}}`)
       const replies = await connection.ask(names.map(name => ['TYPE', name]))
-      if (replies.some(reply => reply instanceof RefusedReply && reply.code === 'MOVED'))
+      if (replies.some(reply => reply instanceof ErrorReply && reply.code === 'MOVED'))
         throw connection.refusal(slots)
-    } else if (slots instanceof RefusedReply && slots.code !== 'ERR') throw connection.refusal(slots)
+    } else if (slots instanceof ErrorReply && slots.code !== 'ERR') throw connection.refusal(slots)
     // Standalone servers reject the command with varying messages.
     if (!Array.isArray(slots) || slots.length === 0) return [{ place: seed, text: 'all' }]
     return (slots as [number, number, [Buffer | null, number]][]).map(([from, to, [host, port]]) => {
@@ -208,7 +208,7 @@ async function ownersOf(seed: RedisPlace, signal: AbortSignal): Promise<readonly
   }
 }
 
-async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): Promise<Server> {
+async function serverAt(place: RedisEndpoint, slots: string, signal: AbortSignal): Promise<Server> {
   const connection = await RedisConnection.open(place, signal)
   try {
     const [info, expiry, fieldExpiry] = await connection.ask([
@@ -216,8 +216,8 @@ async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): 
       ['PEXPIRETIME', 'roundhouse'],
       ['HPEXPIRETIME', 'roundhouse', 'FIELDS', '1', 'roundhouse'],
     ])
-    if (info instanceof RefusedReply && info.code !== 'NOPERM') throw connection.refusal(info)
-    const text = info instanceof RefusedReply ? '' : String(info)
+    if (info instanceof ErrorReply && info.code !== 'NOPERM') throw connection.refusal(info)
+    const text = info instanceof ErrorReply ? '' : String(info)
     if (/^redis_mode:sentinel/m.test(text))
       throw new RoundhouseError('IMPORT', {
         source: connection.address,
@@ -235,7 +235,7 @@ async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): 
     const id = runId && createHash('sha256').update(`${runId} ${slots}`).digest('hex').slice(0, 12)
     // Redis 7.4 and Valkey 9 count the hashes that have field expiries, but `+@read` does not include INFO. The count matters
     // only if the probe is denied: the import then fails at the first hash, unless INFO shows that no expiry would be lost.
-    const isDenied = fieldExpiry instanceof RefusedReply && fieldExpiry.code === 'NOPERM'
+    const isDenied = fieldExpiry instanceof ErrorReply && fieldExpiry.code === 'NOPERM'
     const hasNone = text !== '' && !/(subexpiry|keys_with_volatile_items)=[1-9]/.test(text)
     return {
       place,
@@ -252,5 +252,5 @@ async function serverAt(place: RedisPlace, slots: string, signal: AbortSignal): 
 
 /** Redis has no error code for this. */
 function isUnknownCommand(reply: RedisReply | undefined): boolean {
-  return reply instanceof RefusedReply && reply.code === 'ERR' && /unknown|unsupported/i.test(reply.text)
+  return reply instanceof ErrorReply && reply.code === 'ERR' && /unknown|unsupported/i.test(reply.text)
 }

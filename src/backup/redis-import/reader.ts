@@ -1,9 +1,9 @@
-import { limits, wideLimits } from '../../keyspace/limits.ts'
+import { largeLimits, limits } from '../../keyspace/limits.ts'
 import type { LoadedType } from '../../keyspace/types/whole-value.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
 import type { KeyPart } from '../restore/key-writer.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
-import { type RedisReply, RefusedReply } from './replies.ts'
+import { ErrorReply, type RedisReply } from './replies.ts'
 
 /** Receives the keys that were read. */
 export interface KeySink {
@@ -38,7 +38,7 @@ const triesMax = 5
 const overlapElements = 8
 /** A list that shifts is read again with a single LRANGE, which blocks the source and is held in memory, up to this size. */
 const atomicList = { elementsMax: 2_000_000, bytesMax: 256 * 1024 * 1024 }
-const valueBytesMax = wideLimits.valueBytesMax
+const valueBytesMax = largeLimits.valueBytesMax
 const tooLong = `with more than ${valueBytesMax / 1024 / 1024} MiB in one value`
 
 interface TypeFacts {
@@ -142,8 +142,8 @@ export class RedisReader {
     for (const [i, { name, type }] of found.entries()) {
       const value = replies[2 * i]!
       const expiresAtMs = this.expiryOf(replies[2 * i + 1]!)
-      if (value instanceof RefusedReply) changed.push(name)
-      if (value instanceof RefusedReply || value === null || expiresAtMs === undefined) continue
+      if (value instanceof ErrorReply) changed.push(name)
+      if (value instanceof ErrorReply || value === null || expiresAtMs === undefined) continue
       const reply = (type === 'string' ? [value] : value) as Buffer[]
       const elements = elementsOf(type, reply, fieldExpiries[i]!)
       if (elements === null) {
@@ -204,7 +204,7 @@ export class RedisReader {
     let cursor = '0'
     do {
       const [reply] = await this.ask([[scan!, name, cursor, 'COUNT', String(count)]])
-      if (reply instanceof RefusedReply) return yield null
+      if (reply instanceof ErrorReply) return yield null
       const [next, page] = reply as [Buffer, Buffer[]]
       yield page
       cursor = String(next)
@@ -230,7 +230,7 @@ export class RedisReader {
         ['LLEN', name],
         ['LINDEX', name, '0'],
       ])
-      if (replies.some(reply => reply instanceof RefusedReply)) return yield null
+      if (replies.some(reply => reply instanceof ErrorReply)) return yield null
       const [all, length, first] = replies as [Buffer[], number, Buffer | null]
       const page = all.slice(overlap.length)
       head ??= all[0]
@@ -285,7 +285,7 @@ export class RedisReader {
   private async ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     const replies = await this.connection.ask(commands)
     for (const reply of replies)
-      if (reply instanceof RefusedReply && reply.code !== 'WRONGTYPE') throw this.connection.refusal(reply)
+      if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE') throw this.connection.refusal(reply)
     return replies
   }
 }

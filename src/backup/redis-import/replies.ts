@@ -1,10 +1,10 @@
 import { PieceReader } from '../../lib/piece-reader.ts'
 
 /** A RESP2 reply. A status is a string, and a bulk string is a Buffer. */
-export type RedisReply = string | number | Buffer | null | RefusedReply | readonly RedisReply[]
+export type RedisReply = string | number | Buffer | null | ErrorReply | readonly RedisReply[]
 
 /** An error reply, such as `-WRONGTYPE …`. It is an ordinary value, because it does not affect later replies. */
-export class RefusedReply {
+export class ErrorReply {
   readonly text: string
 
   constructor(text: string) {
@@ -52,7 +52,7 @@ export class ReplyParser extends PieceReader {
     const next = end + 2
     if (kind === '+' || kind === '-') {
       const text = bytes.toString('utf8', at + 1, end)
-      this.put(kind === '+' ? text : new RefusedReply(text))
+      this.put(kind === '+' ? text : new ErrorReply(text))
       return next
     }
     const text = bytes.toString('latin1', at + 1, end)

@@ -14,7 +14,7 @@ export interface RestoreTarget extends WriteTarget {
   deleteStream(name: string): Promise<void>
   /** The number of keys in all shards. */
   keyCount(): Promise<number>
-  hasPlaces(): Promise<boolean>
+  hasGeoObjects(): Promise<boolean>
   hasKeysWith(prefix: string): Promise<boolean>
   /** The text last passed to `writeNote`. Empty if no restore is in progress. */
   readNote(): Promise<string>
@@ -103,7 +103,7 @@ export async function restore(
   hasStreams = true
   await note()
 
-  const selection = { ...selectionOf(streams, wanted), keepsPlaces: !overwrite }
+  const selection = { ...selectionOf(streams, wanted), keepsGeoObjects: !overwrite }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
   const groups: GroupLine[] = []
   const fences: FenceLine[] = []
@@ -119,7 +119,7 @@ export async function restore(
       const isDone = done.has(shard)
       const writer = new WriteBack(
         target,
-        isDone ? { ...selection, key: () => null, hasPlaces: false } : selection,
+        isDone ? { ...selection, key: () => null, hasGeoObjects: false } : selection,
         // During a partial restore clients keep writing, and their values are newer.
         overwrite || wanted.isAll ? 'replace' : 'new',
         counts,
@@ -193,7 +193,7 @@ function selectionOf(streams: readonly StreamEntry[], wanted: Wanted): Selection
   return {
     key: name => wanted.key(name),
     stream: (name, id) => (ids.get(name) === id ? wanted.streamName(name) : null),
-    hasPlaces: wanted.isAll,
+    hasGeoObjects: wanted.isAll,
     hasGroups: wanted.isAll,
   }
 }
@@ -215,7 +215,7 @@ async function requireNoConflicts(
         directory,
         `not restored because the cluster has ${keys} keys and ${there.size} streams; ${advice}, and --prefix or --stream restores a part`,
       )
-    if (await target.hasPlaces())
+    if (await target.hasGeoObjects())
       throw refusal(directory, `not restored because the cluster has geo objects; ${advice}`)
   }
   for (const { name } of streams)

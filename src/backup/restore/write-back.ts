@@ -6,12 +6,12 @@ import type { Bytes } from '../../lib/bytes.ts'
 import {
   type Element,
   type FenceLine,
+  type GeoObjectLine,
   type GroupLine,
   type KeyLine,
   type Line,
   lineOf,
   type PartitionLine,
-  type PlaceLine,
   type RecordLine,
   type StreamLine,
 } from '../format/lines.ts'
@@ -48,9 +48,9 @@ export interface Selection {
   stream(name: string, id: number): string | null
   /** Called before the other lines of a stream in an export. */
   readonly makeStream?: (line: StreamLine) => Promise<void>
-  readonly hasPlaces: boolean
+  readonly hasGeoObjects: boolean
   /** Existing geo objects are kept. */
-  readonly keepsPlaces?: boolean
+  readonly keepsGeoObjects?: boolean
   readonly hasGroups: boolean
 }
 
@@ -176,8 +176,8 @@ export class WriteBack {
     })
   }
 
-  private async place(line: PlaceLine, number: number, bytes: number): Promise<void> {
-    if (!this.selection.hasPlaces) return
+  private async place(line: GeoObjectLine, number: number, bytes: number): Promise<void> {
+    if (!this.selection.hasGeoObjects) return
     const { namespace, place, latitude, longitude, expires_at_ms: expiresAtMs } = line
     if (expiresAtMs !== undefined && expiresAtMs <= Date.now()) {
       this.counts.expired++
@@ -190,7 +190,7 @@ export class WriteBack {
       bytesOf(place),
       ...position,
       ...expiry,
-      ...(this.selection.keepsPlaces ? ['NX'] : []),
+      ...(this.selection.keepsGeoObjects ? ['NX'] : []),
     ]
     const save = async () => {
       const isKept = (await this.target.run('GEO.SAVE', args)) === false

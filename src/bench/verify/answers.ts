@@ -2,7 +2,7 @@
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import type { Value } from '../linearizability/operation.ts'
 import type { RecordedCall, Recorder } from '../linearizability/recorder.ts'
-import type { Answer, Caller, Deadline } from './calls.ts'
+import type { Caller, CallOutcome, Deadline } from './calls.ts'
 import type { Outcome, SeriesKind } from './ledger.ts'
 
 /** Size of the large values, which are meant to trigger snapshots. */
@@ -16,7 +16,7 @@ export async function recordedRead(
   kind: SeriesKind,
   caller: Caller,
   deadline: Deadline,
-): Promise<{ answer: Answer; value: Value | undefined }> {
+): Promise<{ answer: CallOutcome; value: Value | undefined }> {
   const call = recorder.invoke(process, 'get', key)
   const answer =
     kind === 'list'
@@ -56,14 +56,14 @@ export function listTextOf({ response }: CommandResponse): string | null {
   return elements.length === 0 ? null : elements.join('')
 }
 
-export function outcomeOf(answer: Answer): Outcome {
+export function outcomeOf(answer: CallOutcome): Outcome {
   return answer.kind === 'reply' ? 'ok' : answer.kind
 }
 
 /** Records a failed or unknown write. `call` is null for a write that is not part of the history. */
 export function noteFailure(
   call: RecordedCall | null,
-  { kind, code }: Exclude<Answer, { kind: 'reply' }>,
+  { kind, code }: Exclude<CallOutcome, { kind: 'reply' }>,
 ): void {
   call?.[kind === 'unknown' ? 'unknown' : 'fail'](code)
 }

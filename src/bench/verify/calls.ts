@@ -27,7 +27,7 @@ export interface CallError extends Error {
   readonly kind: ErrorKind
 }
 
-export type Answer =
+export type CallOutcome =
   | { readonly kind: 'reply'; readonly response: CommandResponse }
   | { readonly kind: 'refused' | 'unknown'; readonly code: string; readonly text: string }
 
@@ -72,11 +72,16 @@ export class Caller {
     this.home = options.store.pick()
   }
 
-  read(command: string, key: string, args: readonly string[], deadline: Deadline): Promise<Answer> {
+  read(command: string, key: string, args: readonly string[], deadline: Deadline): Promise<CallOutcome> {
     return this.call(requestOf(command, key, args), false, deadline)
   }
 
-  async write(command: string, key: string, args: readonly string[], deadline: Deadline): Promise<Answer> {
+  async write(
+    command: string,
+    key: string,
+    args: readonly string[],
+    deadline: Deadline,
+  ): Promise<CallOutcome> {
     this.sequence += 1
     const request = CommandRequest.fromPartial({
       ...requestOf(command, key, args),
@@ -94,7 +99,7 @@ export class Caller {
     return answer
   }
 
-  private async call(request: CommandRequest, isWrite: boolean, deadline: Deadline): Promise<Answer> {
+  private async call(request: CommandRequest, isWrite: boolean, deadline: Deadline): Promise<CallOutcome> {
     const { store, random, now, after, onFailure } = this.options
     const untilMs = now() + deadline.totalMs
     const timeoutMs = deadline.attemptMs ?? attemptMs

@@ -1,6 +1,6 @@
 /** The clients of a recorded workload. */
 import { digestOf, largeBytes, noteFailure, outcomeOf, recordedRead, shortOf, textOf } from './answers.ts'
-import type { Answer, Caller, Deadline } from './calls.ts'
+import type { Caller, CallOutcome, Deadline } from './calls.ts'
 import type { Kind, Once, Series, SeriesKind } from './ledger.ts'
 import type { Workload } from './workload.ts'
 
@@ -51,7 +51,7 @@ export class Watcher {
     this.caller = workload.caller(number < writersAtOnce ? () => store.pick() : readsFrom)
   }
 
-  async step(): Promise<Answer> {
+  async step(): Promise<CallOutcome> {
     const { workload, name, caller } = this
     const { recorder, tryMsMax } = workload.settings
     const series = workload.hot()
@@ -90,7 +90,7 @@ export class WorkloadClient {
     this.caller = workload.caller()
   }
 
-  async step(): Promise<Answer> {
+  async step(): Promise<CallOutcome> {
     const { random } = this.workload.settings
     const drawn = deck[random.below(deck.length)]!
     const isOnce = drawn === 'put' || drawn === 'expire'
@@ -105,7 +105,7 @@ export class WorkloadClient {
     return answer
   }
 
-  private run(kind: Kind): Promise<Answer> {
+  private run(kind: Kind): Promise<CallOutcome> {
     switch (kind) {
       case 'get':
         return this.read()
@@ -138,7 +138,7 @@ export class WorkloadClient {
     kind: SeriesKind,
     f: 'set' | 'cas' | 'del' | 'incr' | 'append',
     make: (series: Series) => readonly [command: string, args: readonly string[], series: Series],
-  ): Promise<Answer> {
+  ): Promise<CallOutcome> {
     const { recorder } = this.workload.settings
     const [command, args, series] = make(this.workload.series(kind))
     const { key } = series
@@ -170,7 +170,7 @@ export class WorkloadClient {
   }
 
   /** Reads a series or one of this client's write-once keys. */
-  private async read(): Promise<Answer> {
+  private async read(): Promise<CallOutcome> {
     const { random } = this.workload.settings
     const draw = random.next()
     if (draw < 0.3 && this.own.length > 0)
@@ -183,7 +183,7 @@ export class WorkloadClient {
     return answer
   }
 
-  private async readOnce(once: Once): Promise<Answer> {
+  private async readOnce(once: Once): Promise<CallOutcome> {
     const { recorder, now } = this.workload.settings
     const startedMs = now()
     const answer =
@@ -200,7 +200,7 @@ export class WorkloadClient {
   }
 
   /** Writes a write-once key. It never expires if `lifeMs` is null. */
-  private async put(lifeMs: number | null): Promise<Answer> {
+  private async put(lifeMs: number | null): Promise<CallOutcome> {
     const { recorder, random, now } = this.workload.settings
     const { ledger } = this.workload
     const key = ledger.newKey(lifeMs === null ? 'put' : 'expire')
@@ -225,7 +225,7 @@ export class WorkloadClient {
   }
 
   /** Permanently deletes one of this client's write-once keys. */
-  private async remove(): Promise<Answer> {
+  private async remove(): Promise<CallOutcome> {
     const { recorder, random } = this.workload.settings
     const candidates = this.own.filter(each => each.removed === null && each.expiry === null)
     const once = candidates[random.below(Math.max(1, candidates.length))]

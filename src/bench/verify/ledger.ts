@@ -45,7 +45,7 @@ export interface Verdicts {
   strange: number
 }
 
-const mistakesMax = 25
+const errorsMax = 25
 
 export class Ledger {
   readonly once: Once[] = []
@@ -98,11 +98,11 @@ export class Ledger {
 
   mistake(what: string, verdict: keyof Verdicts): void {
     this.verdicts[verdict] += 1
-    if (this.mistakes.length < mistakesMax) this.mistakes.push(what)
+    if (this.mistakes.length < errorsMax) this.mistakes.push(what)
   }
 
   fault(what: string): void {
-    if (this.faults.length < mistakesMax) this.faults.push(what)
+    if (this.faults.length < errorsMax) this.faults.push(what)
   }
 
   /** Yields every key that may have been written. */

@@ -12,7 +12,7 @@ import { shardOfSlot, slotOf } from '../../api/slot.ts'
 import type { Random } from '../../lib/prng.ts'
 import type { Value } from '../linearizability/operation.ts'
 import type { Recorder } from '../linearizability/recorder.ts'
-import { type Answer, Caller, type Store } from './calls.ts'
+import { Caller, type CallOutcome, type Store } from './calls.ts'
 import { Watcher, WorkloadClient } from './clients.ts'
 import { Ledger, type Series, type SeriesKind } from './ledger.ts'
 
@@ -197,7 +197,7 @@ export class Workload {
   }
 
   /** `rate` is the number of steps started per second. */
-  private async drive(client: { step(): Promise<Answer> }, rate: number | null): Promise<void> {
+  private async drive(client: { step(): Promise<CallOutcome> }, rate: number | null): Promise<void> {
     const { random, after, now } = this.options
     while (!this.isStopping && !this.isFull) {
       this.calls += 1

@@ -267,7 +267,7 @@ export async function streamsOf(nodes: Nodes): Promise<StreamEntry[]> {
 }
 
 /** Retries during elections and leadership transfers. */
-async function withRetries<Answer>(nodes: Nodes, work: () => Promise<Answer>): Promise<Answer> {
+async function withRetries<Response>(nodes: Nodes, work: () => Promise<Response>): Promise<Response> {
   const untilMs = Date.now() + nodes.timeoutMs
   for (;;) {
     try {

@@ -1,10 +1,10 @@
 /** `import redis://HOST`: copies the keys of a running Redis, with their types and expiry times. */
 
 import { jsonOf } from '../../api/json/bytes.ts'
-import type { RedisPlace } from '../../backup/redis-import/connection.ts'
+import type { RedisEndpoint } from '../../backup/redis-import/connection.ts'
 import { RedisImport } from '../../backup/redis-import/import.ts'
 import type { Nodes } from '../core/connection.ts'
-import { countText, printAnswer, quoted, secondsText } from '../core/print.ts'
+import { countText, printResult, quoted, secondsText } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, UsageError } from '../core/shell.ts'
 import { sourceTlsOf } from '../core/tls.ts'
@@ -58,7 +58,7 @@ export async function importRedis(url: string, nodes: Nodes, input: Input, shell
 
 function report(
   { counts, leftOut, others }: RedisImport,
-  place: RedisPlace,
+  place: RedisEndpoint,
   input: Input,
   shell: Shell,
 ): void {
@@ -71,7 +71,7 @@ function report(
   const subcommands = kept === 1 ? 'already existed and was kept' : 'already existed and were kept'
   const stayed = kept > 0 ? `; ${countText(kept, 'key')} ${subcommands}` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
-  printAnswer(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
+  printResult(input, shell, json, `imported: ${countText(keys, 'key')}${stayed}${over}`)
   for (const [why, { keys, example }] of leftOut)
     shell.stderr.write(
       `not imported: ${countText(keys, 'key')} ${why}, such as ${quoted(example.subarray(0, 100))}\n`,
@@ -83,7 +83,7 @@ function report(
 }
 
 /** Throws UsageError. The message omits the URL, which may contain a password. */
-export function placeOf(text: string, input: Input, { env }: Pick<Shell, 'env'>): RedisPlace {
+export function placeOf(text: string, input: Input, { env }: Pick<Shell, 'env'>): RedisEndpoint {
   const tls = sourceTlsOf(input)
   const isSecure = scheme.exec(text)![2] !== ''
   try {

@@ -7,7 +7,7 @@ import { type Selection, WriteBack } from '../../backup/restore/write-back.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { textLinesOf } from '../../lib/saved-text.ts'
 import { connectionOptions, type Nodes, outputOption, timeoutOption, withNodes } from '../core/connection.ts'
-import { countText, printAnswer } from '../core/print.ts'
+import { countText, printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { sourceTlsOptionSpecs } from '../core/tls.ts'
 import { integerOf } from '../streams/streams.ts'
@@ -102,8 +102,8 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
         await target.createStream({ name, partitions, compactAfterMs: compact_after_ms, leastId: 1 }),
       )
     },
-    hasPlaces: true,
-    keepsPlaces: !overwrite,
+    hasGeoObjects: true,
+    keepsGeoObjects: !overwrite,
     hasGroups: true,
   }
   const counts = { keys: 0, places: 0, records: 0, expired: 0, kept: 0 }
@@ -133,7 +133,7 @@ async function importLines(nodes: Nodes, input: Input, shell: Shell): Promise<vo
   const stayed = kept > 0 ? `; kept ${kept} that already existed` : ''
   const over = expired > 0 ? `; ${expired} had expired` : ''
   const text = `imported: ${countText(keys, 'key')}, ${countText(places, 'geo object')}, ${countText(records, 'record')}${stayed}${over}`
-  printAnswer(input, shell, counts, text)
+  printResult(input, shell, counts, text)
 }
 
 function sourceOf(file: string | undefined, { stdin, signal }: Shell): AsyncIterable<Uint8Array | string> {

@@ -176,7 +176,7 @@ export function targetOf(nodes: Nodes, client: Client<Buffer>): RestoreTarget {
     },
     deleteStream: name => client.streams.delete(name),
     keyCount: async () => Number(await client.run('DBSIZE')),
-    hasPlaces: async () => ((await client.run('GEO.LIST')) as unknown[]).length > 0,
+    hasGeoObjects: async () => ((await client.run('GEO.LIST')) as unknown[]).length > 0,
     hasKeysWith: async prefix => {
       for await (const _ of client.scan({ match: `${prefix.replace(/[*?[\]\\]/g, '\\$&')}*` })) return true
       return false

@@ -95,15 +95,15 @@ export async function benchAgainst(
 /** Throws UsageError with all errors. */
 export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   const flags = new BenchFlags()
-  const { mistakes } = flags
+  const { problems } = flags
   const textOf = (name: string, fallback: string) => String(options[name] ?? fallback)
   for (const name of foreign)
     if (options[name] !== undefined)
-      mistakes.push(`--${name} cannot be used with --against, which sends unary calls to the leader`)
-  if (options.verify === true) mistakes.push('--verify and --against cannot be used together')
+      problems.push(`--${name} cannot be used with --against, which sends unary calls to the leader`)
+  if (options.verify === true) problems.push('--verify and --against cannot be used together')
   const strange = positionals.filter(each => !['set', 'get', 'failover'].includes(each))
   if (strange.length > 0)
-    mistakes.push(`${strange.join(', ')}: --against supports only set, get and failover`)
+    problems.push(`${strange.join(', ')}: --against supports only set, get and failover`)
   const calls = (['set', 'get'] as const).filter(
     each => positionals.length === 0 || positionals.includes(each),
   )
@@ -112,7 +112,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
   const keys = integer('keys', defaults.keys, 1, 1_000_000)
   const least = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const shardCount = integer('shard-count', defaults.shards, 1, 4_096)
-  if (!Number.isInteger(Math.log2(shardCount))) mistakes.push('--shard-count: expected a power of two')
+  if (!Number.isInteger(Math.log2(shardCount))) problems.push('--shard-count: expected a power of two')
   const hasKills = positionals.length === 0 ? options.kills !== undefined : positionals.includes('failover')
   const plan: AgainstPlan = {
     ...{ calls, keys, nodes, shardCount, mayUseH2load: true },
@@ -126,7 +126,7 @@ export function againstPlanOf({ positionals, options }: Input): AgainstPlan {
     durationMs: flags.duration('duration', textOf('duration', defaults.duration), 100),
     kills: hasKills ? integer('kills', defaults.kills, 1, 1_000) : 0,
   }
-  if (mistakes.length > 0) throw new UsageError(mistakes)
+  if (problems.length > 0) throw new UsageError(problems)
   return plan
 }
 

@@ -4,12 +4,12 @@ import { parseDuration } from '../../lib/units.ts'
 const durationMsMax = 3_600_000
 
 export class BenchFlags {
-  readonly mistakes: string[] = []
+  readonly problems: string[] = []
 
   integer(name: string, text: string, min: number, max: number, parse = integerIn): number {
     const value = parse(text)
     if (value !== undefined && value >= min && value <= max) return value
-    this.mistakes.push(`--${name}: ${JSON.stringify(text)} is not a number from ${min} to ${max}`)
+    this.problems.push(`--${name}: ${JSON.stringify(text)} is not a number from ${min} to ${max}`)
     return min
   }
 
@@ -17,7 +17,7 @@ export class BenchFlags {
   duration(name: string, text: string, min: number): number {
     const value = parseDuration(text)
     if (value !== undefined && value >= min && value <= durationMsMax) return value
-    this.mistakes.push(`--${name}: ${JSON.stringify(text)} is not a duration up to 1h, such as 10s`)
+    this.problems.push(`--${name}: ${JSON.stringify(text)} is not a duration up to 1h, such as 10s`)
     return min
   }
 }

@@ -89,21 +89,21 @@ export const benchOptions: Readonly<Record<string, OptionSpec>> = {
 /** Throws UsageError with all errors. */
 export function planOf({ positionals, options }: Input): BenchPlan {
   const flags = new BenchFlags()
-  const { mistakes } = flags
+  const { problems } = flags
   const textOf = (name: keyof typeof defaults) => String(options[name] ?? defaults[name])
   const integer = flags.integer.bind(flags)
   const duration = (name: 'duration' | 'warm-up', min: number) => flags.duration(name, textOf(name), min)
-  if (options.history !== undefined) mistakes.push('--history requires --verify')
+  if (options.history !== undefined) problems.push('--history requires --verify')
   for (const name of ['rounds', 'kills', 'shard-count'])
-    if (options[name] !== undefined) mistakes.push(`--${name} requires --against`)
+    if (options[name] !== undefined) problems.push(`--${name} requires --against`)
   if (positionals.includes('failover'))
-    mistakes.push(
+    problems.push(
       'failover requires --against, because it kills leaders only in clusters that it starts itself',
     )
   const calls = textOf('calls')
     .split(',')
     .map(each => callKinds.find(kind => kind === each.trim()))
-  if (calls.includes(undefined)) mistakes.push('--calls: expected unary, pipelined or unary,pipelined')
+  if (calls.includes(undefined)) problems.push('--calls: expected unary, pipelined or unary,pipelined')
   const keys = integer('keys', textOf('keys'), 1, 100_000_000)
   const least = Math.max(keyBytesMin, 'bench:'.length + String(keys - 1).length)
   const partitions = integer('partitions', textOf('partitions'), 1, partitionsMax)
@@ -118,7 +118,7 @@ export function planOf({ positionals, options }: Input): BenchPlan {
   const records = batch ?? 1
   const { batchBytesMax } = produceLimits
   if (chosen.some(isOfStreams) && records * (valueBytes + recordBytes) > batchBytesMax)
-    mistakes.push(
+    problems.push(
       `--batch, --value-bytes: ${records} × ${bytesText(valueBytes)} exceeds the size limit of a request (${bytesText(batchBytesMax)})`,
     )
   const rate = options.rate === undefined ? null : integer('rate', String(options.rate), 1, 1_000_000)
@@ -142,6 +142,6 @@ export function planOf({ positionals, options }: Input): BenchPlan {
     hasSessions: options.sessions === true,
     keepsKeys: options.keep === true,
   }
-  if (mistakes.length > 0) throw new UsageError(mistakes)
+  if (problems.length > 0) throw new UsageError(problems)
   return plan
 }

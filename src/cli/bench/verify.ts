@@ -79,8 +79,8 @@ export function verifyPlanOf({ positionals, options }: Input, columns: number): 
   const textOf = (name: keyof typeof defaults) => String(options[name] ?? defaults[name])
   for (const name of foreign)
     if (options[name] !== undefined)
-      flags.mistakes.push(`--${name} cannot be used with --verify, which has its own workload`)
-  if (positionals.length > 0) flags.mistakes.push(`${positionals.join(' ')}: --verify has its own workload`)
+      flags.problems.push(`--${name} cannot be used with --verify, which has its own workload`)
+  if (positionals.length > 0) flags.problems.push(`${positionals.join(' ')}: --verify has its own workload`)
   const plan: VerifyPlan = {
     clients: flags.integer('clients', textOf('clients'), 1, clientsMax),
     keys: flags.integer('keys', textOf('keys'), keysMin, keysMax),
@@ -90,7 +90,7 @@ export function verifyPlanOf({ positionals, options }: Input, columns: number): 
     keepsKeys: options.keep === true,
     columns,
   }
-  if (flags.mistakes.length > 0) throw new UsageError(flags.mistakes)
+  if (flags.problems.length > 0) throw new UsageError(flags.problems)
   return plan
 }
 

@@ -1,7 +1,7 @@
 /** `getservers --addr`, with the same output as Proglog's tool of that name. */
 import { LogClient } from '../../gen/log/v1/log.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { printAnswer } from '../core/print.ts'
+import { printResult } from '../core/print.ts'
 import type { Subcommand } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 
@@ -27,7 +27,7 @@ export const getServersSubcommand: Subcommand = {
       const lines = json.map(
         each => `\t- id:"${each.id}" rpc_addr:"${each.rpc_addr}"${each.is_leader ? ' is_leader:true' : ''}`,
       )
-      printAnswer(input, shell, json, ['servers:', ...lines].join('\n'))
+      printResult(input, shell, json, ['servers:', ...lines].join('\n'))
     })
   },
 }

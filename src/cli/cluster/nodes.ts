@@ -3,7 +3,7 @@ import type { NodeStatus, StatsResponse } from '../../gen/roundhouse/v1/admin.ts
 import { fetchStats, fetchStatus } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, Nodes, outputOption, withNodes } from '../core/connection.ts'
-import { bytesText, printAnswer, secondsText } from '../core/print.ts'
+import { bytesText, printResult, secondsText } from '../core/print.ts'
 import type { Input, Shell, Subcommand } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { nodeCells, nodeHeads, sortedByName } from './status-view.ts'
@@ -43,7 +43,7 @@ export const nodesSubcommand: Subcommand = {
             ]),
       ])
       const json = all.map(({ node, stats }) => ({ ...nodeJson(node), ...statsJson(stats) }))
-      printAnswer(input, shell, json, table(colors, head, lines))
+      printResult(input, shell, json, table(colors, head, lines))
     }),
 }
 

@@ -8,7 +8,7 @@ import { amount } from '../../lib/plural.ts'
 import { fetchStatus, rebalance } from '../core/calls.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
-import { isJson, printAnswer, secondsText } from '../core/print.ts'
+import { isJson, printResult, secondsText } from '../core/print.ts'
 import { detailOf, Progress } from '../core/progress.ts'
 import { exitCodes, type Input, interrupted, type Shell, type Subcommand } from '../core/shell.ts'
 import { nodesTable, rebalanceText, verdictText } from './status-view.ts'
@@ -48,7 +48,7 @@ export const rebalanceSubcommand: Subcommand = {
       if (action !== 'show' || input.options.watch !== true) {
         const state = await rebalance(nodes, action)
         const text = rebalanceText(colorsFor(shell.stdout, shell.env), state)
-        printAnswer(input, shell, rebalanceJson(state), text)
+        printResult(input, shell, rebalanceJson(state), text)
       }
       if (nodeCount > 0) await watchGrowth(nodes, nodeCount, input, shell)
       else if (input.options.watch === true) await watchRebalance(nodes, isJson(input), shell)
@@ -94,7 +94,7 @@ async function watchGrowth(nodes: Nodes, nodeCount: number, input: Input, shell:
     moved === 0
       ? 'nothing left to move'
       : `${amount(moved, 'replica')} moved in ${secondsText(seconds)} of watching`
-  printAnswer(
+  printResult(
     input,
     shell,
     { ...rebalanceJson(last.rebalance!), replicas_moved: moved, verdict, nodes: last.nodes.map(nodeJson) },

@@ -64,7 +64,7 @@ export function describeError(colors: Colors, error: unknown, subcommand?: Subco
     const path = subcommand === undefined ? '' : ` ${subcommand.path.join(' ')}`
     const usage = subcommand === undefined ? [] : [`usage: ${usageOf(subcommand)}`]
     const lines = [
-      ...error.mistakes.map(each => `${label}${each}`),
+      ...error.problems.map(each => `${label}${each}`),
       ...usage,
       `help:  ${programName}${path} --help`,
     ]
@@ -83,7 +83,7 @@ export function inputOf(subcommand: Subcommand, parsed: ParsedLine): Input {
   const specs = subcommand.options ?? {}
   const aliases = Object.values(specs).flatMap(spec => (spec.alias === undefined ? [] : [spec.alias]))
   const known = new Set([...Object.keys(specs), ...aliases, 'help', 'h', '_', '$0'])
-  const mistakes: string[] = []
+  const problems: string[] = []
   const options: Record<string, unknown> = {}
   for (const [option, value] of Object.entries(parsed)) {
     if (!known.has(option)) {
@@ -91,22 +91,22 @@ export function inputOf(subcommand: Subcommand, parsed: ParsedLine): Input {
       const meant = meantBy(option, specs)
       const dashHint =
         subcommand.positionals === undefined ? '' : '; put an argument that starts with a dash after --'
-      mistakes.push(`unknown option ${dashes}${option}${meant === '' ? dashHint : meant}`)
+      problems.push(`unknown option ${dashes}${option}${meant === '' ? dashHint : meant}`)
     } else if (option in specs && value !== undefined) {
       options[option] = value
     }
   }
-  if (subcommand.collectsMistakes !== true) {
+  if (subcommand.collectsErrors !== true) {
     for (const [option, spec] of Object.entries(specs))
-      mistakes.push(...optionMistakes(option, spec, options[option]))
+      problems.push(...optionErrors(option, spec, options[option]))
   }
   const positionals = parsed._.slice(subcommand.path.length).map(String)
-  mistakes.push(...positionalMistakes(subcommand.positionals ?? [], positionals))
-  if (mistakes.length > 0 && subcommand.collectsMistakes !== true) throw new UsageError(mistakes)
-  return { positionals, options, mistakes }
+  problems.push(...positionalErrors(subcommand.positionals ?? [], positionals))
+  if (problems.length > 0 && subcommand.collectsErrors !== true) throw new UsageError(problems)
+  return { positionals, options, problems }
 }
 
-function optionMistakes(option: string, spec: OptionSpec, value: unknown): string[] {
+function optionErrors(option: string, spec: OptionSpec, value: unknown): string[] {
   if (value === undefined) return []
   if (Array.isArray(value) && spec.kind !== 'list')
     return [`--${option} is given ${value.length} times: use it only once`]
@@ -116,7 +116,7 @@ function optionMistakes(option: string, spec: OptionSpec, value: unknown): strin
   return []
 }
 
-function positionalMistakes(expected: readonly Positional[], given: readonly string[]): string[] {
+function positionalErrors(expected: readonly Positional[], given: readonly string[]): string[] {
   const missing = expected.filter((each, place) => each.kind === 'required' && given[place] === undefined)
   const wrong = missing.map(each => `${each.name} is missing`)
   const hasRest = expected.at(-1)?.kind === 'many'

@@ -143,13 +143,13 @@ export class Nodes {
    * Retries one call until a node gives a definite response. Throws the node's error, UNREACHABLE if no node could be
    * reached, TLS if the certificates were the only obstacle, or OUTCOME_UNKNOWN if a write's outcome is undetermined.
    */
-  ask<Service, Request, Answer>(
+  ask<Service, Request, Response>(
     access: Access,
     service: Stub<Service>,
-    method: (service: Service) => UnaryMethod<Request, Answer>,
+    method: (service: Service) => UnaryMethod<Request, Response>,
     request: Request,
     attemptMs: number = attemptMsMax,
-  ): Promise<Answer> {
+  ): Promise<Response> {
     const { engine, timeoutMs, signal } = this
     const facts: AskFacts = {
       ...{ name: '', access: access === 'read' ? 'read' : 'write', isRepeatable: access !== 'once' },
@@ -159,7 +159,7 @@ export class Nodes {
     return this.withShellErrors(() =>
       ask(engine, facts, async (link, timeoutMs, signal) => {
         const attempt = await send(link, timeoutMs, signal)
-        if (attempt.ok || attempt.failure.isHeard) this.address = link.address
+        if (attempt.ok || attempt.failure.isFromNode) this.address = link.address
         return attempt
       }),
     )
@@ -222,7 +222,7 @@ export class Nodes {
   }
 
   /** Converts errors for the CLI. If no node responds, the call fails immediately, regardless of --timeout. */
-  private async withShellErrors<Answer>(work: () => Promise<Answer>): Promise<Answer> {
+  private async withShellErrors<Response>(work: () => Promise<Response>): Promise<Response> {
     try {
       await this.engine.nodes.reach(0, this.signal)
       return await work()

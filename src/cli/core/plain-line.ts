@@ -33,7 +33,7 @@ export function plainLine(
     if (name === undefined || name in options) return null
     if (specs[name]!.kind === 'boolean') {
       // A subcommand that validates its own options receives whatever value follows.
-      const isValue = subcommand.collectsMistakes === true ? /^(?!--)/ : /^(true|false)$/
+      const isValue = subcommand.collectsErrors === true ? /^(?!--)/ : /^(true|false)$/
       if (next !== undefined && isValue.test(next)) return null
       options[name] = true
       continue

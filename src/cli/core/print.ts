@@ -101,7 +101,7 @@ export function printJson(output: Output, value: unknown): void {
 export const isJson = ({ options }: Pick<Input, 'options'>) => options.output === 'json'
 
 /** Prints a subcommand's result as JSON or as text, depending on --output. */
-export function printAnswer(input: Input, { stdout }: Shell, json: unknown, text: string): void {
+export function printResult(input: Input, { stdout }: Shell, json: unknown, text: string): void {
   if (isJson(input)) printJson(stdout, json)
   else stdout.write(`${text}\n`)
 }

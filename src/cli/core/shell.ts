@@ -59,7 +59,7 @@ export interface Subcommand {
   /** Shown after the options. */
   readonly notes?: string
   /** If true, `run` receives the option errors and reports them together with its own. */
-  readonly collectsMistakes?: boolean
+  readonly collectsErrors?: boolean
   /** If true, its errors state whether the write may have been applied. */
   readonly isWrite?: boolean
   /** Returns the exit status. */
@@ -105,8 +105,8 @@ export interface Input {
   readonly positionals: readonly string[]
   /** Values by option name: a string, a boolean, or an array for a repeated option. Undefined if not given. */
   readonly options: Readonly<Record<string, unknown>>
-  /** Errors in the command line. Empty unless the subcommand sets `collectsMistakes`. */
-  readonly mistakes: readonly string[]
+  /** Errors in the command line. Empty unless the subcommand sets `collectsErrors`. */
+  readonly problems: readonly string[]
 }
 
 // --- Exit status ----------------------------------------------------------------------------------------------------
@@ -122,11 +122,11 @@ export const exitCodes = { done: 0, failed: 1, usage: 2, tryAgain: 75, badConfig
 /** An invalid command line. */
 export class UsageError extends Error {
   override readonly name = 'UsageError'
-  readonly mistakes: readonly string[]
+  readonly problems: readonly string[]
 
-  constructor(mistakes: readonly string[]) {
-    super(mistakes.join('\n'))
-    this.mistakes = mistakes
+  constructor(problems: readonly string[]) {
+    super(problems.join('\n'))
+    this.problems = problems
   }
 }
 

@@ -59,6 +59,6 @@ function readTls(files: {
   if (Object.values(files).every(each => each === '')) return null
   const loaded = loadCertificates(files, Date.now())
   if (!loaded.ok)
-    throw new RoundhouseError('CONFIG', { mistakes: loaded.mistakes.map(each => `TLS: ${each}`) })
+    throw new RoundhouseError('CONFIG', { mistakes: loaded.problems.map(each => `TLS: ${each}`) })
   return loaded.value
 }

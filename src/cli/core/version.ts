@@ -1,6 +1,6 @@
 import { programVersion } from '../../lib/version.ts'
 import { outputOption } from './connection.ts'
-import { printAnswer } from './print.ts'
+import { printResult } from './print.ts'
 import { exitCodes, type Subcommand } from './shell.ts'
 
 export const versionSubcommand: Subcommand = {
@@ -15,7 +15,7 @@ export const versionSubcommand: Subcommand = {
       platform: `${process.platform}-${process.arch}`,
     }
     const text = `roundhouse ${about.version} (Node.js ${about.node}, ${about.platform})`
-    printAnswer(input, shell, about, text)
+    printResult(input, shell, about, text)
     return exitCodes.done
   },
 }

@@ -132,7 +132,7 @@ function commandHint(word: string): string {
 
 function acceptOptions(builder: Argv, subcommand: Subcommand): Argv {
   for (const [option, spec] of Object.entries(subcommand.options ?? {})) {
-    builder.option(option, yargsOption(spec, subcommand.collectsMistakes === true))
+    builder.option(option, yargsOption(spec, subcommand.collectsErrors === true))
   }
   return builder
 }

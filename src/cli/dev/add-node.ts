@@ -1,6 +1,6 @@
 import { RoundhouseError } from '../../errors.ts'
 import { outputOption } from '../core/connection.ts'
-import { isJson, printAnswer } from '../core/print.ts'
+import { isJson, printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { ask, socketPath } from './socket.ts'
 import { dataOption } from './start.ts'
@@ -33,7 +33,7 @@ export const devAddNodeSubcommand: Subcommand = {
       throw new Error(answer.kind === 'failed' ? answer.why : `unexpected response: ${answer.kind}`)
     const { node, address, reach = '' } = answer
     const text = `${node} joined at ${address}; follow the rebalancing with "npx roundhouse rebalance --watch${reach}"`
-    printAnswer(input, shell, { node_id: node, address }, text)
+    printResult(input, shell, { node_id: node, address }, text)
     return exitCodes.done
   },
 }

@@ -17,7 +17,7 @@ import { Lines } from '../server/log-file.ts'
 
 export type SupervisorRequest = { readonly kind: 'who' } | { readonly kind: 'add-node' }
 
-export type SupervisorAnswer =
+export type SupervisorResponse =
   | { readonly kind: 'who'; readonly pid: number }
   | { readonly kind: 'progress'; readonly text: string }
   /** `reach` holds the options that a subcommand needs to reach the cluster. Older supervisors omit it. */
@@ -44,11 +44,11 @@ export function ask(
   request: SupervisorRequest,
   onProgress: (text: string) => void,
   signal?: AbortSignal,
-): Promise<SupervisorAnswer | null> {
+): Promise<SupervisorResponse | null> {
   return new Promise((settle, reject) => {
     const socket = createConnection(path)
     const stop = () => socket.destroy(new Error('interrupted'))
-    const finish = (answer: SupervisorAnswer | null) => {
+    const finish = (answer: SupervisorResponse | null) => {
       signal?.removeEventListener('abort', stop)
       socket.destroy()
       settle(answer)
@@ -56,7 +56,7 @@ export function ask(
     signal?.addEventListener('abort', stop, { once: true })
     if (request.kind === 'who') socket.setTimeout(whoMsMax, () => socket.destroy(new Error('no response')))
     const lines = new Lines(line => {
-      const answer: SupervisorAnswer = JSON.parse(line)
+      const answer: SupervisorResponse = JSON.parse(line)
       if (answer.kind === 'progress') onProgress(answer.text)
       else finish(answer)
     })
@@ -72,7 +72,7 @@ export function ask(
 
 export type SupervisorHandler = (
   request: SupervisorRequest,
-  answer: (answer: SupervisorAnswer) => void,
+  answer: (answer: SupervisorResponse) => void,
 ) => void
 
 /** Starts listening, or returns the PID of the supervisor that already is. */
@@ -92,7 +92,7 @@ export async function listen(
 }
 
 function converse(socket: Socket, handle: SupervisorHandler): void {
-  const answer = (message: SupervisorAnswer) => {
+  const answer = (message: SupervisorResponse) => {
     if (socket.writable) socket.write(`${JSON.stringify(message)}\n`)
   }
   const lines = new Lines(line => {

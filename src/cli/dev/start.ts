@@ -61,10 +61,10 @@ export const devStartSubcommand: Subcommand = {
 }
 
 export async function devStart(input: Input, shell: Shell): Promise<number> {
-  const mistakes: string[] = []
-  const basePort = integerOf(input, 'base-port', defaults.basePort, 1, 65_000, mistakes)
-  const nodes = integerOf(input, 'nodes', defaults.nodes, 1, 16, mistakes)
-  if (mistakes.length > 0) throw new UsageError(mistakes)
+  const problems: string[] = []
+  const basePort = integerOf(input, 'base-port', defaults.basePort, 1, 65_000, problems)
+  const nodes = integerOf(input, 'nodes', defaults.nodes, 1, 16, problems)
+  if (problems.length > 0) throw new UsageError(problems)
   const dataDir = String(input.options.data ?? defaults.data)
   const tls = devTlsOf({ ...tlsInDotenv(shell), ...shell.env })
   mkdirSync(dataDir, { recursive: true })
@@ -112,13 +112,13 @@ function integerOf(
   fallback: number,
   min: number,
   max: number,
-  mistakes: string[],
+  problems: string[],
 ): number {
   const text = input.options[name]
   if (text === undefined) return fallback
   const value = /^[0-9]{1,6}$/.test(String(text)) ? Number(text) : Number.NaN
   if (value >= min && value <= max) return value
-  mistakes.push(`--${name}: ${JSON.stringify(text)} is not an integer from ${min} to ${max}`)
+  problems.push(`--${name}: ${JSON.stringify(text)} is not an integer from ${min} to ${max}`)
   return fallback
 }
 

@@ -35,14 +35,14 @@ export function devTlsOf(env: Readonly<Record<string, string | undefined>>): Dev
     ca,
   })
   const own = cert === '' || key === '' ? null : loadCertificates({ cert, key, ca }, Date.now())
-  if (own !== null && !own.ok) throw wrong(own.mistakes)
+  if (own !== null && !own.ok) throw wrong(own.problems)
   if (own !== null && subjectOf(own.value.chain[0]!).units.includes('admin')) {
     return { admin: own.value, filesOf }
   }
   const admin = loadCertificates(filesOf('admin'), Date.now())
   if (!admin.ok) {
     throw wrong([
-      ...admin.mistakes,
+      ...admin.problems,
       'npm start needs an admin certificate to query the status of its nodes: create one with ./certs.sh',
     ])
   }
@@ -52,16 +52,16 @@ export function devTlsOf(env: Readonly<Record<string, string | undefined>>): Dev
 /** Checks the certificates of all nodes before any of them starts. Throws CONFIG with all errors. */
 export function checkCertificates(tls: DevTls | null | undefined, nodeIds: readonly string[]): void {
   if (tls === null || tls === undefined) return
-  const mistakes = nodeIds.flatMap(nodeId => {
+  const problems = nodeIds.flatMap(nodeId => {
     const files = tls.filesOf(nodeId)
     const loaded = loadNodeCertificates({ nodeId, server: files, peer: files }, Date.now())
     return loaded.ok
       ? []
-      : [...loaded.mistakes, `run "./certs.sh ${nodeId}" to create or repair the certificate and key`]
+      : [...loaded.problems, `run "./certs.sh ${nodeId}" to create or repair the certificate and key`]
   })
-  if (mistakes.length > 0) throw wrong([...new Set(mistakes)])
+  if (problems.length > 0) throw wrong([...new Set(problems)])
 }
 
-function wrong(mistakes: readonly string[]): RoundhouseError {
-  return new RoundhouseError('CONFIG', { mistakes: mistakes.map(each => `TLS: ${each}`) })
+function wrong(problems: readonly string[]): RoundhouseError {
+  return new RoundhouseError('CONFIG', { mistakes: problems.map(each => `TLS: ${each}`) })
 }

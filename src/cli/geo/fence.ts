@@ -1,7 +1,7 @@
 /** `geo fence`: manages areas whose events are written to a stream. */
 import type { GeoArea, GeoFence, GeoFenceEvent } from '../../client/geo/geo.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
-import { isJson, printAnswer, printJson } from '../core/print.ts'
+import { isJson, printJson, printResult } from '../core/print.ts'
 import { type Input, type Subcommand, UsageError } from '../core/shell.ts'
 import { areaOf, areaOptions } from './text.ts'
 
@@ -45,7 +45,7 @@ export const fence: Subcommand = {
     if (action === 'delete')
       return withClient(input, shell, async client => {
         const wasThere = await client.geo.deleteFence(space, name)
-        printAnswer(input, shell, { outcome: 'applied', deleted: wasThere }, wasThere ? 'OK' : '(nil)')
+        printResult(input, shell, { outcome: 'applied', deleted: wasThere }, wasThere ? 'OK' : '(nil)')
       })
     const options = {
       area: areaOf(input.options),
@@ -55,7 +55,7 @@ export const fence: Subcommand = {
     }
     return withClient(input, shell, async client => {
       await client.geo.createFence(space, name, options)
-      printAnswer(input, shell, { outcome: 'applied' }, 'OK')
+      printResult(input, shell, { outcome: 'applied' }, 'OK')
     })
   },
 }

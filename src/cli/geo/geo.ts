@@ -9,7 +9,7 @@ import { textOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import { parseAge } from '../../lib/units.ts'
 import { connectionOptions, outputOption, withClient } from '../core/connection.ts'
-import { countText, isJson, printAnswer, printJson } from '../core/print.ts'
+import { countText, isJson, printJson, printResult } from '../core/print.ts'
 import {
   exitCodes,
   type Input,
@@ -53,7 +53,7 @@ const save: Subcommand = {
         throw new UsageError([`--ex: ${JSON.stringify(ex)} is not a duration of at least 1s`])
       const place = positionOf(latitude, longitude, 'position')
       await client.geo.save(space, thing, place, ms === undefined ? {} : { ex: Math.floor(ms / 1_000) })
-      printAnswer(input, shell, { outcome: 'applied' }, 'OK')
+      printResult(input, shell, { outcome: 'applied' }, 'OK')
     }),
 }
 
@@ -66,7 +66,7 @@ const get: Subcommand = {
   run: (input, shell) =>
     withClient(input, shell, async client => {
       const found = await client.geo.get(input.positionals[0]!, input.positionals[1]!)
-      printAnswer(input, shell, found, found === null ? '(nil)' : `${found.latitude} ${found.longitude}`)
+      printResult(input, shell, found, found === null ? '(nil)' : `${found.latitude} ${found.longitude}`)
     }),
 }
 
@@ -172,7 +172,7 @@ const importAll: Subcommand = {
         ...(errors.length > 0 ? [`${countText(errors.length, 'row')} skipped`] : []),
       ]
       const json = { outcome: 'applied', things: objects.size, replaced, skipped: errors.length }
-      printAnswer(input, shell, json, summary.join('; '))
+      printResult(input, shell, json, summary.join('; '))
     })
   },
 }
@@ -193,7 +193,7 @@ function show(input: Input, shell: Shell, thing: GeoThing<Buffer>, meters?: numb
   const distance = meters === undefined ? {} : { meters }
   const far = meters === undefined ? '' : ` ${meters.toFixed(1)}`
   const json = { id: jsonOf(id), latitude, longitude, ...distance }
-  printAnswer(input, shell, json, `${idText(id)} ${latitude} ${longitude}${far}`)
+  printResult(input, shell, json, `${idText(id)} ${latitude} ${longitude}${far}`)
 }
 
 /** Throws UsageError. */

@@ -8,7 +8,7 @@ import type { DescribedGroup } from '../../commands/groups/group-describe.ts'
 import { RemoteError } from '../../errors.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, type Nodes, outputOption, withNodes } from '../core/connection.ts'
-import { printAnswer } from '../core/print.ts'
+import { printResult } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 import { integerOf, streamOf } from '../streams/streams.ts'
@@ -123,7 +123,7 @@ async function show(
     )
   })
   const noGroups = `${stream} has no consumer groups; "roundhouse consume --group NAME" creates one`
-  printAnswer(input, shell, groups, texts.join('\n') || noGroups)
+  printResult(input, shell, groups, texts.join('\n') || noGroups)
 }
 
 /** Returns null if the group was deleted in the meantime. */

@@ -37,7 +37,7 @@ export const setSubcommand: Subcommand = {
   notes:
     'Prints OK, or (nil) if --nx or --xx prevented the write. To store a single dash as the value, use "run SET key -".',
   run: ({ positionals, options }, shell) =>
-    withNodes({ positionals, options, mistakes: [] }, shell, async nodes => {
+    withNodes({ positionals, options, problems: [] }, shell, async nodes => {
       const args: Argument[] = [positionals[0]!, await valueGiven(positionals[1], options, shell)]
       if (options.ex !== undefined) args.push('EX', String(options.ex))
       if (options.px !== undefined) args.push('PX', String(options.px))

@@ -1,7 +1,7 @@
 /** The subcommands `publish` and `subscribe`. Blocking pops go through `run`. */
 import { messageJson } from '../../api/json/message.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { countText, isJson, printAnswer, printJson, quoted } from '../core/print.ts'
+import { countText, isJson, printJson, printResult, quoted } from '../core/print.ts'
 import { type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf } from '../streams/streams.ts'
 
@@ -21,7 +21,7 @@ export const publishSubcommand: Subcommand = {
     withNodes(input, shell, async nodes => {
       const [channel, message] = input.positionals
       const receivers = await (await nodes.client()).publish(channel!, message!)
-      printAnswer(input, shell, { receivers }, `received by ${countText(receivers, 'subscriber')}`)
+      printResult(input, shell, { receivers }, `received by ${countText(receivers, 'subscriber')}`)
     }),
 }
 

@@ -3,7 +3,7 @@ import type { Settings } from '../../config/table.ts'
 import { checkFile, tlsFilesOf } from '../../config.ts'
 import { loadNodeCertificates } from '../../net/tls/node-certificates.ts'
 import { outputOption } from '../core/connection.ts'
-import { printAnswer } from '../core/print.ts'
+import { printResult } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 import { filesNote } from './config-show.ts'
 
@@ -31,13 +31,13 @@ export const configCheckSubcommand: Subcommand = {
   notes: filesNote,
   async run(input, shell) {
     const path = input.positionals[0]!
-    const { mistakes: own, notes, count, settings } = checkFile(readSettingsFile(path)!)
+    const { problems: own, notes, count, settings } = checkFile(readSettingsFile(path)!)
     const named = input.options['settings-only'] === true ? [] : await checkNamedFiles(settings)
-    const mistakes = [...new Set([...own, ...named])]
+    const problems = [...new Set([...own, ...named])]
     for (const note of notes) shell.stderr.write(`warning: ${note}\n`)
-    const ok = mistakes.length === 0
-    const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}` : mistakes.join('\n')
-    printAnswer(input, shell, { file: path, ok, settings: count, mistakes, notes }, text)
+    const ok = problems.length === 0
+    const text = ok ? `${path}: ok, ${count} setting${count === 1 ? '' : 's'}` : problems.join('\n')
+    printResult(input, shell, { file: path, ok, settings: count, mistakes: problems, notes }, text)
     return ok ? exitCodes.done : exitCodes.badConfig
   },
 }
@@ -48,7 +48,7 @@ async function checkNamedFiles(settings: Settings): Promise<string[]> {
   const certificates = tls === null ? null : loadNodeCertificates(tls, Date.now())
   const { checkAccess } = await import('../../auth/files.ts')
   return [
-    ...(certificates?.ok === false ? certificates.mistakes.map(each => `TLS: ${each}`) : []),
+    ...(certificates?.ok === false ? certificates.problems.map(each => `TLS: ${each}`) : []),
     ...(await checkAccess(settings, tls !== null && tls.server.ca !== '')),
   ]
 }

@@ -32,7 +32,7 @@ export const configShowSubcommand: Subcommand = {
   path: ['config', 'show'],
   summary: 'Show the effective value and the source of every setting',
   group: 'node',
-  collectsMistakes: true,
+  collectsErrors: true,
   options: { ...outputOption, ...settingOptions() },
   examples: [
     ['config show', 'reads environment variables and .env'],
@@ -43,9 +43,9 @@ export const configShowSubcommand: Subcommand = {
   async run(input, shell) {
     const { output = 'text', ...flags } = input.options
     const isOutputKnown = output === 'text' || output === 'json'
-    const mistakes = isOutputKnown ? input.mistakes : ['--output: expected text or json', ...input.mistakes]
+    const problems = isOutputKnown ? input.problems : ['--output: expected text or json', ...input.problems]
     const files = readFiles(flags, shell.env, shell.directory)
-    const rows = settingRows(flags, shell.env, mistakes, files)
+    const rows = settingRows(flags, shell.env, problems, files)
     for (const note of [...notesOn(files.dotenv), ...emptyNote(files.config)])
       shell.stderr.write(`warning: ${note}\n`)
     if (output === 'json') {

@@ -43,7 +43,7 @@ export function serveSubcommand(
     path: ['serve'],
     summary: 'Run a node in the foreground',
     group: 'node',
-    collectsMistakes: true,
+    collectsErrors: true,
     options: settingOptions(),
     examples: [
       [
@@ -61,7 +61,7 @@ export function serveSubcommand(
       'directory, configuration file. SIGTERM stops the node cleanly within 8 s, and a second signal stops it immediately.',
     async run(input, shell) {
       const files = readFiles(input.options, shell.env, shell.directory)
-      const settings = readSettings(input.options, shell.env, input.mistakes, files)
+      const settings = readSettings(input.options, shell.env, input.problems, files)
       const logger = makeLogger({
         level: settings.logLevel,
         pretty: shell.stderr.isTerminal,

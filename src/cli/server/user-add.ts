@@ -31,7 +31,7 @@ export const userAddSubcommand: Subcommand = {
     const before = existsSync(path) ? readFileSync(path, 'utf8') : ''
     const known = readUsers(before)
     if (before.trim() !== '' && !known.ok)
-      throw new UsageError(known.mistakes.map(each => `${path}: ${each}`))
+      throw new UsageError(known.problems.map(each => `${path}: ${each}`))
     const password = await passwordFrom(shell)
     if (password === '') throw new UsageError(['the password is empty'])
     if (Buffer.byteLength(password) > passwordBytesMax)

@@ -238,7 +238,7 @@ export class PartitionMirror {
       if (this.signal.aborted) return true
       if (!('metadata' in (error as object))) throw error
       const failure = statusFailure(error as ServiceError, link.address)
-      if (!failure.isHeard) link.suspect()
+      if (!failure.isFromNode) link.suspect()
       throw errorOf(failure)
     } finally {
       clearTimeout(quiet)

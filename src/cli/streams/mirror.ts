@@ -20,7 +20,7 @@ import { StreamRanges } from './stream-ranges.ts'
 /** The most partitions that one mirror copies. They share one connection, on which a node accepts 1,000 concurrent calls. */
 const partitionsMax = 500
 /** The interval at which the source is polled for new streams. */
-const lookMs = 5_000
+const pollMs = 5_000
 const progressMs = 500
 const endingMsMax = 3_000
 
@@ -141,7 +141,7 @@ class Mirror {
   /** Polls the source for new streams until the mirror stops or fails. */
   private async goOn(): Promise<void> {
     while (!this.stop.signal.aborted) {
-      await pause(lookMs, this.stop.signal)
+      await pause(pollMs, this.stop.signal)
       if (this.stop.signal.aborted) return
       try {
         await this.look()

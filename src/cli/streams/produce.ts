@@ -12,7 +12,7 @@ import { isBlank, LineTooLarge, linesOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
 import { encodeBatch, produceLimits } from '../../node/streams/batch.ts'
 import { connectionOptions, delayedSignal, type Nodes, outputOption, withNodes } from '../core/connection.ts'
-import { bytesText, isJson, printAnswer, printJson } from '../core/print.ts'
+import { bytesText, isJson, printJson, printResult } from '../core/print.ts'
 import { Progress } from '../core/progress.ts'
 import { shellError } from '../core/remote-error.ts'
 import { exitCodeOf, type Input, reportOf, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
@@ -185,7 +185,7 @@ class Producing {
       return `${records} in ${this.stream}/${partition}, ${offsets}`
     })
     const text = lines.length === 0 ? `nothing to produce to ${this.stream}` : lines.join('\n')
-    printAnswer(this.input, this.shell, { outcome: 'applied', ...this.facts() }, text)
+    printResult(this.input, this.shell, { outcome: 'applied', ...this.facts() }, text)
   }
 
   private parts() {

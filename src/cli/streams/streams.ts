@@ -5,7 +5,7 @@ import type { StreamInfo, Streams } from '../../client/streams/streams.ts'
 import { formatDuration, formatSize, parseAge, parseSize } from '../../lib/units.ts'
 import { colorsFor } from '../core/colors.ts'
 import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
-import { bytesText, printAnswer } from '../core/print.ts'
+import { bytesText, printResult } from '../core/print.ts'
 import { type Input, type OptionSpec, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { table } from '../core/table.ts'
 
@@ -85,7 +85,7 @@ const list: Subcommand = {
         all.length === 0
           ? 'no streams; create one with "roundhouse stream create NAME"'
           : table(colorsFor(shell.stdout, shell.env), head, rows)
-      printAnswer(input, shell, all.map(streamJson), text)
+      printResult(input, shell, all.map(streamJson), text)
     }),
 }
 
@@ -111,7 +111,7 @@ const describe: Subcommand = {
       ])
       const head = ['PARTITION', 'START', 'END', 'RECORDS', 'BYTES', 'LAST', 'SHARD', 'LEADER', 'REPLICAS']
       const text = `${printable(stream.name)}: ${describeText(stream)}\n${table(colorsFor(shell.stdout, shell.env), head, rows)}`
-      printAnswer(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
+      printResult(input, shell, { ...streamJson(stream), parts: parts.map(partitionJson) }, text)
     }),
 }
 
@@ -145,7 +145,7 @@ const remove: Subcommand = {
     withStreams(input, shell, async streams => {
       await streams.delete(streamOf(input))
       const name = streamOf(input)
-      printAnswer(input, shell, { outcome: 'applied', name }, `deleted ${name}`)
+      printResult(input, shell, { outcome: 'applied', name }, `deleted ${name}`)
     }),
 }
 
@@ -171,7 +171,7 @@ const truncate: Subcommand = {
         ...{ partition, before: integerOf(before, '--before', 0, Number.MAX_SAFE_INTEGER) },
       })
       const json = { outcome: 'applied', partition, start }
-      printAnswer(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)
+      printResult(input, shell, json, `${streamOf(input)}/${partition} starts at ${start}`)
     }),
 }
 
@@ -183,7 +183,7 @@ function withStreams(input: Input, shell: Shell, work: (streams: Streams) => Pro
 
 function showChanged(input: Input, shell: Shell, stream: StreamInfo): void {
   const json = { outcome: 'applied', ...streamJson(stream) }
-  printAnswer(input, shell, json, `${printable(stream.name)}: ${describeText(stream)}`)
+  printResult(input, shell, json, `${printable(stream.name)}: ${describeText(stream)}`)
 }
 
 // --- Shared with produce and consume --------------------------------------------------------------------------------

@@ -1,11 +1,11 @@
 /** The description of a typed method, from which both the client and its pipelines define the method itself. */
-import type { KeyPlaces, ResultKind } from '../../api/command-facts.ts'
+import type { KeyPositions, ResultKind } from '../../api/command-facts.ts'
 import type { Input } from '../core/input.ts'
 import { commandFacts } from './generated/facts.ts'
 
 export interface CommandFacts {
   readonly access: 'read' | 'write'
-  readonly keys: KeyPlaces
+  readonly keys: KeyPositions
 }
 
 export interface MethodSpec<Args extends readonly unknown[], Kind extends ResultKind> extends CommandFacts {

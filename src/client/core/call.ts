@@ -62,7 +62,7 @@ export interface Call extends CallSpec {
   /** null if the order of this call does not matter. */
   line: Line<Call> | null
   /** True from the start of an attempt until it returns. */
-  isUnderWay: boolean
+  isAttempting: boolean
   /** When the last attempt started. */
   askedMs: number
   /** True if the attempt was sent to the leader with forwarding disabled. */
@@ -117,7 +117,7 @@ export function newCall(
     last: null,
     undecided: null,
     line: null,
-    isUnderWay: false,
+    isAttempting: false,
     askedMs: 0,
     isToLeader: false,
     lane: null,
@@ -207,7 +207,7 @@ export type AttemptResult = Pick<Call, 'undecided' | 'last' | 'command' | 'start
  */
 export function givenUp({ undecided, last, command, startedMs, attempts }: AttemptResult): CallError {
   const failure = last ?? lateFailure('it was not sent in time')
-  const isUnknown = undecided !== null && !failure.isAnswer
+  const isUnknown = undecided !== null && !failure.isFromStateMachine
   const waitedMs = Math.round(performance.now() - startedMs)
   const facts = `after ${waitedMs} ms and ${attempts} attempt${attempts === 1 ? '' : 's'}`
   const isPlain = failure.retry === 'never' && failure.code !== 'DEADLINE'

@@ -91,8 +91,8 @@ export class ClusterNodes {
    */
   async nodeFor(key: Buffer | null, not: string | null): Promise<NodeLink | null> {
     const leader = key === null ? null : this.map.leaderOf(this.map.placeOf(key))
-    const isWell = leader !== null && leader !== not && !this.link(leader).isSuspect
-    const link = this.link(isWell ? leader : this.anyNode({ address: not, tries: not === null ? 0 : 1 }))
+    const isHealthy = leader !== null && leader !== not && !this.link(leader).isSuspect
+    const link = this.link(isHealthy ? leader : this.anyNode({ address: not, tries: not === null ? 0 : 1 }))
     if (await link.ready()) return link
     link.suspect()
     this.refreshSoon()
@@ -109,11 +109,11 @@ export class ClusterNodes {
   anyNode(call: { readonly address: string | null; readonly tries: number }): string {
     const all = this.map.addresses()
     const others = all.filter(address => address !== call.address)
-    const isWell = (address: string) => !this.link(address).isSuspect
+    const isHealthy = (address: string) => !this.link(address).isSuspect
     // If all other nodes are failing too, the last one is tried again.
-    const isLastCandidate = others.length === 0 || (!others.some(isWell) && all.some(isWell))
+    const isLastCandidate = others.length === 0 || (!others.some(isHealthy) && all.some(isHealthy))
     const candidates = isLastCandidate ? all : others
-    const well = candidates.filter(isWell)
+    const well = candidates.filter(isHealthy)
     const ready = well.filter(address => this.link(address).isReady)
     // A first attempt uses any node that is not suspect, to spread the load. A retry prefers a connected one.
     if (!this.isRouting) return (ready[0] ?? well[0] ?? candidates[0])!
@@ -168,11 +168,11 @@ export class ClusterNodes {
   }
 
   private async askForMap(): Promise<void> {
-    const isKnownWell = (address: string) => !this.link(address).isSuspect
+    const isKnownHealthy = (address: string) => !this.link(address).isSuspect
     const addresses = this.map.addresses()
     for (const address of [
-      ...addresses.filter(isKnownWell),
-      ...addresses.filter(each => !isKnownWell(each)),
+      ...addresses.filter(isKnownHealthy),
+      ...addresses.filter(each => !isKnownHealthy(each)),
     ]) {
       const link = this.link(address)
       if (this.owner.isClosing() || !(await link.ready())) continue
@@ -183,7 +183,7 @@ export class ClusterNodes {
         link.heard()
         this.owner.time.set(Number(found.answer.timeMs))
         if (this.map.take(found.answer, askedAt)) break
-      } else if (!found.failure.isHeard) link.timedOut(askedMs)
+      } else if (!found.failure.isFromNode) link.timedOut(askedMs)
       // The other nodes would deny the map too. The client learns the leaders from redirects instead.
       else if (found.failure.code === 'PERMISSION_DENIED' || !this.isRouting) break
     }

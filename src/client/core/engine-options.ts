@@ -67,8 +67,8 @@ export function overloadOf(
   limits: EngineOptions,
 ): string | null {
   const { inFlightMax, queueMax, bytesMax } = limits
-  const hasRoom = queued === 0 && inFlight < inFlightMax
-  if (!hasRoom && queued >= queueMax)
+  const hasCapacity = queued === 0 && inFlight < inFlightMax
+  if (!hasCapacity && queued >= queueMax)
     return `too many calls: ${inFlight} are in flight and ${queueMax} are queued, which is the limit (maxQueued)`
   if (isIdle) return null
   if (bytes > bytesMax)

@@ -44,7 +44,7 @@ import { mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 /** The number of redirects followed without a pause. More than this means that the nodes disagree. */
 const redirectsMax = 3
 /** A node gets a slightly shorter timeout than the caller's, so that its error still arrives. */
-const answerMsMax = 100
+const responseMsMax = 100
 /** How long to wait before checking again when every session is blocked by pending writes. */
 const sequencePauseMs = 20
 
@@ -82,7 +82,7 @@ export class Engine {
   execute(spec: CallSpec): Promise<EngineReply> {
     return new Promise((resolve, reject) => {
       const bytes = spec.args.reduce((sum, arg) => sum + arg.byteLength, 0)
-      const refusal = this.refusalOf(spec, bytes)
+      const refusal = this.rejectionOf(spec, bytes)
       if (refusal !== null) {
         reject(refusal)
         return
@@ -112,7 +112,7 @@ export class Engine {
    * Otherwise the caller must call `leave` when the work has settled.
    */
   enter(call: ActiveCall, { name, bytes, signal }: ActiveCallFacts): CallError | null {
-    const refusal = this.refusalOf({ command: name, signal }, bytes)
+    const refusal = this.rejectionOf({ command: name, signal }, bytes)
     if (refusal !== null) return refusal
     const { inFlightMax, queueMax } = this.options
     if (this.activeCalls.size >= inFlightMax + queueMax) {
@@ -188,7 +188,7 @@ export class Engine {
 
   // --- Admission ----------------------------------------------------------------------------------------------------
 
-  private refusalOf(
+  private rejectionOf(
     { command, signal, isLast = false }: Pick<CallSpec, 'command' | 'signal' | 'isLast'>,
     bytes: number,
   ): CallError | null {
@@ -265,7 +265,7 @@ export class Engine {
       this.wait(call, call.deadlineMs)
       return
     }
-    call.isUnderWay = true
+    call.isAttempting = true
     call.isToLeader = target.isLeader
     call.address = target.address
     const number = ++call.generation
@@ -315,14 +315,14 @@ export class Engine {
       const left = Math.max(1, call.deadlineMs - performance.now())
       const end = new AbortController()
       call.cancel = () => end.abort()
-      const timeoutMs = Math.max(1, left - Math.min(answerMsMax, left / 10))
+      const timeoutMs = Math.max(1, left - Math.min(responseMsMax, left / 10))
       void link.sendAlone(request, timeoutMs, end.signal).then(settle)
     } else if (call.line === null) call.lane = link.sendRead(request, settle)
     else call.lane = link.sendOrdered(call.place!, request, settle)
   }
 
   private answered(call: Call, number: number, address: string, attempt: Attempt<CommandResponse>): void {
-    if (attempt.ok || attempt.failure.isHeard) this.nodes.known(address)?.heard()
+    if (attempt.ok || attempt.failure.isFromNode) this.nodes.known(address)?.heard()
     if (call.isSettled) return
     if (attempt.ok) {
       // The reply to an abandoned attempt is valid too, because all attempts have the same sequence number.
@@ -367,12 +367,12 @@ export class Engine {
     call.notBeforeMs = performance.now() + pauseMs
     const { line } = call
     if (line === null) {
-      call.isUnderWay = false
+      call.isAttempting = false
       this.afterPause(call)
       return
     }
-    if (call.isUnderWay) line.cameBack(call)
-    call.isUnderWay = false
+    if (call.isAttempting) line.cameBack(call)
+    call.isAttempting = false
     this.wait(call, call.deadlineMs)
     this.proceed(line)
   }
@@ -402,13 +402,13 @@ export class Engine {
     }
   }
 
-  private leaveLine(call: Call, isAnswered: boolean): void {
+  private leaveLine(call: Call, hasResponded: boolean): void {
     const { line } = call
     if (line === null) return
-    line.remove(call, call.isUnderWay)
-    call.isUnderWay = false
+    line.remove(call, call.isAttempting)
+    call.isAttempting = false
     if (line.size > 0) {
-      if (isAnswered) this.forgetDetours(line.next())
+      if (hasResponded) this.forgetDetours(line.next())
       this.proceed(line)
       return
     }
@@ -432,7 +432,7 @@ export class Engine {
     // Timers are rounded, so the deadline may still be slightly ahead.
     const isOver = now >= call.deadlineMs - 2
     const address = call.address ?? ''
-    if (!call.isUnderWay) {
+    if (!call.isAttempting) {
       const waitedMs = Math.round(now - call.startedMs)
       call.last ??= lateFailure(`waited ${waitedMs} ms behind earlier calls of its shard`)
       this.giveUp(call)
@@ -441,8 +441,8 @@ export class Engine {
     if (!isOver) {
       const silentSince = now - this.options.retry.attemptMs
       // The lane is slow but still delivers earlier responses, so a retry would only add load.
-      if (call.lane !== null && call.lane.heardMs > silentSince) {
-        this.wait(call, Math.min(call.deadlineMs, call.lane.heardMs + this.options.retry.attemptMs))
+      if (call.lane !== null && call.lane.lastContactMs > silentSince) {
+        this.wait(call, Math.min(call.deadlineMs, call.lane.lastContactMs + this.options.retry.attemptMs))
         return
       }
       // A stuck lane must not delay later calls.
@@ -467,7 +467,7 @@ export class Engine {
     call.reject(error)
   }
 
-  private settle(call: Call, isAnswered: boolean): void {
+  private settle(call: Call, hasResponded: boolean): void {
     call.isSettled = true
     if (call.timer !== null) clearTimeout(call.timer)
     call.unlisten?.()
@@ -475,7 +475,7 @@ export class Engine {
     this.bytes -= call.bytes
     this.calls.delete(call)
     if (call.isInFlight) this.inFlight--
-    this.leaveLine(call, isAnswered)
+    this.leaveLine(call, hasResponded)
     if (this.queue.length > 0) this.admitMore()
     this.settled()
   }

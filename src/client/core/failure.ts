@@ -20,19 +20,25 @@ export interface Failure {
    */
   readonly retry: 'never' | 'now' | 'later'
   /** True if the state machine produced the error, which also settles the outcome of earlier attempts. */
-  readonly isAnswer: boolean
+  readonly isFromStateMachine: boolean
   /** True if the error came from the node, not from the connection. */
-  readonly isHeard: boolean
+  readonly isFromNode: boolean
 }
 
 /** The result of one attempt. */
-export type Attempt<Answer> =
-  | { readonly ok: true; readonly answer: Answer }
+export type Attempt<Response> =
+  | { readonly ok: true; readonly answer: Response }
   | { readonly ok: false; readonly failure: Failure }
 
 /** Creates a failure that no node reported. It is retried unless `facts` say otherwise. */
 export function failureOf(code: CallErrorCode, text: string, facts: Partial<Failure> = {}): Failure {
-  const usual = { leader: '', outcome: 'refused', retry: 'later', isAnswer: false, isHeard: false } as const
+  const usual = {
+    leader: '',
+    outcome: 'refused',
+    retry: 'later',
+    isFromStateMachine: false,
+    isFromNode: false,
+  } as const
   return { code, text, ...usual, ...facts }
 }
 
@@ -82,11 +88,11 @@ export function isOfSession({ code }: Pick<Failure, 'code'>): boolean {
 }
 
 function final(code: CallErrorCode, text: string): Failure {
-  return failureOf(code, text, { retry: 'never', isHeard: true })
+  return failureOf(code, text, { retry: 'never', isFromNode: true })
 }
 
 function refusal(code: string, text: string, leader: string): Failure {
-  const failure = { code, text, leader, isAnswer: false, isHeard: true } as const
+  const failure = { code, text, leader, isFromStateMachine: false, isFromNode: true } as const
   // INTERNAL is a fault in the node at an unknown point of the call.
   if (!isErrorCode(code))
     return { ...failure, outcome: code === 'INTERNAL' ? 'unknown' : 'refused', retry: 'never' }
@@ -113,8 +119,8 @@ function refusal(code: string, text: string, leader: string): Failure {
       return { ...failure, outcome: 'refused', retry: 'never' }
     default: {
       const kind = kindOf(code)
-      const isAnswer = kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
-      return { ...failure, outcome: 'refused', retry: 'never', isAnswer }
+      const isFromStateMachine = kind === 'invalid' || kind === 'precondition' || kind === 'out_of_range'
+      return { ...failure, outcome: 'refused', retry: 'never', isFromStateMachine }
     }
   }
 }

@@ -19,7 +19,7 @@ export class Lane {
   private isOver = false
   isRetired = false
   /** The time of the last response, from `performance.now()`. */
-  heardMs = Number.NEGATIVE_INFINITY
+  lastContactMs = Number.NEGATIVE_INFINITY
   /** Called when the stream has ended. */
   onGone: () => void = () => {}
 
@@ -65,7 +65,7 @@ export class Lane {
   }
 
   private answered(response: CommandResponse): void {
-    this.heardMs = performance.now()
+    this.lastContactMs = performance.now()
     this.waiting.shift()?.(
       response.code === '' ? { ok: true, answer: response } : { ok: false, failure: inBandFailure(response) },
     )

@@ -12,7 +12,7 @@ export class Line<Member extends { isWaiting: boolean }> {
   readonly place: number
   /** In the order of the calls. */
   private readonly members = new Set<Member>()
-  private underWay = 0
+  private inFlight = 0
   private waiting = 0
   private isCareful = false
 
@@ -29,8 +29,8 @@ export class Line<Member extends { isWaiting: boolean }> {
   }
 
   /** Removes the call from the line in any state. */
-  remove(member: Member, wasUnderWay: boolean): void {
-    if (wasUnderWay) this.underWay--
+  remove(member: Member, wasAttempting: boolean): void {
+    if (wasAttempting) this.inFlight--
     this.wake(member)
     this.members.delete(member)
   }
@@ -42,19 +42,19 @@ export class Line<Member extends { isWaiting: boolean }> {
   mayGo(member: Member, isAlone: boolean): boolean {
     if (isAlone) this.isCareful = true
     const [oldest] = this.members
-    if (this.isCareful && (this.underWay > 0 || member !== oldest)) {
+    if (this.isCareful && (this.inFlight > 0 || member !== oldest)) {
       if (!member.isWaiting) this.waiting++
       member.isWaiting = true
       return false
     }
     this.wake(member)
-    this.underWay++
+    this.inFlight++
     return true
   }
 
   /** The call failed and will be retried. It waits, and so do all the others. */
   cameBack(member: Member): void {
-    this.underWay--
+    this.inFlight--
     this.isCareful = true
     if (!member.isWaiting) this.waiting++
     member.isWaiting = true
@@ -62,7 +62,7 @@ export class Line<Member extends { isWaiting: boolean }> {
 
   /** A leader has responded to the call that was sent alone, so calls may be sent together again. */
   trust(): void {
-    if (this.underWay <= 1) this.isCareful = false
+    if (this.inFlight <= 1) this.isCareful = false
   }
 
   /** Returns the waiting calls that may be sent now. */
@@ -70,7 +70,7 @@ export class Line<Member extends { isWaiting: boolean }> {
     if (this.waiting === 0) return []
     if (!this.isCareful) return [...this.members].filter(member => member.isWaiting)
     const [oldest] = this.members
-    return this.underWay === 0 && oldest !== undefined ? [oldest] : []
+    return this.inFlight === 0 && oldest !== undefined ? [oldest] : []
   }
 
   private wake(member: Member): void {

@@ -44,7 +44,7 @@ export class NodeLink {
   private nextRead = 0
   private suspectMs = suspectMs.min
   /** The time of the last response or successful connect, from `performance.now()`. */
-  private heardMs = Number.NEGATIVE_INFINITY
+  private lastContactMs = Number.NEGATIVE_INFINITY
   /** The start of the period in which calls have timed out and nothing has been received. */
   private silentSinceMs = Number.POSITIVE_INFINITY
   private suspectUntil = Number.NEGATIVE_INFINITY
@@ -78,7 +78,7 @@ export class NodeLink {
    * Records that a request sent at `askedMs` timed out. If nothing was received since then, the next call reconnects.
    */
   timedOut(askedMs: number): void {
-    this.silentSinceMs = Math.min(this.silentSinceMs, Math.max(askedMs, this.heardMs))
+    this.silentSinceMs = Math.min(this.silentSinceMs, Math.max(askedMs, this.lastContactMs))
     if (performance.now() - this.silentSinceMs < Math.min(silentMsMin, this.options.retry.attemptMs) - 2)
       return
     if (this.isReady) this.redial()
@@ -87,7 +87,7 @@ export class NodeLink {
 
   /** Records a response: the node is alive, even if some calls are slow. */
   heard(): void {
-    this.heardMs = performance.now()
+    this.lastContactMs = performance.now()
     this.silentSinceMs = Number.POSITIVE_INFINITY
     this.suspectMs = suspectMs.min
   }
@@ -97,7 +97,7 @@ export class NodeLink {
     if (this.isReady) return true
     const isReady = await this.wire.ready()
     if (isReady) {
-      this.heardMs = performance.now()
+      this.lastContactMs = performance.now()
       this.silentSinceMs = Number.POSITIVE_INFINITY
     }
     return isReady
@@ -125,13 +125,13 @@ export class NodeLink {
   }
 
   /** Resolves when the call ends, or immediately when it is aborted. */
-  call<Service, Request, Answer>(
+  call<Service, Request, Response>(
     service: Stub<Service>,
-    method: (service: Service) => UnaryMethod<Request, Answer>,
+    method: (service: Service) => UnaryMethod<Request, Response>,
     request: Request,
     timeoutMs: number,
     signal: AbortSignal | null = null,
-  ): Promise<Attempt<Answer>> {
+  ): Promise<Attempt<Response>> {
     const { wire, address } = this
     const stub = wire.stub(service)
     return new Promise(resolve => {
@@ -152,11 +152,11 @@ export class NodeLink {
   }
 
   /** Opens a server-streaming call. */
-  open<Service, Request, Answer>(
+  open<Service, Request, Response>(
     service: Stub<Service>,
-    method: (service: Service) => StreamMethod<Request, Answer>,
+    method: (service: Service) => StreamMethod<Request, Response>,
     request: Request,
-  ): ClientReadableStream<Answer> {
+  ): ClientReadableStream<Response> {
     let wire = this.followed.find(each => each.openCalls < openCallsMax)
     if (wire === undefined) {
       wire = this.dial()

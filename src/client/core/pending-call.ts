@@ -14,9 +14,9 @@ import type { NodeLink } from './node-link.ts'
 import { hasTimeForAttempt, mayRetry, recordFailure, retryPauseMs } from './retry.ts'
 import type { Stub, UnaryMethod } from './wire.ts'
 
-type Send<Answer> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) => Promise<Attempt<Answer>>
+type Send<Response> = (link: NodeLink, timeoutMs: number, signal: AbortSignal) => Promise<Attempt<Response>>
 
-export interface PendingCall<Answer> {
+export interface PendingCall<Response> {
   /** The name in errors, in uppercase. It may be empty. */
   readonly name: string
   /** The key whose leader is tried first, or null for any node. */
@@ -27,19 +27,19 @@ export interface PendingCall<Answer> {
   readonly attemptMs?: number
   readonly deadlineMs: number
   readonly signal: AbortSignal
-  readonly send: Send<Answer>
+  readonly send: Send<Response>
 }
 
 /** The result of a call, for callers that build their own errors. */
-export type Outcome<Answer> =
-  | { readonly ok: true; readonly answer: Answer }
+export type Outcome<Response> =
+  | { readonly ok: true; readonly answer: Response }
   | { readonly ok: false; readonly tried: AttemptResult }
 
 /** Rejects only if `send` throws. An aborted call ends soon after the abort, with whatever is known by then. */
-export async function deliver<Answer>(
+export async function deliver<Response>(
   engine: Engine,
-  { name, key, access, isRepeatable, deadlineMs, signal, send, ...options }: PendingCall<Answer>,
-): Promise<Outcome<Answer>> {
+  { name, key, access, isRepeatable, deadlineMs, signal, send, ...options }: PendingCall<Response>,
+): Promise<Outcome<Response>> {
   const { attemptMs = engine.retry.attemptMs } = options
   const tried = {
     command: name,
@@ -66,7 +66,7 @@ export async function deliver<Answer>(
         return attempt
       }
       failure = attempt.failure
-      if (failure.isHeard) link.heard()
+      if (failure.isFromNode) link.heard()
       else {
         link.timedOut(askedMs)
         link.suspect()
@@ -96,11 +96,11 @@ export interface AskFacts extends Deadline, Pick<PendingCall<unknown>, 'name' | 
 const aborts = new Aborts()
 
 /** Sends one request within the client's limits. Rejects with CallError. */
-export async function ask<Answer>(
+export async function ask<Response>(
   engine: Engine,
   { key = null, isRepeatable = true, bytes = 0, timeoutMs, signal, ...facts }: AskFacts,
-  send: Send<Answer>,
-): Promise<Answer> {
+  send: Send<Response>,
+): Promise<Response> {
   const { name, access } = facts
   const end = new AbortController()
   let isDestroyed = false
@@ -133,11 +133,11 @@ export async function ask<Answer>(
 }
 
 /** For `ask`: sends the same request to whichever node is selected. */
-export function unary<Service, Request, Answer>(
+export function unary<Service, Request, Response>(
   service: Stub<Service>,
-  method: (service: Service) => UnaryMethod<Request, Answer>,
+  method: (service: Service) => UnaryMethod<Request, Response>,
   request: Request,
-): Send<Answer> {
+): Send<Response> {
   return (link, timeoutMs, signal) => link.call(service, method, request, timeoutMs, signal)
 }
 
@@ -145,11 +145,11 @@ export function unary<Service, Request, Answer>(
  * Sends a write to one shard under a session, so that it can be retried. If it is rejected only because of the session,
  * it was not applied, and it is sent once more without a session.
  */
-export async function askOnce<Answer>(
+export async function askOnce<Response>(
   engine: Engine,
   facts: Omit<AskFacts, 'access' | 'isRepeatable'>,
-  send: (number: SequenceNumber | null) => Send<Answer>,
-): Promise<Answer> {
+  send: (number: SequenceNumber | null) => Send<Response>,
+): Promise<Response> {
   const number = await engine.sequence(facts.signal)
   if (number === null) throw aborted(facts.name, facts.signal!)
   try {

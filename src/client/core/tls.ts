@@ -74,7 +74,7 @@ function load({ ca = '', cert = '', key = '' }: TlsOptions): Certificates {
   const parts = [ca, cert, key]
   if (!parts.some(isPem)) {
     const loaded = loadCertificates({ ca: String(ca), cert: String(cert), key: String(key) }, Date.now())
-    if (!loaded.ok) throw new TypeError(`tls: ${loaded.mistakes.join('; ')}`)
+    if (!loaded.ok) throw new TypeError(`tls: ${loaded.problems.join('; ')}`)
     return loaded.value
   }
   if (!parts.every(part => part.length === 0 || isPem(part)))

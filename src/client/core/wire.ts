@@ -22,13 +22,13 @@ export type Stub<Service> = new (
 ) => Service
 
 /** A unary method as ts-proto generates it. */
-export type UnaryMethod<Request, Answer> = (
+export type UnaryMethod<Request, Response> = (
   request: Request,
   metadata: Metadata,
   options: Partial<CallOptions>,
-  callback: (error: ServiceError | null, answer: Answer) => void,
+  callback: (error: ServiceError | null, answer: Response) => void,
 ) => ClientUnaryCall
-export type StreamMethod<Request, Answer> = (request: Request) => ClientReadableStream<Answer>
+export type StreamMethod<Request, Response> = (request: Request) => ClientReadableStream<Response>
 
 /** A node that accepts no connection within this time counts as stopped or partitioned, and another one is tried. */
 const connectMsMax = 1_500

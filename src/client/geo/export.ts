@@ -5,14 +5,14 @@ import type { GeoThing } from './geo.ts'
 export const geoFormats = ['csv', 'geojson', 'jsonl'] as const
 export type GeoFormat = (typeof geoFormats)[number]
 
-export async function* exportThings(
-  things: AsyncIterable<GeoThing<unknown>>,
+export async function* exportObjects(
+  objects: AsyncIterable<GeoThing<unknown>>,
   format: GeoFormat,
 ): AsyncGenerator<string, void, void> {
   if (format === 'csv') yield 'id,latitude,longitude\n'
   if (format === 'geojson') yield '{"type":"FeatureCollection","features":['
   let comma = ''
-  for await (const { id, latitude, longitude } of things) {
+  for await (const { id, latitude, longitude } of objects) {
     const json = id instanceof Uint8Array ? jsonOf(id) : String(id)
     if (format === 'csv') yield `${csvCell(String(id))},${latitude},${longitude}\n`
     else if (format === 'jsonl') yield `${JSON.stringify({ id: json, latitude, longitude })}\n`

@@ -4,7 +4,7 @@ import type { Page, Value } from '../commands/reply.ts'
 import type { Duration, Input } from '../commands/table.ts'
 import { amount, flag, integer, oneOf, optionsOf, text, wordsOf } from '../core/options.ts'
 import type { Watcher } from '../watch/watch.ts'
-import { exportThings, type GeoFormat, geoFormats } from './export.ts'
+import { exportObjects, type GeoFormat, geoFormats } from './export.ts'
 import { GeoWatcher, type GeoWatchOptions } from './watch.ts'
 
 /** A position in degrees. */
@@ -92,7 +92,7 @@ export interface GeoFence {
 
 /** The number of concurrent writes in `saveAll`. */
 const savesAtOnce = 256
-const mistakesNamedMax = 20
+const errorsNamedMax = 20
 const world: GeoArea = { box: { south: -90, west: -180, north: 90, east: 180 } }
 
 const meters = {
@@ -156,7 +156,7 @@ export class Geo<Data> {
     const file = textOf(typeof content === 'string' ? Buffer.from(content) : content)
     const { objects, replaced, errors, warnings } = readGeoFile(file, columns)
     if (errors.length > 0 && !skipBad)
-      throw new TypeError(`geo.import: nothing was saved: ${errors.slice(0, mistakesNamedMax).join('; ')}`)
+      throw new TypeError(`geo.import: nothing was saved: ${errors.slice(0, errorsNamedMax).join('; ')}`)
     await this.saveAll(namespace, objects.values())
     return {
       things: objects.size,
@@ -172,7 +172,7 @@ export class Geo<Data> {
     options?: { readonly format?: GeoFormat | undefined },
   ): AsyncGenerator<string, void, void> {
     const { format = 'csv' } = optionsOf(options, { format: oneOf(...geoFormats) }, 'geo.export')
-    return exportThings(this.within(namespace, world), format)
+    return exportObjects(this.within(namespace, world), format)
   }
 
   /** Returns null if the object does not exist. */

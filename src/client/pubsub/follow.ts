@@ -82,7 +82,7 @@ export class Follow<Response> {
     })
     call.on('readable', () => this.wake())
     call.on('end', () => this.wake())
-    let heardMs = performance.now()
+    let lastContactMs = performance.now()
     // A node responds at once to a new call, so it gets less time for that than for a keep-alive.
     let patienceMs = keepAliveMs
     try {
@@ -92,14 +92,14 @@ export class Follow<Response> {
           this.hasResponded = true
           yield response
           // The time that the application took does not count as silence.
-          heardMs = performance.now()
+          lastContactMs = performance.now()
           patienceMs = silenceMsMax
         } else if (error !== null) return statusFailure(error, link.address)
         else if (call.readableEnded) return brokenOff(link.address, 'the node ended the call')
-        else if (performance.now() - heardMs < patienceMs)
-          await this.wait(heardMs + patienceMs - performance.now())
+        else if (performance.now() - lastContactMs < patienceMs)
+          await this.wait(lastContactMs + patienceMs - performance.now())
         else {
-          link.timedOut(heardMs)
+          link.timedOut(lastContactMs)
           return brokenOff(link.address, 'the node stopped responding')
         }
       }

@@ -124,7 +124,7 @@ export class PartitionReader {
       pause: ms => this.pause(ms),
       progressAtMs: () => this.lastSuccessMs,
     })
-    let isWell = false
+    let isHealthy = false
     for await (const { link, wasHealthy } of attempts) {
       if (this.isClosed) return
       const failure = link === null ? unreachable('any node', 'no connection') : await this.attempt(link)
@@ -134,13 +134,13 @@ export class PartitionReader {
         wake()
         return
       }
-      if (link !== null && !failure.isHeard) {
+      if (link !== null && !failure.isFromNode) {
         if (this.waitsSinceMs > 0) link.timedOut(this.waitsSinceMs)
         link.suspect()
       }
-      isWell ||= wasHealthy()
+      isHealthy ||= wasHealthy()
       const isLate = performance.now() - this.lastSuccessMs >= timeoutMs
-      if (failure.retry === 'never' || (isLate && !(isFollowing && isWell))) {
+      if (failure.retry === 'never' || (isLate && !(isFollowing && isHealthy))) {
         this.error = refused('CONSUME', failure.code, failure.text)
         wake()
         return

@@ -213,7 +213,8 @@ class PartitionLine {
     for (let batch = this.next(); batch.length > 0; batch = this.next()) {
       const outcome = await this.send(batch)
       if (outcome.ok) this.answered(batch, outcome.answer)
-      else if (batch.length > 1 && isRefusal(outcome.tried)) for (const unit of batch) await this.alone(unit)
+      else if (batch.length > 1 && isRejection(outcome.tried))
+        for (const unit of batch) await this.alone(unit)
       else this.failed(batch, outcome.tried)
     }
     this.isRunning = false
@@ -326,8 +327,8 @@ class PartitionLine {
 const untried: AttemptResult = { command: name, startedMs: 0, attempts: 0, last: null, undecided: null }
 
 /** True if it is certain that nothing was appended. */
-function isRefusal({ last, undecided }: AttemptResult): boolean {
-  return last !== null && last.retry === 'never' && (undecided === null || last.isAnswer)
+function isRejection({ last, undecided }: AttemptResult): boolean {
+  return last !== null && last.retry === 'never' && (undecided === null || last.isFromStateMachine)
 }
 
 /** The records of one call for one partition. */

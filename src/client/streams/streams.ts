@@ -140,12 +140,12 @@ export class Streams {
     return Number((await this.write(truncate, each => each.truncate, request)).startOffset)
   }
 
-  private write<Request, Answer>(
+  private write<Request, Response>(
     name: string,
-    method: (streams: StreamsClient) => UnaryMethod<Request, Answer>,
+    method: (streams: StreamsClient) => UnaryMethod<Request, Response>,
     request: Request,
     isRepeatable = true,
-  ): Promise<Answer> {
+  ): Promise<Response> {
     const facts = { name, access: 'write', isRepeatable, ...this.deadline } as const
     return ask(this.engine, facts, unary(StreamsClient, method, request))
   }

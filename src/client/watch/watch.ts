@@ -217,14 +217,14 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
     })
     call.on('readable', () => this.wake())
     call.on('end', () => this.wake())
-    let heardMs = performance.now()
+    let lastContactMs = performance.now()
     try {
       for (;;) {
         if (this.isClosed || this.options.signal?.aborted)
           return brokenOff(link.address, 'the watch was closed')
         const message = call.read() as WatchResponse | null
         if (message !== null) {
-          heardMs = performance.now()
+          lastContactMs = performance.now()
           const changes = this.state.take(message)
           if (this.overtaken !== null) {
             if (this.state.isCreated) return this.overtaken
@@ -237,14 +237,14 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
           }
           yield* changes
           // Time spent in the consumer does not count as silence of the node.
-          heardMs = performance.now()
+          lastContactMs = performance.now()
           continue
         }
         if (error !== null) return statusFailure(error, link.address)
         if (call.readableEnded) return brokenOff(link.address, 'the node ended the watch')
-        const leftMs = heardMs + silenceMsMax - performance.now()
+        const leftMs = lastContactMs + silenceMsMax - performance.now()
         if (leftMs <= 0) {
-          link.timedOut(heardMs)
+          link.timedOut(lastContactMs)
           return brokenOff(link.address, 'the node stopped responding')
         }
         await this.until(leftMs)

@@ -3,9 +3,9 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { parseBitFields, runBitFields } from '../shared/bit-fields.ts'
-import { bitAt, bitsOf, parseBitOffset, parseBitRange, stringAt, withRoomFor } from '../shared/bits.ts'
+import { bitAt, bitsOf, grownTo, parseBitOffset, parseBitRange, stringAt } from '../shared/bits.ts'
 import { parseAmount, parseSafeInteger } from '../shared/integer.ts'
-import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count } from '../shared/replies.ts'
 
 const setbit = write({
@@ -16,11 +16,11 @@ const setbit = write({
   since: 3,
   check([, offset, bit]) {
     parseBitOffset(offset!)
-    if (![0, 1].includes(parseSafeInteger(bit!) ?? -1)) refuseOptions('bit is not an integer or out of range')
+    if (![0, 1].includes(parseSafeInteger(bit!) ?? -1)) rejectOptions('bit is not an integer or out of range')
   },
   run(keyspace, [key, offsetText, bit]) {
     const offset = parseBitOffset(offsetText!)
-    const value = withRoomFor(keyspace.getString(key!), offset + 1)
+    const value = grownTo(keyspace.getString(key!), offset + 1)
     const old = bitAt(value, offset)
     const mask = 1 << (7 - (offset & 7))
     value[offset >>> 3] =
@@ -50,7 +50,7 @@ const bitcount = read({
   redis: { since: '2.6.0', group: 'bitmap', reply: 'integer' },
   since: 3,
   check([, ...range]) {
-    if (range.length === 1) refuseSyntax('a start needs an end')
+    if (range.length === 1) rejectSyntax('a start needs an end')
     parseBitRange(range)
   },
   run(keyspace, [key, ...range]) {
@@ -79,7 +79,7 @@ const bitpos = read({
   since: 3,
   check([, bit, ...range]) {
     const wanted = parseAmount(bit!)
-    if (wanted !== 0n && wanted !== 1n) refuseOptions('The bit argument must be 1 or 0.')
+    if (wanted !== 0n && wanted !== 1n) rejectOptions('The bit argument must be 1 or 0.')
     parseBitRange(range)
   },
   run(keyspace, [key, bit, ...rangeArgs]) {
@@ -118,8 +118,8 @@ const bitop = write({
   across: 'stored',
   check(args) {
     const name = nameOf(args)
-    if (!Object.hasOwn(operations, name)) refuseSyntax('expected AND, OR, XOR or NOT')
-    if (name === 'NOT' && args.length > 3) refuseOptions('BITOP NOT must be called with a single source key.')
+    if (!Object.hasOwn(operations, name)) rejectSyntax('expected AND, OR, XOR or NOT')
+    if (name === 'NOT' && args.length > 3) rejectOptions('BITOP NOT must be called with a single source key.')
   },
   run(keyspace, args) {
     const name = nameOf(args)
@@ -156,7 +156,7 @@ const bitfield = write({
     const written = fields.filter(({ kind }) => kind !== 'get')
     if (written.length === 0) return runBitFields(stringAt(keyspace, key!), fields)
     const bits = Math.max(...written.map(({ offset, width }) => offset + width))
-    const value = withRoomFor(keyspace.getString(key!), bits)
+    const value = grownTo(keyspace.getString(key!), bits)
     const reply = runBitFields(value, fields)
     keyspace.putString(key!, value, 'keep')
     return reply
@@ -172,7 +172,7 @@ const bitfieldRo = read({
   since: 3,
   check([, ...fields]) {
     if (parseBitFields(fields).some(({ kind }) => kind !== 'get'))
-      refuseOptions('BITFIELD_RO only supports the GET subcommand')
+      rejectOptions('BITFIELD_RO only supports the GET subcommand')
   },
   run: (keyspace, [key, ...fields]) => runBitFields(stringAt(keyspace, key!), parseBitFields(fields)),
 })

@@ -4,19 +4,19 @@ import { distanceOf, positionOf, scoreOf, world } from '../../geometry/cells.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
-import { refuseNotANumber, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectNotANumber, rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 import { radiusCommand } from './radius.ts'
 import {
   degreesText,
-  findPlaces,
+  findMembers,
+  membersReply,
   parseSearch,
-  placesReply,
   placesValue,
   positionValue,
   readPosition,
   readUnit,
-  storePlaces,
+  storeMembers,
 } from './search.ts'
 
 const geoadd = write({
@@ -33,7 +33,7 @@ const geoadd = write({
   run(keyspace, args) {
     const { pairs, only, countsChanges } = parseGeoadd(args)
     const rule = { only, move: null, isIncrement: false }
-    const added = keyspace.sortedSets.add(args[0]!, pairs, rule, refuseNotANumber)
+    const added = keyspace.sortedSets.add(args[0]!, pairs, rule, rejectNotANumber)
     const isCounted = (outcome: string) => outcome === 'added' || (countsChanges && outcome === 'updated')
     return count(added.filter(({ outcome }) => isCounted(outcome)).length)
   },
@@ -50,8 +50,8 @@ function parseGeoadd([, ...args]: readonly Bytes[]) {
   }
   const places = args.slice(at)
   if (places.length === 0 || places.length % 3 !== 0)
-    refuseSyntax('each member needs a longitude and a latitude')
-  if (options.has('NX') && options.has('XX')) refuseOptions('syntax error')
+    rejectSyntax('each member needs a longitude and a latitude')
+  if (options.has('NX') && options.has('XX')) rejectOptions('syntax error')
   const pairs: [score: number, member: Bytes][] = []
   for (let i = 0; i < places.length; i += 3)
     pairs.push([scoreOf(readPosition(places[i]!, places[i + 1]!)), places[i + 2]!])
@@ -67,7 +67,7 @@ const geodist = read({
   redis: { since: '3.2.0', group: 'geo', reply: 'bulk' },
   since: 3,
   check([, , , unit, ...more]) {
-    if (more.length > 0) refuseSyntax('expected at most one unit')
+    if (more.length > 0) rejectSyntax('expected at most one unit')
     if (unit !== undefined) readUnit(unit)
   },
   run({ sortedSets }, [key, first, second, unit]) {
@@ -153,7 +153,7 @@ const geosearch = read({
   check: args => void parseGeosearch(args),
   run(keyspace, args) {
     const search = parseGeosearch(args)
-    return placesReply(findPlaces(keyspace, args[0]!, search), search)
+    return membersReply(findMembers(keyspace, args[0]!, search), search)
   },
 })
 
@@ -174,7 +174,7 @@ const geosearchstore = write({
   check: args => void parseGeosearchstore(args),
   run(keyspace, args) {
     const search = parseGeosearchstore(args)
-    return count(storePlaces(keyspace, args[0]!, findPlaces(keyspace, args[1]!, search), search))
+    return count(storeMembers(keyspace, args[0]!, findMembers(keyspace, args[1]!, search), search))
   },
 })
 

@@ -1,7 +1,14 @@
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command } from '../command.ts'
 import { count } from '../shared/replies.ts'
-import { findPlaces, parseSearch, placesReply, placesValue, type SearchForm, storePlaces } from './search.ts'
+import {
+  findMembers,
+  membersReply,
+  parseSearch,
+  placesValue,
+  type SearchForm,
+  storeMembers,
+} from './search.ts'
 
 /** Defines GEORADIUS, GEORADIUSBYMEMBER and their read-only forms (_RO). */
 export function radiusCommand(name: string, begins: 'position' | 'member', redisSince: string): Command {
@@ -35,9 +42,9 @@ export function radiusCommand(name: string, begins: 'position' | 'member', redis
     check: args => void parse(args),
     run(keyspace, args) {
       const search = parse(args)
-      const places = findPlaces(keyspace, args[0]!, search)
-      if (search.destination === undefined) return placesReply(places, search)
-      return count(storePlaces(keyspace, search.destination, places, search))
+      const matches = findMembers(keyspace, args[0]!, search)
+      if (search.destination === undefined) return membersReply(matches, search)
+      return count(storeMembers(keyspace, search.destination, matches, search))
     },
   }
 }

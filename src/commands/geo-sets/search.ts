@@ -14,12 +14,12 @@ import type { RedisValue } from '../redis/reply.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
 import { fromDouble, longDoubleText } from '../shared/long-double.ts'
-import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { listOf } from '../shared/replies.ts'
 import { parseScore, readScore } from '../shared/score.ts'
 
 /** A search for members near a location. GEOSEARCH and the GEORADIUS commands express it in different syntax. */
-export interface PlaceSearch {
+export interface GeoSearch {
   readonly centre: Position | { readonly member: Bytes }
   readonly shape: Shape
   readonly unitMeters: number
@@ -33,7 +33,7 @@ export interface PlaceSearch {
   readonly storesDistance: boolean
 }
 
-export interface FoundPlace {
+export interface FoundMember {
   readonly member: Bytes
   readonly score: number
   readonly position: Position
@@ -48,7 +48,7 @@ export function readUnit(text: Bytes): number {
   const name = toLatin1(text).toUpperCase()
   return Object.hasOwn(units, name)
     ? units[name]!
-    : refuseOptions('unsupported unit provided. please use M, KM, FT, MI')
+    : rejectOptions('unsupported unit provided. please use M, KM, FT, MI')
 }
 
 /** Throws NOT_FLOAT, SYNTAX. */
@@ -57,13 +57,13 @@ export function readPosition(longitudeText: Bytes, latitudeText: Bytes): Positio
   const isThere =
     longitude >= world.west && longitude <= world.east && latitude >= world.south && latitude <= world.north
   if (!isThere)
-    refuseOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
+    rejectOptions(`invalid longitude,latitude pair ${longitude.toFixed(6)},${latitude.toFixed(6)}`)
   return { longitude, latitude }
 }
 
 function readLength(text: Bytes, what: string, negative: string): number {
-  const length = parseScore(text) ?? refuseOptions(`need numeric ${what}`)
-  return length < 0 ? refuseOptions(negative) : length
+  const length = parseScore(text) ?? rejectOptions(`need numeric ${what}`)
+  return length < 0 ? rejectOptions(negative) : length
 }
 
 export interface SearchForm {
@@ -75,11 +75,11 @@ export interface SearchForm {
 }
 
 /** `args` are the arguments after the keys. Throws SYNTAX, NOT_FLOAT, NOT_INTEGER. */
-export function parseSearch(args: readonly Bytes[], { command, begins, stores }: SearchForm): PlaceSearch {
-  let centre: PlaceSearch['centre'] | null = null
+export function parseSearch(args: readonly Bytes[], { command, begins, stores }: SearchForm): GeoSearch {
+  let centre: GeoSearch['centre'] | null = null
   let shape: Shape | null = null
   let unitMeters = 1
-  let order: PlaceSearch['order'] = null
+  let order: GeoSearch['order'] = null
   let count = 0
   let destination: Bytes | undefined
   const given = new Set<string>()
@@ -101,7 +101,7 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
     else if (option === 'DESC') order = 'farthest'
     else if (option === 'COUNT' && hasMore(1)) {
       count = parseIndex(args[at++]!)
-      if (count <= 0) refuseOptions('COUNT must be > 0')
+      if (count <= 0) rejectOptions('COUNT must be > 0')
     } else if ((option === 'STORE' || option === 'STOREDIST') && stores === 'key' && hasMore(1)) {
       destination = args[at++]!
       if (option === 'STOREDIST') given.add(option)
@@ -118,7 +118,7 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
       )
       unitMeters = readUnit(args[at++]!)
       shape = { kind: 'box', width: sides[0]! * unitMeters, height: sides[1]! * unitMeters }
-    } else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
+    } else rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   const shows = {
     distance: given.has('WITHDIST'),
@@ -127,13 +127,13 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
   }
   if ((destination !== undefined || stores === 'flag') && (shows.distance || shows.hash || shows.position)) {
     const storing = stores === 'flag' ? 'GEOSEARCHSTORE' : 'STORE option in GEORADIUS'
-    refuseOptions(`${storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`)
+    rejectOptions(`${storing} is not compatible with WITHDIST, WITHHASH and WITHCOORD options`)
   }
   const name = command.toLowerCase()
-  if (centre === null) refuseOptions(`exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`)
-  if (shape === null) refuseOptions(`exactly one of BYRADIUS and BYBOX can be specified for ${name}`)
+  if (centre === null) rejectOptions(`exactly one of FROMMEMBER or FROMLONLAT can be specified for ${name}`)
+  if (shape === null) rejectOptions(`exactly one of BYRADIUS and BYBOX can be specified for ${name}`)
   const isAny = given.has('ANY')
-  if (isAny && count === 0) refuseOptions('the ANY argument requires COUNT argument')
+  if (isAny && count === 0) rejectOptions('the ANY argument requires COUNT argument')
   // COUNT without ANY returns the nearest members.
   if (count > 0 && order === null && !isAny) order = 'nearest'
   return {
@@ -150,12 +150,12 @@ export function parseSearch(args: readonly Bytes[], { command, begins, stores }:
 }
 
 /** Throws WRONG_TYPE, and SYNTAX if the member at the center is missing. */
-export function findPlaces(keyspace: Keyspace, key: Bytes, search: PlaceSearch): FoundPlace[] {
+export function findMembers(keyspace: Keyspace, key: Bytes, search: GeoSearch): FoundMember[] {
   const { sortedSets } = keyspace
   const { shape, unitMeters, order, count, isAny } = search
   if (sortedSets.count(key) === 0) return []
   const centre = centreOf(keyspace, key, search)
-  const found: FoundPlace[] = []
+  const found: FoundMember[] = []
   for (const cell of cellsAround(shape, centre)) {
     const [from, to] = scoresOf(cell)
     const ranks = sortedSets.countBefore(key, { score: from, member: '' }, { score: to, member: '' })
@@ -172,20 +172,20 @@ export function findPlaces(keyspace: Keyspace, key: Bytes, search: PlaceSearch):
   return count > 0 ? found.slice(0, count) : found
 }
 
-function centreOf(keyspace: Keyspace, key: Bytes, { centre }: PlaceSearch): Position {
+function centreOf(keyspace: Keyspace, key: Bytes, { centre }: GeoSearch): Position {
   if (!('member' in centre)) return centre
   const score = keyspace.sortedSets.score(key, centre.member)
-  return score === undefined ? refuseOptions('could not decode requested zset member') : positionOf(score)
+  return score === undefined ? rejectOptions('could not decode requested zset member') : positionOf(score)
 }
 
 /** Replaces the destination with the members found, scored by cell or by distance, and returns their number. */
-export function storePlaces(
+export function storeMembers(
   keyspace: Keyspace,
   destination: Bytes,
-  places: readonly FoundPlace[],
-  { storesDistance }: PlaceSearch,
+  matches: readonly FoundMember[],
+  { storesDistance }: GeoSearch,
 ): number {
-  const entries = places.map(({ member, score, distance }) => ({
+  const entries = matches.map(({ member, score, distance }) => ({
     member: toLatin1(member),
     score: storesDistance ? distance : score,
   }))
@@ -197,8 +197,8 @@ export function storePlaces(
 export const degreesText = (degrees: number) => longDoubleText(fromDouble(degrees))
 
 /** Each item's key is a member. Its value holds the fields of WITHDIST, WITHHASH and WITHCOORD, separated by spaces. */
-export function placesReply(places: readonly FoundPlace[], { shows }: PlaceSearch): Reply {
-  const itemOf = ({ member, score, position, distance }: FoundPlace): ListItem => {
+export function membersReply(matches: readonly FoundMember[], { shows }: GeoSearch): Reply {
+  const itemOf = ({ member, score, position, distance }: FoundMember): ListItem => {
     const shown = [
       ...(shows.distance ? [distance.toFixed(4)] : []),
       ...(shows.hash ? [String(Math.trunc(score))] : []),
@@ -206,11 +206,11 @@ export function placesReply(places: readonly FoundPlace[], { shows }: PlaceSearc
     ]
     return shown.length === 0 ? { key: member } : { key: member, value: fromLatin1(shown.join(' ')) }
   }
-  return listOf(places, itemOf, 'ask for fewer with COUNT')
+  return listOf(matches, itemOf, 'ask for fewer with COUNT')
 }
 
 /** Converts the reply to Redis's form, which is an array of arrays if it has more than the members. */
-export function placesValue(reply: Reply, { shows }: PlaceSearch): RedisValue | null {
+export function placesValue(reply: Reply, { shows }: GeoSearch): RedisValue | null {
   if (reply.kind !== 'list' || !(shows.distance || shows.hash || shows.position)) return null
   const items = reply.items.map(({ key, value }): RedisValue => {
     const words = toLatin1(value!).split(' ')

@@ -7,7 +7,7 @@ import { type Bytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import type { ListItem } from '../command.ts'
 import { scanEnd } from '../shared/cursor.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
 import { parseScore } from '../shared/score.ts'
 import { readAreaCursor } from './area-cursor.ts'
 
@@ -58,7 +58,7 @@ export function readMeters(text: Bytes): number {
 }
 
 /** Parses a count of at least 1. Throws INVALID_ARGUMENT. */
-export function readThingsMax(text: Bytes): number {
+export function readObjectsMax(text: Bytes): number {
   const count = parseSafeInteger(text)
   if (count === undefined || count < 1)
     throw new RoundhouseError('INVALID_ARGUMENT', {
@@ -86,13 +86,13 @@ export function readAreaQuery(args: readonly Bytes[]): AreaQuery {
   let objectsMax: number | null = null
   let cursor = scanEnd
   for (let at = end; at < args.length; at += 2) {
-    const value = args[at + 1] ?? refuseSyntax('LIMIT and CURSOR need a value')
+    const value = args[at + 1] ?? rejectSyntax('LIMIT and CURSOR need a value')
     const option = toLatin1(args[at]!).toUpperCase()
-    if (option === 'LIMIT') objectsMax = readThingsMax(value)
+    if (option === 'LIMIT') objectsMax = readObjectsMax(value)
     else if (option === 'CURSOR') {
       readAreaCursor(value)
       cursor = value
-    } else refuseSyntax(`unexpected argument ${quote(args[at]!)}`)
+    } else rejectSyntax(`unexpected argument ${quote(args[at]!)}`)
   }
   return { area, objectsMax, cursor, rest: args.slice(0, end) }
 }
@@ -130,7 +130,7 @@ export function readShape(kind: string, words: readonly Bytes[]): Shape {
       })
     return { kind: 'polygon', corners }
   }
-  return refuseSyntax(
+  return rejectSyntax(
     `expected BOX lat lon lat lon, CIRCLE lat lon meters, or POLYGON with 3 to ${cornersMax} pairs of lat lon`,
   )
 }
@@ -146,13 +146,13 @@ export function positionText({ latitude, longitude }: Position): string {
 }
 
 /** All items share one buffer, because allocating one for each took longer than formatting the digits. */
-export function itemsOf(things: readonly FoundObject[]): ListItem[] {
-  const values = things.map(({ position }) => positionText(position))
-  const { buffer, byteOffset } = fromLatin1(things.map(({ id }, i) => id + values[i]!).join(''))
+export function itemsOf(objects: readonly FoundObject[]): ListItem[] {
+  const values = objects.map(({ position }) => positionText(position))
+  const { buffer, byteOffset } = fromLatin1(objects.map(({ id }, i) => id + values[i]!).join(''))
   let at = byteOffset
   const next = ({ length }: string) => {
     at += length
     return new Uint8Array(buffer, at - length, length)
   }
-  return things.map(({ id }, i) => ({ key: next(id), value: next(values[i]!) }))
+  return objects.map(({ id }, i) => ({ key: next(id), value: next(values[i]!) }))
 }

@@ -3,7 +3,7 @@ import type { Shape } from '../../geometry/area.ts'
 import { type FenceEvent, fenceEvents } from '../../keyspace/geo/fences.ts'
 import { type Bytes, equalBytes, fromUtf8, quote, toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Command } from '../command.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
 import { checkNamespace, readShape } from './arguments.ts'
 
 /** A geofence to create. The fence commands run against the catalog, not on a shard (node/geo/fences.ts). */
@@ -20,7 +20,7 @@ export interface FenceRequest {
 const nameBytesMax = 255
 
 /** The part of the definition that all fence commands share. */
-export const ofCatalogue = {
+export const catalogCommand = {
   keys: 'catalogue',
   since: 3,
   mayBeAtomic: false,
@@ -67,7 +67,7 @@ export function readFenceRequest([
     if (option === 'INITIAL') isInitial = true
     else if (option === 'SPREAD') isSpread = true
     else if (option === 'DETECT') detect = readEvents(words[++at])
-    else refuseSyntax(`unexpected argument ${quote(words[at]!)}`)
+    else rejectSyntax(`unexpected argument ${quote(words[at]!)}`)
   }
   const request = { stream: toUtf8(stream!), shape, detect, isInitial, isSpread }
   return { ...readFenceName(namespace!, name!), ...request }
@@ -77,6 +77,6 @@ function readEvents(bytes: Bytes | undefined): readonly FenceEvent[] {
   const names = bytes === undefined ? [] : toLatin1(bytes).toLowerCase().split(',')
   const found = fenceEvents.filter(event => names.includes(event))
   if (found.length === 0 || found.length !== new Set(names).size)
-    refuseSyntax('DETECT needs one or more of enter,exit,inside')
+    rejectSyntax('DETECT needs one or more of enter,exit,inside')
   return found
 }

@@ -7,7 +7,7 @@ import { count } from '../shared/replies.ts'
 import { checkNamespace } from './arguments.ts'
 
 /** The number of objects that one entry examines. */
-const thingsAtOnce = 2_000
+const objectsAtOnce = 2_000
 
 /**
  * Deletes in steps, so that other calls wait only briefly. An object saved after a shard's first step is new and is
@@ -49,11 +49,11 @@ export const geoDrop = write({
   run(keyspace, [namespace, after = scanEnd, first]) {
     const behind = readElementCursor(after)
     const revision = first === undefined ? keyspace.revision : revisionOf(first)
-    const step = keyspace.places.drop(
+    const step = keyspace.geoObjects.drop(
       toLatin1(namespace!),
       behind === null ? null : toLatin1(behind),
       revision,
-      thingsAtOnce,
+      objectsAtOnce,
     )
     return {
       kind: 'list',

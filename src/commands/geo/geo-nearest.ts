@@ -2,8 +2,8 @@ import { byDistance } from '../../keyspace/geo/objects.ts'
 import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, read } from '../command.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
-import { checkNamespace, positionText, readMeters, readPosition, readThingsMax } from './arguments.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
+import { checkNamespace, positionText, readMeters, readObjectsMax, readPosition } from './arguments.ts'
 
 const countDefault = 10
 
@@ -27,8 +27,8 @@ export const geoNearest = read({
   },
   run(keyspace, args) {
     const { count, meters, position } = parse(args)
-    const things = keyspace.places.nearest(toLatin1(args[0]!), position, count, meters)
-    const items = things.map(({ id, position, meters }) => ({
+    const objects = keyspace.geoObjects.nearest(toLatin1(args[0]!), position, count, meters)
+    const items = objects.map(({ id, position, meters }) => ({
       key: fromLatin1(id),
       value: fromLatin1(`${positionText(position)} ${meters}`),
     }))
@@ -50,9 +50,9 @@ function parse([namespace, latitude, longitude, ...options]: readonly Bytes[]) {
   for (let at = 0; at < options.length; at += 2) {
     const name = toLatin1(options[at]!).toUpperCase()
     const value = options[at + 1]
-    if (value !== undefined && name === 'COUNT') count = readThingsMax(value)
+    if (value !== undefined && name === 'COUNT') count = readObjectsMax(value)
     else if (value !== undefined && name === 'WITHIN') meters = readMeters(value)
-    else refuseSyntax('the options are COUNT count and WITHIN meters')
+    else rejectSyntax('the options are COUNT count and WITHIN meters')
   }
   return { position, count, meters }
 }

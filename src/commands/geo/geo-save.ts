@@ -3,7 +3,7 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { absoluteMs, expiryUnits, parseExpiry, readAbsoluteMs } from '../shared/expiry.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
 import { done, notDone } from '../shared/replies.ts'
 import { checkNamespace, degreesText, readPosition } from './arguments.ts'
 
@@ -39,10 +39,16 @@ export const geoSave = write({
       Bytes?,
       Bytes?,
     ]
-    if (hasNx(args) && keyspace.places.get(toLatin1(namespace), toLatin1(id)) !== undefined) return notDone
+    if (hasNx(args) && keyspace.geoObjects.get(toLatin1(namespace), toLatin1(id)) !== undefined)
+      return notDone
     assert(expiry === undefined || toLatin1(unit!) === 'PXAT', 'an entry with a relative expiry')
     const expiresAtMs = expiry === undefined ? null : readAbsoluteMs(expiry)
-    keyspace.places.save(toLatin1(namespace), toLatin1(id), readPosition(latitude, longitude), expiresAtMs)
+    keyspace.geoObjects.save(
+      toLatin1(namespace),
+      toLatin1(id),
+      readPosition(latitude, longitude),
+      expiresAtMs,
+    )
     return done
   },
 })
@@ -57,6 +63,6 @@ function readExpiry(args: readonly Bytes[]) {
   const name = toLatin1(args[4]!).toUpperCase()
   const unit = Object.hasOwn(expiryUnits, name) ? expiryUnits[name] : undefined
   if (unit === undefined || count !== 6)
-    refuseSyntax('the options are NX, and one of EX, PX, EXAT and PXAT with a time')
+    rejectSyntax('the options are NX, and one of EX, PX, EXAT and PXAT with a time')
   return { unit: unit!, amount: parseExpiry('geo.save', args[5]!) }
 }

@@ -4,7 +4,7 @@ import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type ListItem, type Plan, type Reply, read } from '../command.ts'
 import { scanEnd } from '../shared/cursor.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { refuseCursor } from '../shared/refusals.ts'
+import { rejectCursor } from '../shared/refusals.ts'
 import { type AreaCursor, readAreaCursor, writeAreaCursor } from './area-cursor.ts'
 import { checkNamespace, itemsOf, readAreaQuery } from './arguments.ts'
 
@@ -12,9 +12,9 @@ import { checkNamespace, itemsOf, readAreaQuery } from './arguments.ts'
 const shardsAtOnceMax = 64
 /** The maximum size of one shard's page. */
 const pageBytesMax = 1024 * 1024
-const pageThingsMin = 256
+const pageObjectsMin = 256
 /** The limits of a whole reply leave room for one more page. */
-const replyThingsMax = 100_000
+const replyObjectsMax = 100_000
 const replyBytesMax = limits.replyBytesMax - 2 * pageBytesMax
 
 /**
@@ -38,15 +38,15 @@ export const geoWithin = read({
   plan([namespace, ...words], shardCount) {
     const { objectsMax, cursor, rest } = readAreaQuery(words)
     const first = readAreaCursor(cursor)
-    if (first.shard >= shardCount) refuseCursor(cursor)
-    const most = Math.min(objectsMax ?? replyThingsMax, replyThingsMax)
+    if (first.shard >= shardCount) rejectCursor(cursor)
+    const most = Math.min(objectsMax ?? replyObjectsMax, replyObjectsMax)
     const items: ListItem[] = []
     let bytes = 0
     let finished = 0
     const ask = ({ shard: from, after, view }: AreaCursor, atOnce: number): Plan => {
       const to = Math.min(shardCount, from + atOnce)
       const left = most - items.length
-      const share = Math.min(left, Math.max(pageThingsMin, Math.ceil((4 * left) / (to - from))))
+      const share = Math.min(left, Math.max(pageObjectsMin, Math.ceil((4 * left) / (to - from))))
       const limit = [fromLatin1('LIMIT'), integerBytes(share), fromLatin1('CURSOR')]
       return {
         ask: Array.from({ length: to - from }, (_, i) => {
@@ -92,7 +92,7 @@ export const geoWithin = read({
   run(keyspace, [namespace, ...words]) {
     const { area, objectsMax, cursor } = readAreaQuery(words)
     const { shard, after, view } = readAreaCursor(cursor)
-    const page = keyspace.places.within(toLatin1(namespace!), area, {
+    const page = keyspace.geoObjects.within(toLatin1(namespace!), area, {
       after: after === null ? null : toLatin1(after),
       objectsMax: objectsMax ?? Number.POSITIVE_INFINITY,
       bytesMax: pageBytesMax,
@@ -102,6 +102,6 @@ export const geoWithin = read({
       page.after === null
         ? { shard: shard + 1, after: null, view: page.view }
         : { shard, after: fromLatin1(page.after), view: page.view }
-    return { kind: 'list', items: itemsOf(page.things), cursor: writeAreaCursor(next) }
+    return { kind: 'list', items: itemsOf(page.objects), cursor: writeAreaCursor(next) }
   },
 })

@@ -7,7 +7,7 @@ import { integerBytes } from '../shared/integer.ts'
 import { count, nil, ReplyBudget } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { checkNamespace, positionText } from './arguments.ts'
-import { ofCatalogue, readFenceName, readFenceRequest } from './fence-request.ts'
+import { catalogCommand, readFenceName, readFenceRequest } from './fence-request.ts'
 import { fenceSet } from './fence-set.ts'
 import { geoDrop } from './geo-drop.ts'
 import { geoNearest } from './geo-nearest.ts'
@@ -22,8 +22,8 @@ const geoGet = read({
   since: 3,
   check: ([namespace]) => checkNamespace(namespace!),
   run(keyspace, [namespace, id]) {
-    const thing = keyspace.places.get(toLatin1(namespace!), toLatin1(id!))
-    return thing === undefined ? nil : { kind: 'value', value: fromLatin1(positionText(thing.position)) }
+    const object = keyspace.geoObjects.get(toLatin1(namespace!), toLatin1(id!))
+    return object === undefined ? nil : { kind: 'value', value: fromLatin1(positionText(object.position)) }
   },
 })
 
@@ -38,7 +38,7 @@ const geoDelete = write({
   check: ([namespace]) => checkNamespace(namespace!),
   run(keyspace, [namespace, ...ids]) {
     let deleted = 0
-    for (const id of ids) if (keyspace.places.delete(toLatin1(namespace!), toLatin1(id))) deleted++
+    for (const id of ids) if (keyspace.geoObjects.delete(toLatin1(namespace!), toLatin1(id))) deleted++
     return count(deleted)
   },
 })
@@ -51,7 +51,7 @@ const geoCount = read({
   since: 3,
   gather: sumCounts,
   check: ([namespace]) => checkNamespace(namespace!),
-  run: (keyspace, [namespace]) => count(keyspace.places.count(toLatin1(namespace!))),
+  run: (keyspace, [namespace]) => count(keyspace.geoObjects.count(toLatin1(namespace!))),
 })
 
 const geoList = read({
@@ -64,7 +64,7 @@ const geoList = read({
   since: 3,
   run: keyspace => ({
     kind: 'list',
-    items: keyspace.places
+    items: keyspace.geoObjects
       .namespaces()
       .map(({ namespace, count }) => ({ key: fromLatin1(namespace), value: integerBytes(count) })),
   }),
@@ -87,7 +87,7 @@ const geoList = read({
 })
 
 export const geoFenceCreate = write({
-  ...ofCatalogue,
+  ...catalogCommand,
   name: 'GEO.FENCE.CREATE',
   summary:
     'Creates a geofence, which appends events to a stream when objects enter, leave or move within an area',
@@ -99,7 +99,7 @@ export const geoFenceCreate = write({
 })
 
 const geoFenceList = read({
-  ...ofCatalogue,
+  ...catalogCommand,
   name: 'GEO.FENCE.LIST',
   summary: 'Lists the geofences of a namespace, each with its stream, area and events as JSON',
   usage: 'namespace',
@@ -107,7 +107,7 @@ const geoFenceList = read({
 })
 
 export const geoFenceDelete = write({
-  ...ofCatalogue,
+  ...catalogCommand,
   name: 'GEO.FENCE.DELETE',
   summary: 'Deletes a geofence and returns whether it existed; its events stay in their stream',
   usage: 'namespace fence',

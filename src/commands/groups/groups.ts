@@ -14,7 +14,7 @@ import {
   parseOffsets,
   parseStream,
 } from '../shared/groups.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
 import { done, ReplyBudget } from '../shared/replies.ts'
 import { groupDescribe } from './group-describe.ts'
 import { groupJoin } from './group-join.ts'
@@ -132,7 +132,7 @@ const groupDelete = write({
   frees: true,
   check([group, force]) {
     checkGroup(groupDelete, group!)
-    if (force !== undefined && !isWord(force, 'FORCE')) refuseSyntax('the only option is FORCE')
+    if (force !== undefined && !isWord(force, 'FORCE')) rejectSyntax('the only option is FORCE')
   },
   run: (keyspace, [group, force]) => ({
     kind: 'success',

@@ -9,7 +9,7 @@ import { checkChoice, readChoice } from '../shared/chosen.ts'
 import { addFloat, readFloat } from '../shared/float.ts'
 import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
 import { elementScan } from '../shared/paging.ts'
-import { refuseHashValue, refuseOptions } from '../shared/refusals.ts'
+import { rejectHashValue, rejectOptions } from '../shared/refusals.ts'
 import { count, done, listOf, valueList, valueOrNil } from '../shared/replies.ts'
 import { hset } from './hset.ts'
 
@@ -138,7 +138,7 @@ const hincrby = write({
   run(keyspace, [key, field, amount]) {
     const [text] = keyspace.hashes.get(key!, [field!])
     const old = text === undefined ? 0n : parseInt64(text)
-    if (old === undefined) refuseHashValue(text!)
+    if (old === undefined) rejectHashValue(text!)
     const sum = addExact(old, parseAmount(amount!))
     keyspace.hashes.put(key!, [[field!, integerBytes(sum)]], 'keep')
     return count(countOf(sum))
@@ -183,11 +183,11 @@ const hincrbyfloat = write({
   redis: { since: '2.6.0', group: 'hash', flags: 'denyoom fast', reply: 'bulk' },
   since: 3,
   check([, , increment]) {
-    if (readFloat(increment!) === 'infinite') refuseOptions('value is NaN or Infinity')
+    if (readFloat(increment!) === 'infinite') rejectOptions('value is NaN or Infinity')
   },
   run(keyspace, [key, field, increment]) {
     const [old] = keyspace.hashes.get(key!, [field!])
-    const value = addFloat(old, increment!, () => refuseOptions('hash value is not a float'))
+    const value = addFloat(old, increment!, () => rejectOptions('hash value is not a float'))
     keyspace.hashes.put(key!, [[field!, value]], 'keep')
     return { kind: 'value', value }
   },

@@ -18,11 +18,11 @@ export const hset = write({
   returns: 'custom',
   rights: writeOnly,
   arity: { min: 3, max: Number.POSITIVE_INFINITY },
-  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer', check: refuseOdd },
+  redis: { since: '2.0.0', group: 'hash', flags: 'denyoom fast', reply: 'integer', check: rejectOdd },
   names: args => args.filter((_, i) => i % 2 === 1 && i + 1 < args.length),
   check(args) {
     if (args.length === 4) parseTtl(args[3]!)
-    else refuseOdd(args)
+    else rejectOdd(args)
   },
   prepare(args, { wallMs }) {
     if (args.length !== 4) return args
@@ -39,7 +39,7 @@ export const hset = write({
 })
 
 /** Throws WRONG_ARITY. */
-function refuseOdd(args: readonly Bytes[]): void {
+function rejectOdd(args: readonly Bytes[]): void {
   if (args.length % 2 === 0) throw new RoundhouseError('WRONG_ARITY', { command: 'HSET', usage })
 }
 

@@ -6,7 +6,7 @@ import { type Command, read, write } from '../command.ts'
 import { hasWord, readFirstWriteOthers, readOnly, writeOnly } from '../rights.ts'
 import { expireCommand, expiryReply, milliseconds, seconds } from '../shared/expiry.ts'
 import { parseAmount, parseSafeInteger, revisionOf } from '../shared/integer.ts'
-import { refuseNoSuchKey, refuseOptions, refuseSameKey, refuseSyntax } from '../shared/refusals.ts'
+import { rejectNoSuchKey, rejectOptions, rejectSameKey, rejectSyntax } from '../shared/refusals.ts'
 import { count, done } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
@@ -128,7 +128,7 @@ const rename = write({
   keys: 'pair',
   redis: { since: '1.0.0', group: 'generic', reply: 'ok' },
   run(keyspace, [from, to]) {
-    if (!keyspace.rename(from!, to!)) refuseNoSuchKey(from!)
+    if (!keyspace.rename(from!, to!)) rejectNoSuchKey(from!)
     return done
   },
 })
@@ -145,7 +145,7 @@ const copy = write({
   redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
   check([source, destination, ...options]) {
     replaces(options)
-    if (equalBytes(source!, destination!)) refuseSameKey(source!)
+    if (equalBytes(source!, destination!)) rejectSameKey(source!)
   },
   // The entry omits DB 0.
   prepare: ([source, destination, ...options]) => [
@@ -163,8 +163,8 @@ function replaces(options: readonly Bytes[]): boolean {
     const name = toLatin1(options[i]!).toUpperCase()
     if (name === 'REPLACE') isReplacing = true
     else if (name === 'DB' && i + 1 < options.length) {
-      if (parseAmount(options[++i]!) !== 0n) refuseOptions('DB index is out of range')
-    } else refuseSyntax('the options are REPLACE and DB 0')
+      if (parseAmount(options[++i]!) !== 0n) rejectOptions('DB index is out of range')
+    } else rejectSyntax('the options are REPLACE and DB 0')
   }
   return isReplacing
 }
@@ -219,7 +219,7 @@ const renamenx = write({
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'integer' },
   since: 3,
   run(keyspace, [from, to]) {
-    if (!keyspace.has(from!)) refuseNoSuchKey(from!)
+    if (!keyspace.has(from!)) rejectNoSuchKey(from!)
     if (keyspace.has(to!)) return count(0)
     keyspace.rename(from!, to!)
     return count(1)

@@ -4,7 +4,7 @@ import { type ScannedType, scanElements } from '../../keyspace/scan.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
-import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 
 const samplesDefault = 5
@@ -21,7 +21,7 @@ export const memory = read({
   since: 3,
   check([what, , ...options]) {
     if (toLatin1(what!).toUpperCase() !== 'USAGE')
-      refuseOptions(`unknown subcommand '${toLatin1(what!.subarray(0, 64))}'. Try MEMORY HELP.`)
+      rejectOptions(`unknown subcommand '${toLatin1(what!.subarray(0, 64))}'. Try MEMORY HELP.`)
     samplesOf(options)
   },
   run(keyspace, [, key, ...options]) {
@@ -36,7 +36,7 @@ function samplesOf(options: readonly Bytes[]): number {
   const [name, value] = options
   const samples = value === undefined ? undefined : parseSafeInteger(value)
   if (toLatin1(name!).toUpperCase() !== 'SAMPLES' || samples === undefined || samples < 0)
-    refuseSyntax('expected SAMPLES and a number')
+    rejectSyntax('expected SAMPLES and a number')
   // 0 means all elements, up to the limit of one command.
   return samples === 0 ? limits.rowsVisitedMax : Math.min(samples, limits.rowsVisitedMax)
 }

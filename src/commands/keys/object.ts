@@ -2,7 +2,7 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { parseInt64 } from '../shared/integer.ts'
-import { refuseOptions } from '../shared/refusals.ts'
+import { rejectOptions } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 
 /**
@@ -23,16 +23,16 @@ export const object = read({
   since: 3,
   check([what]) {
     if (!['ENCODING', 'REFCOUNT', 'IDLETIME', 'FREQ'].includes(nameOf(what!)))
-      refuseOptions(`unknown subcommand '${toLatin1(what!.subarray(0, 64))}'. Try OBJECT HELP.`)
+      rejectOptions(`unknown subcommand '${toLatin1(what!.subarray(0, 64))}'. Try OBJECT HELP.`)
   },
   run(keyspace, [what, key]) {
     const name = nameOf(what!)
     if (!keyspace.has(key!)) return nil
     if (name === 'ENCODING') return { kind: 'value', value: fromLatin1(encodingOf(keyspace, key!)) }
     if (name === 'FREQ')
-      refuseOptions('An LFU maxmemory policy is not selected, access frequency not tracked.')
+      rejectOptions('An LFU maxmemory policy is not selected, access frequency not tracked.')
     // Inside a transaction the reply is part of a log entry's result, which must not change below feature level 4.
-    if (name === 'IDLETIME' && keyspace.level >= 4) refuseOptions('idle time is not tracked')
+    if (name === 'IDLETIME' && keyspace.level >= 4) rejectOptions('idle time is not tracked')
     return count(name === 'REFCOUNT' ? 1 : 0)
   },
 })

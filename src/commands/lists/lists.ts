@@ -9,7 +9,7 @@ import { readPop } from '../shared/counted-keys.ts'
 import { parseInt64 } from '../shared/integer.ts'
 import { parseIndex, popCommand, pushCommand, pushIfThereCommand } from '../shared/lists.ts'
 import { moveElement } from '../shared/move-element.ts'
-import { refuseIndex, refuseNoSuchKey, refuseSyntax } from '../shared/refusals.ts'
+import { rejectIndex, rejectNoSuchKey, rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
 import { lpos } from './lpos.ts'
 
@@ -78,8 +78,8 @@ const lset = write({
     }
     const at = parseIndex(index!)
     const outcome = keyspace.lists.setAt(key!, at, element!)
-    if (outcome === 'no-key') refuseNoSuchKey(key!)
-    if (outcome === 'out-of-range') refuseIndex(at)
+    if (outcome === 'no-key') rejectNoSuchKey(key!)
+    if (outcome === 'out-of-range') rejectIndex(at)
     return done
   },
 })
@@ -135,7 +135,7 @@ const linsert = write({
 /** Throws SYNTAX. */
 function sideOf([, side]: readonly Bytes[]): 'before' | 'after' {
   const word = toLatin1(side!).toLowerCase()
-  return word === 'before' || word === 'after' ? word : refuseSyntax('expected BEFORE or AFTER')
+  return word === 'before' || word === 'after' ? word : rejectSyntax('expected BEFORE or AFTER')
 }
 
 const lmove = write({
@@ -159,7 +159,7 @@ const lmove = write({
 function endOf(text: Bytes): End {
   const word = toLatin1(text).toUpperCase()
   if (word === 'LEFT') return 'head'
-  return word === 'RIGHT' ? 'tail' : refuseSyntax('expected LEFT or RIGHT for both lists')
+  return word === 'RIGHT' ? 'tail' : rejectSyntax('expected LEFT or RIGHT for both lists')
 }
 
 /** The source and the destination may be the same key. */

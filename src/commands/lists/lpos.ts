@@ -3,7 +3,7 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
 import { int64Min, integerBytes, parseAmount, parseInt64 } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, nil } from '../shared/replies.ts'
 
 export const lpos = read({
@@ -30,14 +30,14 @@ function parse(args: readonly Bytes[]): { readonly search: ListSearch; readonly 
   for (let i = 2; i < args.length; i += 2) {
     const option = toLatin1(args[i]!).toUpperCase()
     const value = args[i + 1]
-    if (value === undefined) refuseSyntax('expected RANK, COUNT or MAXLEN, each with a number')
+    if (value === undefined) rejectSyntax('expected RANK, COUNT or MAXLEN, each with a number')
     if (option === 'RANK') {
-      if (parseAmount(value) === int64Min) refuseOptions(outOfRange)
+      if (parseAmount(value) === int64Min) rejectOptions(outOfRange)
       rank = parseIndex(value)
-      if (rank === 0) refuseOptions(rankZero)
+      if (rank === 0) rejectOptions(rankZero)
     } else if (option === 'COUNT') countMax = parseBound(value, "COUNT can't be negative")
     else if (option === 'MAXLEN') visitedMax = parseBound(value, "MAXLEN can't be negative")
-    else refuseSyntax('expected RANK, COUNT or MAXLEN, each with a number')
+    else rejectSyntax('expected RANK, COUNT or MAXLEN, each with a number')
   }
   const search: ListSearch = {
     step: rank > 0 ? 1 : -1,
@@ -53,5 +53,5 @@ const rankZero =
   "RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list"
 
 function parseBound(text: Bytes, words: string): number {
-  return (parseInt64(text) ?? -1n) < 0n ? refuseOptions(words) : parseIndex(text)
+  return (parseInt64(text) ?? -1n) < 0n ? rejectOptions(words) : parseIndex(text)
 }

@@ -14,7 +14,7 @@ import { clock } from '../server/clock.ts'
 import { refusedReply } from '../server/exec.ts'
 import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
-import { type Answer, decodeAnswer, encodeAnswer } from '../shared/answer.ts'
+import { decodeResult, type EntryResult, encodeResult } from '../shared/answer.ts'
 import { integerBytes } from '../shared/integer.ts'
 import { decodeEnvelope, type Envelope, type Operation } from './envelope.ts'
 import { KeyEvents } from './key-events.ts'
@@ -25,7 +25,7 @@ export type CommandTable = ReadonlyMap<string, Command>
  * `isDuplicate` means that the session had already applied this sequence: nothing changed, and the result is the
  * original.
  */
-export type Applied = Answer & { readonly isDuplicate: boolean }
+export type Applied = EntryResult & { readonly isDuplicate: boolean }
 
 export type ReadResult =
   | { readonly kind: 'reply'; readonly reply: Reply; readonly revision: number }
@@ -94,7 +94,7 @@ export class StateMachine {
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
     this.raised = readCount(this.rows, systemRows.raised)
     this.knownExpiry = undefined
-    this.keyspace.places.reload()
+    this.keyspace.geoObjects.reload()
     this.changes?.reset(this.revision)
     this.movements?.reset(this.revision)
   }
@@ -168,12 +168,12 @@ export class StateMachine {
       case 'refused':
         return { kind: 'refused', error: check.error, operation: 0, revision, isDuplicate: false }
       case 'repeated':
-        return { ...decodeAnswer(check.answer), isDuplicate: true }
+        return { ...decodeResult(check.answer), isDuplicate: true }
       case 'new': {
         const applied = this.run(revision, commands, operations, isIndependent)
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
         const isTaken = level >= largeLimitsLevel && commands.some(({ takes }) => takes === true)
-        const answer = encodeAnswer(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
+        const answer = encodeResult(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
         this.keyspace.sessions.keep(session, nowMs, level, answer)
         return applied
       }
@@ -226,7 +226,7 @@ export class StateMachine {
       }
     } catch (error) {
       this.rows.discard()
-      if (!isRefusal(error)) throw error
+      if (!isRejection(error)) throw error
       return { kind: 'refused', error, operation: done, revision, isDuplicate: false }
     }
     return { kind: 'replies', replies, revision, isDuplicate: false }
@@ -241,7 +241,7 @@ export class StateMachine {
     try {
       return command.run(this.keyspace, args)
     } catch (error) {
-      if (!isRefusal(error) || command.isGuard === true) throw error
+      if (!isRejection(error) || command.isGuard === true) throw error
       this.rows.discardToMark()
       this.events.refused()
       return refusedReply(error)
@@ -293,7 +293,7 @@ export class StateMachine {
 }
 
 /** A storage error is local to this replica, so it cannot be the command's result. The replica must stop instead. */
-function isRefusal(error: unknown): error is RoundhouseError {
+function isRejection(error: unknown): error is RoundhouseError {
   return isError(error) && error.code !== 'CORRUPT' && error.code !== 'STORAGE_FAILED'
 }
 

@@ -10,7 +10,7 @@ import { atomic } from './atomic.ts'
  * applied and the call fails with CONDITION_NOT_MET.
  *
  * The arguments and the reply are those of ATOMIC (atomic.ts). A command that failed has a special reply, which
- * `refusalIn` recognizes.
+ * `rejectionIn` recognizes.
  */
 export const exec: Command = {
   ...atomic,
@@ -30,7 +30,7 @@ export function refusedReply({ code, facts }: RoundhouseError): Reply {
 }
 
 /** Returns the error of a failed command, or undefined if it was applied. */
-export function refusalIn(reply: Reply): RoundhouseError | undefined {
+export function rejectionIn(reply: Reply): RoundhouseError | undefined {
   if (reply.kind !== 'list' || reply.cursor === undefined || !equalBytes(reply.cursor, refusedMark))
     return undefined
   const [item] = reply.items

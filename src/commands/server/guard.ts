@@ -13,7 +13,7 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { read, write } from '../command.ts'
 import { readOnly } from '../rights.ts'
 import { parseSafeInteger } from '../shared/integer.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
 import { count, done } from '../shared/replies.ts'
 
 export const revision = read({
@@ -51,7 +51,7 @@ export const guard = write({
   since: 3,
   isGuard: true,
   frees: true,
-  check: ([, text]) => void (parseSafeInteger(text!) ?? refuseSyntax('the revision must be an integer')),
+  check: ([, text]) => void (parseSafeInteger(text!) ?? rejectSyntax('the revision must be an integer')),
   run(keyspace, [key, text]) {
     if (!isUnchanged(keyspace, key!, parseSafeInteger(text!)!))
       throw new RoundhouseError('CONDITION_NOT_MET', { operation: 1, command: 'KEY.GUARD' })
@@ -82,11 +82,11 @@ export const match = write({
 const listBytesMax = 64 * 1024
 
 function revisionList(list: Bytes): (number | '*')[] {
-  if (list.length > listBytesMax) refuseSyntax(`a list of revisions has at most ${listBytesMax} bytes`)
+  if (list.length > listBytesMax) rejectSyntax(`a list of revisions has at most ${listBytesMax} bytes`)
   return (list.length === 0 ? [] : toLatin1(list).split(',')).map(text =>
     text === '*'
       ? text
-      : (parseSafeInteger(fromLatin1(text)) ?? refuseSyntax('a revision is an integer or *')),
+      : (parseSafeInteger(fromLatin1(text)) ?? rejectSyntax('a revision is an integer or *')),
   )
 }
 

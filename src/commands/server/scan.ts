@@ -5,7 +5,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { type ListItem, type Plan, type Reply, read } from '../command.ts'
 import { readKeyCursor, scanEnd, writeKeyCursor } from '../shared/cursor.ts'
 import { pageLimits, parseScanOptions } from '../shared/paging.ts'
-import { refuseCursor } from '../shared/refusals.ts'
+import { rejectCursor } from '../shared/refusals.ts'
 
 /** The most shards that one call visits to fill a page. All but the first are queried concurrently, in groups. */
 const shardsPerPageMax = 256
@@ -29,7 +29,7 @@ export const scan = read({
   },
   plan(args, shardCount) {
     const { shard } = readKeyCursor(args[0]!)
-    if (shard >= shardCount) refuseCursor(args[0]!)
+    if (shard >= shardCount) rejectCursor(args[0]!)
     const { count } = parse(args)
     const items: ListItem[] = []
     let bytes = 0

@@ -6,7 +6,7 @@ import { assert } from '../../lib/assert.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Plan, type Reply, read, write } from '../command.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
-import { refuseSyntax } from '../shared/refusals.ts'
+import { rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
@@ -72,7 +72,7 @@ export const expiring = read({
 function rowsOf(text: Bytes): number {
   const rows = parseSafeInteger(text)
   if (rows === undefined || rows < 1 || rows > limits.rowsVisitedMax)
-    refuseSyntax(`rows must be an integer from 1 to ${limits.rowsVisitedMax}`)
+    rejectSyntax(`rows must be an integer from 1 to ${limits.rowsVisitedMax}`)
   return rows
 }
 
@@ -113,7 +113,7 @@ const randomkey = read({
 
 function parseSeed(text: Uint8Array): number {
   const seed = parseSafeInteger(text)
-  if (seed === undefined || seed < 0 || seed >= seedMax) refuseSyntax('the seed must be a 32-bit integer')
+  if (seed === undefined || seed < 0 || seed >= seedMax) rejectSyntax('the seed must be a 32-bit integer')
   return seed
 }
 
@@ -156,7 +156,7 @@ const flushall = write({
 const flushdb: Command = { ...flushall, name: 'FLUSHDB' }
 
 function check([option]: readonly Bytes[]): void {
-  if (option !== undefined && !/^a?sync$/i.test(toLatin1(option))) refuseSyntax('expected ASYNC or SYNC')
+  if (option !== undefined && !/^a?sync$/i.test(toLatin1(option))) rejectSyntax('expected ASYNC or SYNC')
 }
 
 export const serverCommands = [

@@ -7,7 +7,7 @@ import type { Reply } from '../command.ts'
 import { readReply, writeReply } from '../machine/reply-codec.ts'
 
 /** The result of an entry: one reply per operation, or one error for all of them. */
-export type Answer = { readonly revision: number } & (
+export type EntryResult = { readonly revision: number } & (
   | { readonly kind: 'replies'; readonly replies: readonly Reply[] }
   /** Nothing was applied. `operation` is the index of the operation that failed. */
   | { readonly kind: 'refused'; readonly error: RoundhouseError; readonly operation: number }
@@ -27,7 +27,7 @@ export type Answer = { readonly revision: number } & (
  * word an error differently. Changing the facts needs a feature level, like any change to rows. Errors are stored
  * because the client has received them: a late copy of the request must not be applied afterward.
  */
-export function encodeAnswer(answer: Answer, bytesMax: number = limits.sessionReplyBytesMax): Bytes {
+export function encodeResult(answer: EntryResult, bytesMax: number = limits.sessionReplyBytesMax): Bytes {
   const writer = new ByteWriter(32)
   writer.varint(answer.revision)
   if (answer.kind === 'refused') {
@@ -55,16 +55,16 @@ export function encodeAnswer(answer: Answer, bytesMax: number = limits.sessionRe
 }
 
 /** A reply that was not stored is decoded as `success`. Throws CORRUPT. */
-export function decodeAnswer(bytes: Bytes): Answer {
+export function decodeResult(bytes: Bytes): EntryResult {
   try {
-    return readAnswer(new ByteReader(bytes))
+    return readResult(new ByteReader(bytes))
   } catch (error) {
     // This also catches facts that do not match their code, which fail when the message is built from them.
     throw new RoundhouseError('CORRUPT', { where: 'kept answer', what: (error as Error).message })
   }
 }
 
-function readAnswer(reader: ByteReader): Answer {
+function readResult(reader: ByteReader): EntryResult {
   const revision = reader.varint()
   const kind = reader.byte()
   if (kind > 2) throw new Malformed(`kind ${kind}`)

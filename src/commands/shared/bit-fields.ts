@@ -2,7 +2,7 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
 import { bitAt, parseBitOffset } from './bits.ts'
 import { integerBytes, parseAmount } from './integer.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** One BITFIELD operation on an integer of any width at any offset in a string. */
 export interface BitField {
@@ -27,16 +27,16 @@ export function parseBitFields(args: readonly Bytes[]): BitField[] {
     if (name === 'OVERFLOW' && i + 1 < args.length) {
       const word = toLatin1(args[i + 1]!).toUpperCase()
       if (word !== 'WRAP' && word !== 'SAT' && word !== 'FAIL')
-        refuseOptions('Invalid OVERFLOW type specified')
+        rejectOptions('Invalid OVERFLOW type specified')
       overflow = word
       i += 2
       continue
     }
     const kind = Object.hasOwn(kinds, name)
       ? kinds[name]!
-      : refuseSyntax('expected GET, SET, INCRBY or OVERFLOW')
+      : rejectSyntax('expected GET, SET, INCRBY or OVERFLOW')
     const words = kind === 'get' ? 3 : 4
-    if (i + words > args.length) refuseSyntax(`${name} needs ${words - 1} arguments`)
+    if (i + words > args.length) rejectSyntax(`${name} needs ${words - 1} arguments`)
     const { isSigned, width } = typeOf(args[i + 1]!)
     const offset = parseBitOffset(args[i + 2]!, width)
     const amount = kind === 'get' ? 0n : parseAmount(args[i + 3]!)
@@ -51,7 +51,7 @@ function typeOf(text: Bytes): Pick<BitField, 'isSigned' | 'width'> {
   const width = Number(digits)
   const isSigned = sign === 'i'
   if (sign === undefined || width > (isSigned ? 64 : 63))
-    refuseOptions(
+    rejectOptions(
       'Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.',
     )
   return { isSigned, width }

@@ -1,12 +1,12 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
-import { wideLimits } from '../../keyspace/limits.ts'
+import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseInt64 } from './integer.ts'
 import { parseIndex } from './lists.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** Bitmap commands treat a string as a sequence of bits. Bit 0 is the highest bit of the first byte. */
-const bitsMax = BigInt(wideLimits.valueBytesMax) * 8n
+const bitsMax = BigInt(largeLimits.valueBytesMax) * 8n
 
 /** `#3` is the fourth field of `width` bits. Throws SYNTAX. */
 export function parseBitOffset(text: Bytes, width = 0): number {
@@ -14,7 +14,7 @@ export function parseBitOffset(text: Bytes, width = 0): number {
   const given = parseInt64(isField ? text.subarray(1) : text)
   const offset = given === undefined ? -1n : isField ? given * BigInt(width) : given
   if (offset < 0n || offset + BigInt(Math.max(1, width)) > bitsMax)
-    refuseOptions('bit offset is not an integer or out of range')
+    rejectOptions('bit offset is not an integer or out of range')
   return Number(offset)
 }
 
@@ -23,7 +23,7 @@ export function bitAt(value: Bytes, offset: number): 0 | 1 {
 }
 
 /** Returns a copy that is long enough for `bits` bits. */
-export function withRoomFor(value: Bytes | undefined, bits: number): Uint8Array {
+export function grownTo(value: Bytes | undefined, bits: number): Uint8Array {
   const copy = new Uint8Array(Math.max(value?.length ?? 0, Math.ceil(bits / 8)))
   if (value !== undefined) copy.set(value)
   return copy
@@ -44,7 +44,7 @@ export interface BitRange {
 export function parseBitRange([start, end, unit, ...more]: readonly Bytes[]): BitRange {
   const word = unit === undefined ? 'BYTE' : toLatin1(unit).toUpperCase()
   if (more.length > 0 || (word !== 'BYTE' && word !== 'BIT'))
-    refuseSyntax('expected start, end, and BYTE or BIT')
+    rejectSyntax('expected start, end, and BYTE or BIT')
   return {
     start: start === undefined ? 0 : parseIndex(start),
     end: end === undefined ? null : parseIndex(end),

@@ -1,7 +1,7 @@
 import type { Choice } from '../../keyspace/types/choice.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { int64Min, parseAmount } from './integer.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** More choices than this cannot fit in a reply. */
 const choicesMax = 2 ** 20 + 1
@@ -11,10 +11,10 @@ const pairsMax = (2n ** 63n - 1n) / 2n
 export function checkChoice([count, option]: readonly Bytes[], word: string): void {
   if (count !== undefined) readChoice(count)
   if (option === undefined) return
-  if (toLatin1(option).toUpperCase() !== word) refuseSyntax(`expected ${word}`)
+  if (toLatin1(option).toUpperCase() !== word) rejectSyntax(`expected ${word}`)
   // Each choice takes two elements of the reply.
   const amount = parseAmount(count!)
-  if (amount > pairsMax || amount < -pairsMax) refuseOptions('value is out of range')
+  if (amount > pairsMax || amount < -pairsMax) rejectOptions('value is out of range')
 }
 
 /**
@@ -24,7 +24,7 @@ export function checkChoice([count, option]: readonly Bytes[], word: string): vo
 export function readChoice(text: Bytes): Choice {
   const amount = parseAmount(text)
   if (amount === int64Min)
-    refuseOptions(`value is out of range, value must between ${-(2n ** 63n - 1n)} and ${2n ** 63n - 1n}`)
+    rejectOptions(`value is out of range, value must between ${-(2n ** 63n - 1n)} and ${2n ** 63n - 1n}`)
   const count = amount < 0n ? -amount : amount
   return { count: Number(count > choicesMax ? choicesMax : count), mayRepeat: amount < 0n }
 }

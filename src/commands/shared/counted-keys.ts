@@ -1,6 +1,6 @@
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseSafeInteger } from './integer.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 
 /** The arguments of a command that starts with its number of keys: `numkeys key [key …] …`. */
 export interface CountedKeys {
@@ -11,10 +11,10 @@ export interface CountedKeys {
 /** Parses the keys of LMPOP, ZMPOP and SINTERCARD. Throws SYNTAX. */
 export function readCountedKeys(args: readonly Bytes[], tooMany?: string): CountedKeys {
   const count = parseSafeInteger(args[0]!) ?? 0
-  if (count <= 0) refuseOptions('numkeys should be greater than 0')
+  if (count <= 0) rejectOptions('numkeys should be greater than 0')
   if (count >= args.length) {
-    if (tooMany !== undefined) refuseOptions(tooMany)
-    refuseSyntax('numkeys is greater than the number of keys')
+    if (tooMany !== undefined) rejectOptions(tooMany)
+    rejectSyntax('numkeys is greater than the number of keys')
   }
   return { keys: args.slice(1, 1 + count), rest: args.slice(1 + count) }
 }
@@ -26,9 +26,9 @@ export function readPop<Side extends string>(args: readonly Bytes[], sides: read
   const side = sides.find(side => side === words[0])
   const isWhole = words.length === 1 || (words.length === 3 && words[1] === 'COUNT')
   if (side === undefined || !isWhole)
-    refuseSyntax(`expected the keys, ${sides.join(' or ')}, and an optional COUNT`)
+    rejectSyntax(`expected the keys, ${sides.join(' or ')}, and an optional COUNT`)
   const count = rest[2] === undefined ? 1 : (parseSafeInteger(rest[2]) ?? 0)
-  if (count <= 0) refuseOptions('count should be greater than 0')
+  if (count <= 0) rejectOptions('count should be greater than 0')
   return { keys, side, count }
 }
 
@@ -36,7 +36,7 @@ export function readPop<Side extends string>(args: readonly Bytes[], sides: read
 export function readLimit(rest: readonly Bytes[]): number {
   if (rest.length === 0) return 0
   if (rest.length !== 2 || toLatin1(rest[0]!).toUpperCase() !== 'LIMIT')
-    refuseSyntax('expected LIMIT and a number')
+    rejectSyntax('expected LIMIT and a number')
   const limit = parseSafeInteger(rest[1]!) ?? -1
-  return limit < 0 ? refuseOptions("LIMIT can't be negative") : limit
+  return limit < 0 ? rejectOptions("LIMIT can't be negative") : limit
 }

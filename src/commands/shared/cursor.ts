@@ -1,5 +1,5 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { refuseCursor } from './refusals.ts'
+import { rejectCursor } from './refusals.ts'
 
 /**
  * A cursor is the position of a scan as text. It holds a name and refers to no state on a node. Shards keep their slots
@@ -28,7 +28,7 @@ export function writeKeyCursor({ shard, after }: KeyCursor): Bytes {
 export function readKeyCursor(text: Bytes): KeyCursor {
   const chars = toLatin1(text)
   if (chars === '0') return { shard: 0, after: null }
-  const [, shard, name] = /^(0|[1-9][0-9]{0,4})\.([A-Za-z0-9_-]*)$/.exec(chars) ?? refuseCursor(text)
+  const [, shard, name] = /^(0|[1-9][0-9]{0,4})\.([A-Za-z0-9_-]*)$/.exec(chars) ?? rejectCursor(text)
   return { shard: Number(shard), after: name === '' ? null : fromBase64url(name!, text) }
 }
 
@@ -40,7 +40,7 @@ export function writeElementCursor(after: Bytes): Bytes {
 export function readElementCursor(text: Bytes): Bytes | null {
   const chars = toLatin1(text)
   if (chars === '0') return null
-  const [, name] = /^\.([A-Za-z0-9_-]*)$/.exec(chars) ?? refuseCursor(text)
+  const [, name] = /^\.([A-Za-z0-9_-]*)$/.exec(chars) ?? rejectCursor(text)
   return fromBase64url(name!, text)
 }
 
@@ -50,7 +50,7 @@ function base64url(bytes: Bytes): string {
 
 /** Accepts only what `base64url` produces, so that each name has exactly one encoding. */
 function fromBase64url(text: string, cursor: Bytes): Bytes {
-  if (text.length % 4 === 1) refuseCursor(cursor)
+  if (text.length % 4 === 1) rejectCursor(cursor)
   const bytes = fromLatin1(atob(text.replaceAll('-', '+').replaceAll('_', '/')))
-  return base64url(bytes) === text ? bytes : refuseCursor(cursor)
+  return base64url(bytes) === text ? bytes : rejectCursor(cursor)
 }

@@ -5,7 +5,7 @@ import { type Bytes, quote, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, type Reply, write } from '../command.ts'
 import { writeOnly } from '../rights.ts'
 import { integerBytes, parseAmount, parseSafeInteger } from './integer.ts'
-import { refuseOptions } from './refusals.ts'
+import { rejectOptions } from './refusals.ts'
 import { count } from './replies.ts'
 
 /** The unit of a time argument. Clients may send relative times, but entries always store Unix milliseconds. */
@@ -94,13 +94,13 @@ function parseConditions(args: readonly Bytes[]): Set<Condition> {
   const found = new Set<Condition>()
   for (const arg of args.slice(2)) {
     const condition = conditions.find(name => name === toLatin1(arg).toUpperCase())
-    if (condition === undefined) refuseOptions(`Unsupported option ${quote(arg).slice(1, -1)}`)
+    if (condition === undefined) rejectOptions(`Unsupported option ${quote(arg).slice(1, -1)}`)
     found.add(condition)
   }
   if (found.has('NX') && found.size > 1)
-    refuseOptions('NX and XX, GT or LT options at the same time are not compatible')
+    rejectOptions('NX and XX, GT or LT options at the same time are not compatible')
   if (found.has('GT') && found.has('LT'))
-    refuseOptions('GT and LT options at the same time are not compatible')
+    rejectOptions('GT and LT options at the same time are not compatible')
   return found
 }
 

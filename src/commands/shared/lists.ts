@@ -5,7 +5,7 @@ import { type Command, write } from '../command.ts'
 import { removes } from '../redis/events.ts'
 import { writeOnly } from '../rights.ts'
 import { parseAmount, parseInt64 } from './integer.ts'
-import { refuseNotPositive } from './refusals.ts'
+import { rejectNotPositive } from './refusals.ts'
 import { count, nil, valueList, valueOrNil } from './replies.ts'
 
 /** Defines LPUSH and RPUSH. */
@@ -63,7 +63,7 @@ export function popCommand(name: string, end: End): Command {
 
 /** Redis reports a count that is not an integer as not positive. Throws NOT_POSITIVE. */
 export function checkRedisCount([, count]: readonly Bytes[]): void {
-  if (count !== undefined && parseInt64(count) === undefined) refuseNotPositive(count)
+  if (count !== undefined && parseInt64(count) === undefined) rejectNotPositive(count)
 }
 
 /** Parses an index, where -1 is the last element. Huge indexes are clamped, because they are all out of range. */
@@ -74,7 +74,7 @@ export function parseIndex(text: Bytes): number {
 /** Throws NOT_INTEGER, NOT_POSITIVE. */
 export function parseCount(text: Bytes): number {
   const amount = parseAmount(text)
-  if (amount < 0n) refuseNotPositive(text)
+  if (amount < 0n) rejectNotPositive(text)
   return clamped(amount)
 }
 

@@ -7,7 +7,7 @@ import { type Command, type ListItem, read } from '../command.ts'
 import { readElementCursor, scanEnd, writeElementCursor } from './cursor.ts'
 import { Glob } from './glob.ts'
 import { parseAmount } from './integer.ts'
-import { refuseSyntax } from './refusals.ts'
+import { rejectSyntax } from './refusals.ts'
 import { scoreBytes } from './score.ts'
 
 /** The options that all four scan commands share. */
@@ -41,7 +41,7 @@ export function parseScanOptions(
       continue
     }
     const value = args[i + 1]
-    if (name === undefined || value === undefined) refuseSyntax(`the scan options are ${known.join(', ')}`)
+    if (name === undefined || value === undefined) rejectSyntax(`the scan options are ${known.join(', ')}`)
     if (name === 'MATCH') glob = globOf(value)
     else if (name === 'COUNT') count = countOf(value)
     else type = typeOf(value)
@@ -68,7 +68,7 @@ function globOf(pattern: Bytes): Glob | null {
 
 function countOf(text: Bytes): number {
   const count = parseAmount(text)
-  if (count < 1n) refuseSyntax('COUNT must be a positive integer')
+  if (count < 1n) rejectSyntax('COUNT must be a positive integer')
   return Number(count > limits.rowsVisitedMax ? limits.rowsVisitedMax : count)
 }
 

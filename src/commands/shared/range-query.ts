@@ -4,7 +4,7 @@ import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read } from '../command.ts'
 import { parseIndex } from './lists.ts'
 import { byMember, byRank, byScore, type Range } from './ranges.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 import { memberList } from './replies.ts'
 
 /**
@@ -40,12 +40,12 @@ export function parseRange(args: readonly Bytes[], form: RangeForm | null, mayHa
     else if (option === 'REV' && form === null) isReversed = true
     else if ((option === 'BYSCORE' || option === 'BYLEX') && form === null && (by ?? option) === option)
       by = option
-    else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
+    else rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   if (limit !== null && (by ?? 'rank') === 'rank')
-    refuseOptions('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
+    rejectOptions('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
   if (withScores && by === 'BYLEX')
-    refuseOptions('syntax error, WITHSCORES not supported in combination with BYLEX')
+    rejectOptions('syntax error, WITHSCORES not supported in combination with BYLEX')
   // In a reversed range the first bound is the higher one, except that ranks count from the other end.
   const [first, second] = args as [Bytes, Bytes]
   const [low, high] = isReversed ? [second, first] : [first, second]

@@ -2,7 +2,7 @@ import type { Keyspace } from '../../keyspace/keyspace.ts'
 import type { Place } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { parseIndex } from './lists.ts'
-import { refuseMemberBound, refuseScoreBound } from './refusals.ts'
+import { rejectMemberBound, rejectScoreBound } from './refusals.ts'
 import { parseScore } from './score.ts'
 
 /**
@@ -38,7 +38,7 @@ export function byScore(low: Bytes, high: Bytes): Range {
 function parseScoreBound(text: Bytes): { score: number; isExcluded: boolean } {
   const isExcluded = text[0] === '('.charCodeAt(0)
   const score = parseScore(isExcluded ? text.subarray(1) : text)
-  if (score === undefined) refuseScoreBound(text)
+  if (score === undefined) rejectScoreBound(text)
   return { score, isExcluded }
 }
 
@@ -83,5 +83,5 @@ function parseMemberBound(text: Bytes, isUpper: boolean): string | null {
   if (chars === '+') return null
   if (chars[0] === '[') return isUpper ? `${chars.slice(1)}\0` : chars.slice(1)
   if (chars[0] === '(') return isUpper ? chars.slice(1) : `${chars.slice(1)}\0`
-  refuseMemberBound(text)
+  rejectMemberBound(text)
 }

@@ -3,54 +3,54 @@ import { type Bytes, quote } from '../../lib/bytes.ts'
 
 /** Errors that several commands share. */
 
-export function refuseNoSuchKey(key: Bytes): never {
+export function rejectNoSuchKey(key: Bytes): never {
   throw new RoundhouseError('NO_SUCH_KEY', { key: quote(key) })
 }
 
-export function refuseIndex(index: number): never {
+export function rejectIndex(index: number): never {
   throw new RoundhouseError('INDEX_OUT_OF_RANGE', { index })
 }
 
-export function refuseSameKey(key: Bytes): never {
+export function rejectSameKey(key: Bytes): never {
   throw new RoundhouseError('SAME_KEY', { key: quote(key) })
 }
 
-export function refuseFloat(text: Bytes): never {
+export function rejectFloat(text: Bytes): never {
   throw new RoundhouseError('NOT_FLOAT', { what: quote(text) })
 }
 
-export function refuseScoreBound(text: Bytes): never {
+export function rejectScoreBound(text: Bytes): never {
   throw new RoundhouseError('NOT_SCORE_BOUND', { what: quote(text) })
 }
 
-export function refuseMemberBound(text: Bytes): never {
+export function rejectMemberBound(text: Bytes): never {
   throw new RoundhouseError('NOT_MEMBER_BOUND', { what: quote(text) })
 }
 
-export function refuseNotANumber(member: Bytes): never {
+export function rejectNotANumber(member: Bytes): never {
   throw new RoundhouseError('NOT_A_NUMBER', { what: quote(member) })
 }
 
-export function refuseNotPositive(text: Bytes): never {
+export function rejectNotPositive(text: Bytes): never {
   throw new RoundhouseError('NOT_POSITIVE', { what: quote(text) })
 }
 
-export function refuseHashValue(text: Bytes): never {
+export function rejectHashValue(text: Bytes): never {
   throw new RoundhouseError('HASH_VALUE_NOT_INTEGER', { what: quote(text) })
 }
 
-export function refuseCursor(text: Bytes): never {
+export function rejectCursor(text: Bytes): never {
   throw new RoundhouseError('INVALID_ARGUMENT', {
     what: 'cursor',
     accepted: `0 or the cursor of the previous page, not ${quote(text)}`,
   })
 }
 
-export function refuseSyntax(detail: string): never {
+export function rejectSyntax(detail: string): never {
   throw new RoundhouseError('SYNTAX', { detail })
 }
 
 /** Throws an error with Redis's exact message, which clients may match on. */
-export function refuseOptions(words: string): never {
+export function rejectOptions(words: string): never {
   throw new RoundhouseError('SYNTAX', { words })
 }

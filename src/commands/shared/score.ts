@@ -1,5 +1,5 @@
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
-import { refuseFloat } from './refusals.ts'
+import { rejectFloat } from './refusals.ts'
 
 /**
  * Parses a score as C parses a decimal double, but without spaces, hexadecimal or NaN. A number that is too large or
@@ -18,7 +18,7 @@ export function parseScore(text: Bytes): number | undefined {
 
 /** Throws NOT_FLOAT. */
 export function readScore(text: Bytes): number {
-  return parseScore(text) ?? refuseFloat(text)
+  return parseScore(text) ?? rejectFloat(text)
 }
 
 export function scoreBytes(score: number): Bytes {

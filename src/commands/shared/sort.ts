@@ -3,7 +3,7 @@ import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { type Bytes, emptyBytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { parseIndex } from './lists.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 import { valueList } from './replies.ts'
 import { parseScore } from './score.ts'
 
@@ -37,11 +37,11 @@ export function parseSort([key, ...options]: readonly Bytes[], mayStore: boolean
     else if (option === 'ALPHA') isText = true
     else if (option === 'LIMIT' && i + 2 < options.length)
       limit = { offset: parseIndex(options[++i]!), count: parseIndex(options[++i]!) }
-    else if (value === undefined) refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
+    else if (value === undefined) rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
     else if (option === 'STORE' && mayStore) destination = options[++i]
     else if (option === 'BY') by = patternOf(key!, options[++i]!, option)
     else if (option === 'GET') get.push(patternOf(key!, options[++i]!, option))
-    else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
+    else rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   const isSorted = by === null || by.includes('*')
   return { by: isSorted ? by : null, isSorted, isDescending, isText, limit, get, destination }
@@ -53,7 +53,7 @@ function patternOf(key: Bytes, pattern: Bytes, option: string): string {
   // A hash tag before the * applies to every key that the pattern produces.
   const isTagged = /^[^*{]*\{[^}*]+\}/.test(text)
   if (!isTagged || slotOf(pattern) !== slotOf(key))
-    refuseOptions(`${option} option of SORT denied in cluster mode`)
+    rejectOptions(`${option} option of SORT denied in cluster mode`)
   return text
 }
 
@@ -108,7 +108,7 @@ function inOrder(
 
 function numberOf(weight: Bytes | undefined): number {
   if (weight === undefined || weight.length === 0) return 0
-  return parseScore(weight) ?? refuseOptions("One or more scores can't be converted into double")
+  return parseScore(weight) ?? rejectOptions("One or more scores can't be converted into double")
 }
 
 /** Looks up the key that `pattern` derives from the element: a string, or a hash field named after `->`. */

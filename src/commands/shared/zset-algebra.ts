@@ -3,7 +3,7 @@ import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
 import { parseAmount } from './integer.ts'
-import { refuseOptions, refuseSyntax } from './refusals.ts'
+import { rejectOptions, rejectSyntax } from './refusals.ts'
 import { count, memberList } from './replies.ts'
 import { parseScore } from './score.ts'
 
@@ -28,8 +28,8 @@ export function readSourceKeys(
   args: readonly Bytes[],
 ): { keys: readonly Bytes[]; rest: readonly Bytes[] } {
   const amount = parseAmount(args[0]!)
-  if (amount < 1n) refuseOptions(`at least 1 input key is needed for '${command.toLowerCase()}' command`)
-  if (amount >= BigInt(args.length)) refuseSyntax('numkeys is greater than the number of keys')
+  if (amount < 1n) rejectOptions(`at least 1 input key is needed for '${command.toLowerCase()}' command`)
+  if (amount >= BigInt(args.length)) rejectSyntax('numkeys is greater than the number of keys')
   const end = 1 + Number(amount)
   return { keys: args.slice(1, end), rest: args.slice(end) }
 }
@@ -50,13 +50,13 @@ function parse(command: string, args: readonly Bytes[], operation: ZsetOperation
     } else if (option === 'AGGREGATE' && isWeighted && (word === 'SUM' || word === 'MIN' || word === 'MAX')) {
       aggregate = word
       i++
-    } else refuseSyntax(`unexpected argument ${option.slice(0, 32)}`)
+    } else rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   return { keys, weights, aggregate, withScores }
 }
 
 function readWeight(text: Bytes): number {
-  return parseScore(text) ?? refuseOptions('weight value is not a float')
+  return parseScore(text) ?? rejectOptions('weight value is not a float')
 }
 
 /**

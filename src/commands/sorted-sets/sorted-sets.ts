@@ -12,7 +12,7 @@ import { elementScan } from '../shared/paging.ts'
 import { popMembers, popMembersCommand } from '../shared/pop-members.ts'
 import { parseRange, rangeCommand, readRange } from '../shared/range-query.ts'
 import { byMember, byRank, byScore } from '../shared/ranges.ts'
-import { refuseNotANumber } from '../shared/refusals.ts'
+import { rejectNotANumber } from '../shared/refusals.ts'
 import { removeRange } from '../shared/remove-range.ts'
 import { count, memberList, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
@@ -81,7 +81,7 @@ const zincrby = write({
   names: args => args.slice(2),
   check: args => void readScore(args[1]!),
   run(keyspace, [key, increment, member]) {
-    const [added] = keyspace.sortedSets.add(key!, [[readScore(increment!), member!]], rule, refuseNotANumber)
+    const [added] = keyspace.sortedSets.add(key!, [[readScore(increment!), member!]], rule, rejectNotANumber)
     return valueOrNil(scoreBytes(added!.score))
   },
 })

@@ -2,7 +2,7 @@ import type { AddRule } from '../../keyspace/types/sorted-sets.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { readWrite, writeOnly } from '../rights.ts'
-import { refuseNotANumber, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectNotANumber, rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
 
@@ -24,7 +24,7 @@ export const zadd = write({
   check: args => void parse(args),
   run(keyspace, args) {
     const { pairs, rule, countsChanges } = parse(args)
-    const results = keyspace.sortedSets.add(args[0]!, pairs, rule, refuseNotANumber)
+    const results = keyspace.sortedSets.add(args[0]!, pairs, rule, rejectNotANumber)
     if (rule.isIncrement) {
       const [result] = results
       return result!.outcome === 'refused' ? nil : valueOrNil(scoreBytes(result!.score))
@@ -50,16 +50,16 @@ function readOptions(args: readonly Bytes[]) {
 function parse(args: readonly Bytes[]) {
   const { options, at } = readOptions(args)
   const rest = args.slice(at)
-  if (rest.length === 0 || rest.length % 2 !== 0) refuseSyntax('expected pairs of score and member')
+  if (rest.length === 0 || rest.length % 2 !== 0) rejectSyntax('expected pairs of score and member')
   if (options.has('NX') && options.has('XX'))
-    refuseOptions('XX and NX options at the same time are not compatible')
+    rejectOptions('XX and NX options at the same time are not compatible')
   if (
     (options.has('GT') && options.has('LT')) ||
     (options.has('NX') && (options.has('GT') || options.has('LT')))
   )
-    refuseOptions('GT, LT, and/or NX options at the same time are not compatible')
+    rejectOptions('GT, LT, and/or NX options at the same time are not compatible')
   if (options.has('INCR') && rest.length > 2)
-    refuseOptions('INCR option supports a single increment-element pair')
+    rejectOptions('INCR option supports a single increment-element pair')
   const pairs: [score: number, member: Bytes][] = []
   for (let i = 0; i < rest.length; i += 2) pairs.push([readScore(rest[i]!), rest[i + 1]!])
   const rule: AddRule = {

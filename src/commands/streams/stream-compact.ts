@@ -1,5 +1,5 @@
 import { RoundhouseError } from '../../errors.ts'
-import { decodeKept } from '../../keyspace/streams/record.ts'
+import { decodeStored } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { write } from '../command.ts'
 import { count } from '../shared/replies.ts'
@@ -32,7 +32,7 @@ export const streamCompact = write({
         })
       least = offset + 1
     }
-    records.forEach(checkKept)
+    records.forEach(checkStored)
   },
   run: (keyspace, args) =>
     count(keyspace.partitions.compact(partitionOf(args), keptOf(args), amountOf(args[5]!, 'time'))),
@@ -48,9 +48,9 @@ function keptOf(args: readonly Bytes[]) {
   return { from: amountOf(args[3]!, 'offset'), to: amountOf(args[4]!, 'offset'), offsets, records }
 }
 
-function checkKept(record: Bytes): void {
+function checkStored(record: Bytes): void {
   try {
-    decodeKept(record)
+    decodeStored(record)
   } catch {
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `record of ${record.length} bytes`,

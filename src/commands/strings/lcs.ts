@@ -4,7 +4,7 @@ import { type ListItem, type Reply, read } from '../command.ts'
 import type { RedisValue } from '../redis/reply.ts'
 import { integerBytes, parseSafeInteger } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count } from '../shared/replies.ts'
 
 /** The algorithm fills one cell per pair of bytes and blocks the node meanwhile. This allows 4,000 by 4,000 bytes. */
@@ -55,17 +55,17 @@ function parse(args: readonly Bytes[]) {
     const option = toLatin1(args[i]!).toUpperCase()
     if (option === 'MINMATCHLEN' && i + 1 < args.length) partMin = parseIndex(args[++i]!)
     else if (['LEN', 'IDX', 'WITHMATCHLEN'].includes(option)) given.add(option)
-    else refuseSyntax('the options are LEN, IDX, MINMATCHLEN and WITHMATCHLEN')
+    else rejectSyntax('the options are LEN, IDX, MINMATCHLEN and WITHMATCHLEN')
   }
   if (given.has('LEN') && given.has('IDX'))
-    refuseOptions('If you want both the length and indexes, please just use IDX.')
+    rejectOptions('If you want both the length and indexes, please just use IDX.')
   const kind = given.has('LEN') ? 'length' : given.has('IDX') ? 'places' : 'text'
   return { kind, partMin, withLengths: given.has('WITHMATCHLEN') } as const
 }
 
 function stringOf(keyspace: Keyspace, key: Bytes): Bytes {
   if ((keyspace.type(key) ?? 'string') !== 'string')
-    refuseOptions('The specified keys must contain string values')
+    rejectOptions('The specified keys must contain string values')
   return keyspace.getString(key) ?? emptyBytes
 }
 
@@ -80,7 +80,7 @@ interface Part {
 function commonOf(a: Bytes, b: Bytes): { length: number; parts: readonly Part[]; text: Bytes } {
   const width = b.length + 1
   if ((a.length + 1) * width > cellsMax)
-    refuseOptions('Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
+    rejectOptions('Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len')
   const lengths = new Uint32Array((a.length + 1) * width)
   for (let i = 1; i <= a.length; i++)
     for (let j = 1; j < width; j++) {

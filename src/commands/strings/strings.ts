@@ -16,7 +16,7 @@ import { addFloat, readFloat } from '../shared/float.ts'
 import { increment } from '../shared/increment.ts'
 import { int64Min, integerBytes, parseAmount } from '../shared/integer.ts'
 import { parseIndex } from '../shared/lists.ts'
-import { refuseFloat, refuseOptions, refuseSyntax } from '../shared/refusals.ts'
+import { rejectFloat, rejectOptions, rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueList, valueOrNil } from '../shared/replies.ts'
 import { placeItems } from '../shared/scatter.ts'
 import { setWithExpiry } from '../shared/set-with-expiry.ts'
@@ -231,7 +231,7 @@ function optionOf(args: readonly Bytes[]): string | null {
   if (args.length === 1) return null
   const option = toLatin1(args[1]!).toUpperCase()
   const isKnown = args.length === 2 ? option === 'PERSIST' : Object.hasOwn(expiryUnits, option)
-  return isKnown ? option : refuseSyntax('expected one expiry option with its time, or PERSIST')
+  return isKnown ? option : rejectSyntax('expected one expiry option with its time, or PERSIST')
 }
 
 const getrange = read({
@@ -271,7 +271,7 @@ const setrange = write({
   redis: { since: '2.2.0', group: 'string', flags: 'denyoom', reply: 'integer' },
   since: 3,
   check([, offset]) {
-    if (parseAmount(offset!) < 0n) refuseOptions('offset is out of range')
+    if (parseAmount(offset!) < 0n) rejectOptions('offset is out of range')
   },
   run(keyspace, [key, offsetText, part]) {
     const old = keyspace.getString(key!)
@@ -279,7 +279,7 @@ const setrange = write({
     if (part!.length === 0) return count(length)
     const offset = parseAmount(offsetText!)
     if (offset + BigInt(part!.length) > BigInt(keyspace.limits.valueBytesMax))
-      refuseOptions('string exceeds maximum allowed size (proto-max-bulk-len)')
+      rejectOptions('string exceeds maximum allowed size (proto-max-bulk-len)')
     const value = new Uint8Array(Math.max(length, Number(offset) + part!.length))
     if (old !== undefined) value.set(old)
     value.set(part!, Number(offset))
@@ -297,7 +297,7 @@ const incrbyfloat = write({
   since: 3,
   check: ([, increment]) => void readFloat(increment!),
   run(keyspace, [key, increment]) {
-    const value = addFloat(keyspace.getString(key!), increment!, refuseFloat)
+    const value = addFloat(keyspace.getString(key!), increment!, rejectFloat)
     keyspace.putString(key!, value, 'keep')
     return { kind: 'value', value }
   },

@@ -193,21 +193,21 @@ export class Fences {
   }
 
   /** Emits initial events for the objects after the fence's cursor, in ID order. Returns the number visited. */
-  begin(fence: Fence, things: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
+  begin(fence: Fence, objects: Iterable<OldObject & { readonly id: string }>, objectsMax: number): number {
     const creation = this.creationOf(fence)
     const { area } = this.load().all.find(({ id }) => id === fence.id)!
     let visited = 0
     let after: string | null = creation.after
-    for (const { id, ...thing } of things) {
+    for (const { id, ...object } of objects) {
       if (visited === objectsMax || this.isBusy) {
         this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after }))
         return visited
       }
       visited++
       after = id
-      const isThere = thing.expiresAtMs === null || thing.expiresAtMs > creation.clockMs
-      if (isThere && isUnreported(creation, id, thing) && area.contains(thing.position))
-        this.emit(fence, 'enter', id, thing.position, creation.clockMs)
+      const isThere = object.expiresAtMs === null || object.expiresAtMs > creation.clockMs
+      if (isThere && isUnreported(creation, id, object) && area.contains(object.position))
+        this.emit(fence, 'enter', id, object.position, creation.clockMs)
     }
     this.keys.rows.put(creationRow(fence.id), encodeCreation({ ...creation, after: null }))
     return visited
@@ -237,8 +237,8 @@ export function shapeWords(shape: Shape): readonly string[] {
 }
 
 /** True if the object predates the fence and its initial event has not been emitted yet. */
-function isUnreported({ after, revision }: Creation, id: string, thing: OldObject): boolean {
-  return after !== null && id > after && thing.revision <= revision
+function isUnreported({ after, revision }: Creation, id: string, object: OldObject): boolean {
+  return after !== null && id > after && object.revision <= revision
 }
 
 /** Returns the JSON form of an ID: a string if it is valid UTF-8, otherwise base64. */

@@ -39,7 +39,7 @@ export interface FoundObject {
   readonly position: Position
 }
 
-export interface NearThing extends FoundObject {
+export interface NearObject extends FoundObject {
   readonly meters: number
 }
 
@@ -54,7 +54,7 @@ export interface PageRequest {
 
 /** `after` is the cursor for the next page, or null on the last page. `view` is the page's revision, if requested. */
 export interface ObjectPage {
-  readonly things: readonly FoundObject[]
+  readonly objects: readonly FoundObject[]
   readonly after: string | null
   readonly view: number | null
 }
@@ -84,8 +84,8 @@ export class GeoObjects {
   }
 
   get(namespace: string, id: string): GeoObject | undefined {
-    const thing = this.load(nameOf(namespace) + id)
-    return thing !== undefined && !this.keys.isExpired(thing.expiresAtMs) ? thing : undefined
+    const object = this.load(nameOf(namespace) + id)
+    return object !== undefined && !this.keys.isExpired(object.expiresAtMs) ? object : undefined
   }
 
   /** Creates the object or moves it. */
@@ -111,10 +111,10 @@ export class GeoObjects {
 
   /** Returns false if there was no live object. */
   delete(namespace: string, id: string): boolean {
-    const thing = this.loadToChange(namespace, id)
-    if (thing === undefined) return false
-    this.remove(namespace, id, thing)
-    return !this.keys.isExpired(thing.expiresAtMs)
+    const object = this.loadToChange(namespace, id)
+    if (object === undefined) return false
+    this.remove(namespace, id, object)
+    return !this.keys.isExpired(object.expiresAtMs)
   }
 
   /** Counts the live objects. Throws OVERLOADED if too many expired rows are waiting for the sweep. */
@@ -155,7 +155,8 @@ export class GeoObjects {
     const { keys, views } = this
     const past = view === null ? undefined : views.find(namespace, view, keys.nowMs)
     const pageView = view === null ? null : (past?.revision ?? keys.revision)
-    if (past === undefined && this.stored(namespace) === 0) return { things: [], after: null, view: pageView }
+    if (past === undefined && this.stored(namespace) === 0)
+      return { objects: [], after: null, view: pageView }
     const isLive = (expiresAtMs: number | null) =>
       past === undefined ? !keys.isExpired(expiresAtMs) : expiresAtMs === null || expiresAtMs > past.nowMs
     const seen = (value: Uint8Array) => {
@@ -180,7 +181,7 @@ export class GeoObjects {
     // A read that set `clockWanted` is discarded and retried, so it must not open a view.
     if (next !== null && view !== null && past === undefined && !keys.clockWanted)
       views.open(namespace, keys.revision, keys.logNowMs)
-    return { things: isCut ? found.slice(0, count) : found, after: next, view: pageView }
+    return { objects: isCut ? found.slice(0, count) : found, after: next, view: pageView }
   }
 
   /** Finds all matches by cell, except objects changed since `past`. Returns null if that takes over `rowsMax` rows. */
@@ -247,7 +248,7 @@ export class GeoObjects {
   }
 
   /** Returns the nearest objects within `metersMax`, nearest first. Ties are broken by ID. */
-  nearest(namespace: string, centre: Position, objectsMax: number, metersMax: number): NearThing[] {
+  nearest(namespace: string, centre: Position, objectsMax: number, metersMax: number): NearObject[] {
     const stored = this.stored(namespace)
     if (stored === 0) return []
     const halfway = Math.PI * earthRadiusMeters
@@ -264,7 +265,7 @@ export class GeoObjects {
       const { found } = this.inCells(namespace, circle, null, Number.POSITIVE_INFINITY, seen)!
       if (found.length >= objectsMax || isLast)
         return found
-          .map(thing => ({ ...thing, meters: distanceBetween(centre, thing.position) }))
+          .map(object => ({ ...object, meters: distanceBetween(centre, object.position) }))
           .sort(byDistance)
           .slice(0, objectsMax)
       radius *= widening
@@ -283,23 +284,23 @@ export class GeoObjects {
   ): { readonly dropped: number; readonly after: string | null } {
     const prefix = prefixes.thing + nameOf(namespace)
     const from = after === null ? prefix : `${prefix}${after}\0`
-    const gone: (readonly [id: string, thing: GeoObject])[] = []
+    const gone: (readonly [id: string, object: GeoObject])[] = []
     let last: string | null = null
     let before = after
     let visited = 0
     for (const [row, value] of this.keys.rows.range(from, endOf(prefix))) {
       if (visited++ === objectsMax) break
       last = row.slice(prefix.length)
-      const thing = decode(value)
-      if (thing.revision <= revisionMax) gone.push([last, thing])
+      const object = decode(value)
+      if (object.revision <= revisionMax) gone.push([last, object])
     }
     let dropped = 0
-    for (const [id, thing] of gone) {
+    for (const [id, object] of gone) {
       if (this.fences.isBusy) return { dropped, after: before }
       before = id
       this.loadToChange(namespace, id)
-      if (!this.keys.isExpired(thing.expiresAtMs)) dropped++
-      this.remove(namespace, id, thing)
+      if (!this.keys.isExpired(object.expiresAtMs)) dropped++
+      this.remove(namespace, id, object)
     }
     return { dropped, after: visited > objectsMax ? last : null }
   }
@@ -330,11 +331,11 @@ export class GeoObjects {
     this.remove(namespace, id, this.loadToChange(namespace, id)!)
   }
 
-  private remove(namespace: string, id: string, thing: GeoObject): void {
+  private remove(namespace: string, id: string, object: GeoObject): void {
     const { rows } = this.keys
     const name = nameOf(namespace)
-    const { position, expiresAtMs } = thing
-    this.fences.changed(namespace, id, thing, null)
+    const { position, expiresAtMs } = object
+    this.fences.changed(namespace, id, object, null)
     rows.delete(prefixes.thing + name + id)
     rows.delete(cellRow(name, id, position))
     if (expiresAtMs !== null) rows.delete(dueKey(expiresAtMs, 'thing', name + id))
@@ -379,6 +380,9 @@ interface FoundPart {
   readonly upTo: string | null
 }
 
-export function byDistance(a: Pick<NearThing, 'id' | 'meters'>, b: Pick<NearThing, 'id' | 'meters'>): number {
+export function byDistance(
+  a: Pick<NearObject, 'id' | 'meters'>,
+  b: Pick<NearObject, 'id' | 'meters'>,
+): number {
   return a.meters - b.meters || (a.id < b.id ? -1 : a.id > b.id ? 1 : 0)
 }

@@ -34,7 +34,7 @@ export interface RecordHeader {
   readonly value: Bytes
 }
 
-export interface KeptRecord extends RecordBody {
+export interface StoredRecord extends RecordBody {
   /** The shard's log clock at the append. Never less than the previous record's timestamp. */
   readonly timestampMs: number
   /** Raft term of the entry that appended it. */
@@ -143,7 +143,7 @@ export function keepRecord(record: Bytes, stamp: Bytes): Bytes {
 }
 
 /** Throws CORRUPT as `decodeRecord` does. */
-export function decodeKept(bytes: Bytes): KeptRecord {
+export function decodeStored(bytes: Bytes): StoredRecord {
   return parsed(bytes, reader => {
     const timestampMs = reader.varint()
     const term = reader.varint()

@@ -74,7 +74,7 @@ export class Stream {
     return this.isClosed || this.isLocalOver
   }
 
-  get isAnswered(): boolean {
+  get hasResponded(): boolean {
     return this.hasHeaders
   }
 

@@ -52,12 +52,12 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
   /** If the files are invalid, rejects with the error that `fail` creates from the problems found. */
   static async start<Sets extends Readonly<Record<string, Certificates>>>(
     options: CertificateWatchOptions<Sets>,
-    fail: (mistakes: readonly string[]) => Error,
+    fail: (problems: readonly string[]) => Error,
   ): Promise<CertificateWatch<Sets>> {
     // Record the versions before loading, so that the next poll detects a change in between.
     const seen = await fileVersionsOf(options.paths)
     const loaded = options.load()
-    if (!loaded.ok) throw fail(loaded.mistakes)
+    if (!loaded.ok) throw fail(loaded.problems)
     return new CertificateWatch(options, loaded.value, seen)
   }
 
@@ -92,7 +92,7 @@ export class CertificateWatch<Sets extends Readonly<Record<string, Certificates>
     this.read = versions
     const loaded = load()
     if (!loaded.ok) {
-      log.warn('the changed certificates are invalid; keeping the old ones', { why: loaded.mistakes })
+      log.warn('the changed certificates are invalid; keeping the old ones', { why: loaded.problems })
       return
     }
     const before = this.sets

@@ -29,7 +29,7 @@ export interface Certificates {
 
 export type Loaded<T> =
   | { readonly ok: true; readonly value: T }
-  | { readonly ok: false; readonly mistakes: readonly string[] }
+  | { readonly ok: false; readonly problems: readonly string[] }
 
 /** Returns an error if only one of the certificate and its key is configured. */
 export function halfOf({ cert, key }: CertificateFiles): string[] {
@@ -39,39 +39,39 @@ export function halfOf({ cert, key }: CertificateFiles): string[] {
 
 /** Reads and validates the configured files. */
 export function loadCertificates(files: CertificateFiles, wallMs: number): Loaded<Certificates> {
-  const mistakes = halfOf(files)
-  const chainPem = read(files.cert, mistakes)
-  const keyPem = read(files.key, mistakes)
-  const caPem = read(files.ca, mistakes)
-  const chain = parseChain(files.cert, chainPem, mistakes)
-  const authorities = parseChain(files.ca, caPem, mistakes)
-  const key = parseKey(files.key, keyPem, mistakes)
+  const problems = halfOf(files)
+  const chainPem = read(files.cert, problems)
+  const keyPem = read(files.key, problems)
+  const caPem = read(files.ca, problems)
+  const chain = parseChain(files.cert, chainPem, problems)
+  const authorities = parseChain(files.ca, caPem, problems)
+  const key = parseKey(files.key, keyPem, problems)
   const own = chain[0]
   if (own !== undefined) {
     const wrong = validityError(own, wallMs)
-    if (wrong !== null) mistakes.push(`${files.cert}: the certificate of ${nameOf(own)} ${wrong}`)
+    if (wrong !== null) problems.push(`${files.cert}: the certificate of ${nameOf(own)} ${wrong}`)
     if (key !== null && !own.checkPrivateKey(key))
-      mistakes.push(`${files.key}: the key does not match the certificate in ${files.cert}`)
+      problems.push(`${files.key}: the key does not match the certificate in ${files.cert}`)
   }
   if (authorities.length > 0 && authorities.every(each => validityError(each, wallMs) !== null))
-    mistakes.push(`${files.ca}: the CA ${nameOf(authorities[0]!)} ${validityError(authorities[0]!, wallMs)}`)
+    problems.push(`${files.ca}: the CA ${nameOf(authorities[0]!)} ${validityError(authorities[0]!, wallMs)}`)
   else if (authorities.length > 0 && !authorities.some(each => isValidRoot(each, wallMs)))
-    mistakes.push(`${files.ca}: ${missingRootOf(authorities[0]!)}`)
-  if (mistakes.length === 0) {
+    problems.push(`${files.ca}: ${missingRootOf(authorities[0]!)}`)
+  if (problems.length === 0) {
     const error = openSslError(chainPem, keyPem, caPem)
-    if (error !== null) mistakes.push(`${files.cert || files.ca}: ${error}`)
+    if (error !== null) problems.push(`${files.cert || files.ca}: ${error}`)
   }
-  return mistakes.length > 0
-    ? { ok: false, mistakes }
+  return problems.length > 0
+    ? { ok: false, problems }
     : { ok: true, value: { files, chainPem, keyPem, caPem, chain, authorities } }
 }
 
-function read(path: string, mistakes: string[]): Buffer | null {
+function read(path: string, problems: string[]): Buffer | null {
   if (path === '') return null
   try {
     return readFileSync(path)
   } catch (error) {
-    mistakes.push(`${path}: cannot be read: ${systemReason(error)}`)
+    problems.push(`${path}: cannot be read: ${systemReason(error)}`)
     return null
   }
 }
@@ -79,12 +79,12 @@ function read(path: string, mistakes: string[]): Buffer | null {
 const certificateBlock = /-----BEGIN CERTIFICATE-----[\s\S]*?-----END CERTIFICATE-----/g
 const keyBlock = /-----BEGIN ([A-Z]+ )?PRIVATE KEY-----/
 
-function parseChain(path: string, pem: Buffer | null, mistakes: string[]): X509Certificate[] {
+function parseChain(path: string, pem: Buffer | null, problems: string[]): X509Certificate[] {
   if (pem === null) return []
   const text = pem.toString('latin1')
   const blocks = text.match(certificateBlock) ?? []
   if (blocks.length === 0) {
-    mistakes.push(
+    problems.push(
       keyBlock.test(text)
         ? `${path}: holds a private key, not a certificate`
         : `${path}: is not a PEM certificate (no complete BEGIN CERTIFICATE … END CERTIFICATE block)`,
@@ -94,20 +94,20 @@ function parseChain(path: string, pem: Buffer | null, mistakes: string[]): X509C
     try {
       return [new X509Certificate(block)]
     } catch {
-      mistakes.push(`${path}: certificate ${index + 1} of ${blocks.length} cannot be parsed`)
+      problems.push(`${path}: certificate ${index + 1} of ${blocks.length} cannot be parsed`)
       return []
     }
   })
 }
 
-function parseKey(path: string, pem: Buffer | null, mistakes: string[]): KeyObject | null {
+function parseKey(path: string, pem: Buffer | null, problems: string[]): KeyObject | null {
   if (pem === null) return null
   try {
     return createPrivateKey(pem)
   } catch {
     const text = pem.toString('latin1')
     const isEncrypted = /ENCRYPTED/.test(text)
-    mistakes.push(
+    problems.push(
       isEncrypted
         ? `${path}: the key is encrypted; use a key without a passphrase`
         : keyBlock.test(text)

@@ -37,16 +37,16 @@ export function pathsOf({ server, peer }: NodeCertificateFiles): string[] {
 export function loadNodeCertificates(files: NodeCertificateFiles, wallMs: number): Loaded<NodeCertificates> {
   const server = loadCertificates(files.server, wallMs)
   const peer = loadCertificates(files.peer, wallMs)
-  const mistakes = [server, peer].flatMap(each => (each.ok ? [] : each.mistakes))
+  const problems = [server, peer].flatMap(each => (each.ok ? [] : each.problems))
   if (files.server.cert === '' && files.server.key === '')
-    mistakes.push(
+    problems.push(
       `${files.server.ca || files.peer.cert || files.peer.ca}: TLS is configured, but the node has no server certificate`,
     )
-  if (server.ok && peer.ok && mistakes.length === 0) {
-    mistakes.push(...peerTrustErrors(server.value, peer.value, files.nodeId, wallMs))
-    if (mistakes.length === 0) return { ok: true, value: { server: server.value, peer: peer.value } }
+  if (server.ok && peer.ok && problems.length === 0) {
+    problems.push(...peerTrustErrors(server.value, peer.value, files.nodeId, wallMs))
+    if (problems.length === 0) return { ok: true, value: { server: server.value, peer: peer.value } }
   }
-  return { ok: false, mistakes: [...new Set(mistakes)] }
+  return { ok: false, problems: [...new Set(problems)] }
 }
 
 /**

@@ -53,7 +53,7 @@ export const copyReadBytesMax = 1024 * 1024
  * barrier also writes after it.
  */
 export class ShardCopies implements CopyService {
-  static readonly lookMs = 5_000
+  static readonly idleCheckMs = 5_000
   private readonly options: NodeContext
   private readonly copies = new Map<string, Held>()
   private making = 0
@@ -74,8 +74,8 @@ export class ShardCopies implements CopyService {
   }
 
   private async tryToCut(): Promise<ClusterCut> {
-    const { register, isDown, shardCount, clock } = this.options
-    const members = register()?.nodes.filter(({ nodeId, state }) => state !== 'left' && !isDown(nodeId)) ?? []
+    const { metadata, isDown, shardCount, clock } = this.options
+    const members = metadata()?.nodes.filter(({ nodeId, state }) => state !== 'left' && !isDown(nodeId)) ?? []
     const all = (step: CutStep) =>
       Promise.all(
         members.map(({ nodeId }) =>

@@ -27,11 +27,11 @@ export class Administration {
   }
 
   /** Runs a metadata command. */
-  execute<Answer>(command: string, request: unknown): Promise<Answer> {
-    return this.retry(() => this.controller.execute<Answer>(command, request))
+  execute<Response>(command: string, request: unknown): Promise<Response> {
+    return this.retry(() => this.controller.execute<Response>(command, request))
   }
 
-  private async retry<Answer>(work: () => Promise<Answer>): Promise<Answer> {
+  private async retry<Response>(work: () => Promise<Response>): Promise<Response> {
     const { clock, messageTimeoutMs } = this.options
     const untilMs = clock.now() + messageTimeoutMs
     for (;;) {
@@ -45,7 +45,7 @@ export class Administration {
   }
 
   async leave(node: string, allowUnderReplicated: boolean): Promise<void> {
-    const { nodes, settings } = requireJoined(this.controller.register)
+    const { nodes, settings } = requireJoined(this.controller.metadata)
     const members = nodes.filter(each => each.state === 'member')
     const known = nodes.find(each => each.nodeId === node && each.state !== 'left')
     if (known === undefined)
@@ -66,8 +66,8 @@ export class Administration {
    * another member replaces it, its replicas move as they do for any node that leaves.
    */
   async replace(dead: string, replacement: string): Promise<void> {
-    const register = requireJoined(this.controller.register)
-    const nodes = register.nodes.filter(each => each.state !== 'left')
+    const metadata = requireJoined(this.controller.metadata)
+    const nodes = metadata.nodes.filter(each => each.state !== 'left')
     for (const node of [dead, replacement])
       if (!nodes.some(each => each.nodeId === node))
         throw new RoundhouseError('UNKNOWN_NODE', { node, known: nodes.map(each => each.nodeId).join(' ') })
@@ -79,7 +79,7 @@ export class Administration {
     if (dead === replacement) {
       const lost = nodes.find(each => each.nodeId === dead)!
       const request: ReplaceRequest = { nodeId: dead }
-      await this.execute('META.REPLACE', register.level < 3 ? request : { ...request, storeId: lost.storeId })
+      await this.execute('META.REPLACE', metadata.level < 3 ? request : { ...request, storeId: lost.storeId })
       return
     }
     if (nodes.find(each => each.nodeId === replacement)?.state !== 'member' || this.nodes.isDown(replacement))
@@ -91,7 +91,7 @@ export class Administration {
   }
 
   async verify(shard: number): Promise<VerifyResult> {
-    const { shardCount } = requireJoined(this.controller.register).settings
+    const { shardCount } = requireJoined(this.controller.metadata).settings
     if (shard !== metaGroup && !(Number.isInteger(shard) && shard >= 0 && shard < shardCount))
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `shard ${shard}`,
@@ -105,6 +105,6 @@ export class Administration {
     const { clock } = this.options
     await this.execute('META.PAUSE', { isPaused })
     const untilMs = clock.now() + 1_000
-    while (this.controller.register?.isPaused !== isPaused && clock.now() < untilMs) await sleep(clock, 10)
+    while (this.controller.metadata?.isPaused !== isPaused && clock.now() < untilMs) await sleep(clock, 10)
   }
 }

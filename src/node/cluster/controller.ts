@@ -3,18 +3,18 @@ import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import {
   type CloseRequest,
+  MetadataReader,
   metaCommands,
-  RegisterReader,
   type ReportRequest,
-  type UnfitAnswer,
+  type UnfitResponse,
 } from '../../metadata/commands.ts'
-import { commonLevel, refuseAbove } from '../../metadata/feature-level.ts'
+import { commonLevel, rejectAbove } from '../../metadata/feature-level.ts'
 import {
+  type ClusterMetadata,
   groupNaming,
   isOut,
   membersOf,
   metaGroup,
-  type Register,
   type ShardRecord,
 } from '../../metadata/metadata.ts'
 import { encodeChange } from '../../shard/configuration.ts'
@@ -49,7 +49,7 @@ export interface ControllerOptions extends NodeContext {
   /** The nodes whose addresses are known. */
   readonly members: () => readonly string[]
   /** Called when the cluster metadata has changed. */
-  readonly onRegister: (register: Register) => void
+  readonly onMetadata: (metadata: ClusterMetadata) => void
 }
 
 /** A follower that lags by at most this many entries counts as caught up. */
@@ -64,11 +64,11 @@ const saveRetryMs = 30_000
 
 export class Controller {
   private readonly options: ControllerOptions
-  private reader = new RegisterReader()
-  private known: Register | null = null
+  private reader = new MetadataReader()
+  private known: ClusterMetadata | null = null
   /** The plan depends on the metadata and on which nodes are down or full. It is recomputed when either changes. */
   private lastPlan: {
-    readonly register: Register
+    readonly metadata: ClusterMetadata
     readonly usable: string
     readonly plan: RebalancePlan
   } | null = null
@@ -86,21 +86,21 @@ export class Controller {
     this.options = options
   }
 
-  get register(): Register | null {
+  get metadata(): ClusterMetadata | null {
     return this.known
   }
 
   /** The plan according to the local copy of the metadata. */
   plan(): RebalancePlan | null {
     const { hash64, isDown, isLost, isFull, movesMax } = this.options
-    const register = this.known
-    if (register === null) return null
-    const usable = register.nodes
+    const metadata = this.known
+    if (metadata === null) return null
+    const usable = metadata.nodes
       .map(({ nodeId }) => `${isDown(nodeId)} ${isLost(nodeId)} ${isFull(nodeId)}`)
       .join()
-    if (this.lastPlan?.register !== register || this.lastPlan.usable !== usable) {
-      const plan = planRebalance({ register, isDown, isLost, isFull, hash64, movesMax })
-      this.lastPlan = { register, usable, plan }
+    if (this.lastPlan?.metadata !== metadata || this.lastPlan.usable !== usable) {
+      const plan = planRebalance({ metadata, isDown, isLost, isFull, hash64, movesMax })
+      this.lastPlan = { metadata, usable, plan }
     }
     return this.lastPlan.plan
   }
@@ -111,19 +111,19 @@ export class Controller {
     if (replica === undefined) return
     const command = metaCommands.get('META.READ')!
     let isComplete = true
-    const register = this.reader.read(key => {
+    const metadata = this.reader.read(key => {
       const reply = replica.peek(command, [key])
       // An unreadable row must not be mistaken for a missing one.
       if (reply === null) isComplete = false
       return reply?.kind === 'value' ? reply.value : undefined
     })
     if (!isComplete) {
-      this.reader = new RegisterReader()
+      this.reader = new MetadataReader()
       return
     }
-    if (register === null || register === this.known) return
-    this.known = register
-    this.options.onRegister(register)
+    if (metadata === null || metadata === this.known) return
+    this.known = metadata
+    this.options.onMetadata(metadata)
     this.runRound()
   }
 
@@ -134,22 +134,22 @@ export class Controller {
 
   /** Called every few ticks. It runs a round every time while work is in progress, and rarely otherwise. */
   tick(): void {
-    const register = this.known
-    if (register === null) return
+    const metadata = this.known
+    if (metadata === null) return
     const isBusy =
-      register.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
-      [...register.shards.values()].some(record => record.operation !== null)
+      metadata.nodes.some(node => node.state === 'joining' || node.state === 'leaving') ||
+      [...metadata.shards.values()].some(record => record.operation !== null)
     if (isBusy || ++this.roundsSkipped >= roundsSkippedMax) this.runRound()
   }
 
   /** Runs one round of all three roles. */
   runRound(): void {
-    const register = this.known
-    if (register === null) return
+    const metadata = this.known
+    if (metadata === null) return
     this.roundsSkipped = 0
-    this.reconcile(register)
-    for (const replica of this.options.host.all()) if (replica.isLeader) this.drive(register, replica)
-    if (this.options.host.group(metaGroup)?.isLeader) void this.lead(register)
+    this.reconcile(metadata)
+    for (const replica of this.options.host.all()) if (replica.isLeader) this.drive(metadata, replica)
+    if (this.options.host.group(metaGroup)?.isLeader) void this.lead(metadata)
     if (this.options.isDiskUnusable(this.options.nodeId)) this.handOver()
   }
 
@@ -159,12 +159,12 @@ export class Controller {
 
   // --- Every node ---------------------------------------------------------------------------------------------------
 
-  private reconcile(register: Register): void {
+  private reconcile(metadata: ClusterMetadata): void {
     const { host, nodeId, log } = this.options
     // After a restart, the metadata may be older than this node's actions. A replica that was destroyed would be
     // created again without its votes and, if it was the first of its group, as the only voter of an empty group.
     const isFresh = host.group(metaGroup)?.isFresh === true
-    for (const [group, { operation, birth }] of register.shards) {
+    for (const [group, { operation, birth }] of metadata.shards) {
       if (operation === null || !isFresh) continue
       for (const { node, replica } of [...operation.voters, ...operation.learners]) {
         if (node !== nodeId || host.knows(replica)) continue
@@ -178,15 +178,15 @@ export class Controller {
     for (const [id, { group }] of host.unreadable) if (group !== null) held.set(id, group)
     for (const [id, unfit] of host.quarantined) {
       // If the replica's configuration is lost, the metadata may still name its group.
-      const group = unfit.group ?? groupNaming(register, id)
+      const group = unfit.group ?? groupNaming(metadata, id)
       if (group === null) continue
       held.set(id, group)
-      this.reportUnfit(register, group, id)
+      this.reportUnfit(metadata, group, id)
     }
     for (const [id, group] of held) {
       const replica = host.replica(id)
-      if (replica?.isDiverged) this.saveDiverged(register, replica)
-      if (replica?.isDiverged || !isOut(register, group, id)) continue
+      if (replica?.isDiverged) this.saveDiverged(metadata, replica)
+      if (replica?.isDiverged || !isOut(metadata, group, id)) continue
       // The metadata has removed this ID, and IDs are never reused, so the replica no longer counts.
       this.once(`destroy ${id}`, async () => {
         await host.destroy(id)
@@ -196,12 +196,12 @@ export class Controller {
   }
 
   /** A diverged replica is replaced only after its rows have been saved. */
-  private saveDiverged(register: Register, replica: Replica): void {
+  private saveDiverged(metadata: ClusterMetadata, replica: Replica): void {
     const { quarantine, log, clock } = this.options
     const { group, id } = replica
     if (replica.halted === null) return
     this.once(`save ${id}`, async () => {
-      const streams = new Map([...register.streams.values()].map(stream => [stream.id, stream.name]))
+      const streams = new Map([...metadata.streams.values()].map(stream => [stream.id, stream.name]))
       try {
         const file = await quarantine.save(group, id, replica.state, streams)
         log.error('the cluster has lost committed entries; the data of this replica was saved', {
@@ -223,11 +223,11 @@ export class Controller {
   }
 
   /** Reports a quarantined replica to the meta shard, which then assigns this node a replacement. */
-  private reportUnfit(register: Register, group: number, replica: number): void {
-    const record = register.shards.get(group)
-    if (record === undefined || record.unfit.includes(replica) || isOut(register, group, replica)) return
+  private reportUnfit(metadata: ClusterMetadata, group: number, replica: number): void {
+    const record = metadata.shards.get(group)
+    if (record === undefined || record.unfit.includes(replica) || isOut(metadata, group, replica)) return
     this.once(`report ${replica}`, async () => {
-      const { metaReplica } = await this.execute<UnfitAnswer>('META.UNFIT', { group, replica })
+      const { metaReplica } = await this.execute<UnfitResponse>('META.UNFIT', { group, replica })
       this.options.log.info('requested a replacement replica', { group, unfit: replica })
       // The lost replica was the source of the metadata, so its replacement must be created here.
       if (group === metaGroup && metaReplica !== null) await this.options.host.create(metaGroup, metaReplica)
@@ -245,8 +245,8 @@ export class Controller {
 
   // --- A shard's leader ---------------------------------------------------------------------------------------------
 
-  private drive(register: Register, replica: Replica): void {
-    const record = register.shards.get(replica.group)
+  private drive(metadata: ClusterMetadata, replica: Replica): void {
+    const record = metadata.shards.get(replica.group)
     if (record === undefined) return
     const { operation } = record
     if (operation === null) {
@@ -302,37 +302,37 @@ export class Controller {
 
   // --- The meta shard's leader --------------------------------------------------------------------------------------
 
-  private async lead(register: Register): Promise<void> {
+  private async lead(metadata: ClusterMetadata): Promise<void> {
     const nowMs = this.options.clock.now()
     // A round that hangs, because its commands wait for a lost quorum, must not block all later rounds.
     if (nowMs - this.planningSinceMs < planningMsMax) return
     this.planningSinceMs = nowMs
     try {
-      await this.admit(register)
-      await this.raiseLevel(register)
-      await this.openOperations(register)
-      this.spreadLeaders(register)
+      await this.admit(metadata)
+      await this.raiseLevel(metadata)
+      await this.openOperations(metadata)
+      this.spreadLeaders(metadata)
     } catch (error) {
       this.options.log.debug('planning interrupted', { error: (error as Error).message })
     } finally {
       this.planningSinceMs = Number.NEGATIVE_INFINITY
     }
     // The operations that this round opened may already be complete.
-    if (this.known !== register) this.options.clock.after(1, () => this.runRound())
+    if (this.known !== metadata) this.options.clock.after(1, () => this.runRound())
   }
 
-  private async admit(register: Register): Promise<void> {
-    const meta = register.shards.get(metaGroup)
+  private async admit(metadata: ClusterMetadata): Promise<void> {
+    const meta = metadata.shards.get(metaGroup)
     if (meta === undefined) return
     const replica = this.options.host.group(metaGroup)
     // A node has joined once it replicates the metadata, because it can then carry out its part.
     const follows = (id: number) => replica?.isCaughtUp(id, lagEntriesMax) === true
-    for (const { nodeId, state, metaReplica } of register.nodes) {
+    for (const { nodeId, state, metaReplica } of metadata.nodes) {
       if (state === 'joining' && follows(metaReplica)) {
         await this.execute('META.STATE', { nodeId, state: 'member' })
         this.options.log.info('member joined', { member: nodeId })
       }
-      if (state === 'leaving' && this.isDrained(register, nodeId)) {
+      if (state === 'leaving' && this.isDrained(metadata, nodeId)) {
         await this.execute('META.STATE', { nodeId, state: 'left' })
         this.options.log.info('member left', { member: nodeId })
       }
@@ -340,17 +340,17 @@ export class Controller {
   }
 
   /** Raises the feature level once every member supports a higher one. */
-  private async raiseLevel(register: Register): Promise<void> {
-    const level = commonLevel(register.nodes)
-    if (level <= register.level) return
+  private async raiseLevel(metadata: ClusterMetadata): Promise<void> {
+    const level = commonLevel(metadata.nodes)
+    if (level <= metadata.level) return
     await this.execute('META.LEVEL', {})
-    this.options.log.info('feature level raised', { from: register.level, to: level })
+    this.options.log.info('feature level raised', { from: metadata.level, to: level })
   }
 
-  private isDrained(register: Register, nodeId: string): boolean {
-    const meta = register.shards.get(metaGroup)
+  private isDrained(metadata: ClusterMetadata, nodeId: string): boolean {
+    const meta = metadata.shards.get(metaGroup)
     if (meta?.voters.some(member => member.node === nodeId)) return false
-    for (const [group, record] of register.shards) {
+    for (const [group, record] of metadata.shards) {
       if (group === metaGroup) continue
       const wanted =
         record.operation === null ? [] : [...record.operation.voters, ...record.operation.learners]
@@ -359,25 +359,25 @@ export class Controller {
     return true
   }
 
-  private async openOperations(register: Register): Promise<void> {
+  private async openOperations(metadata: ClusterMetadata): Promise<void> {
     const plan = this.plan()
-    if (plan === null || this.known !== register) return
+    if (plan === null || this.known !== metadata) return
     await Promise.all(plan.operations.map(request => this.execute('META.OPEN', request)))
   }
 
   /** Moves leaders to the nodes that the placement prefers, a few at a time. It skips shards with an open operation. */
-  private spreadLeaders(register: Register): void {
+  private spreadLeaders(metadata: ClusterMetadata): void {
     const { hash64, clock, leaderOf, isDown, isLost, peers, addressOf, nodeId } = this.options
-    if (register.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
+    if (metadata.isPaused || clock.now() - this.lastTransferMs < transferPauseMs) return
     this.lastTransferMs = clock.now()
-    const { shardCount } = register.settings
+    const { shardCount } = metadata.settings
     const leaders = Array.from({ length: shardCount }, (_, shard) => leaderOf(shard))
-    const target = targetPlacement(register, isLost, hash64, leaders)
+    const target = targetPlacement(metadata, isLost, hash64, leaders)
     let requested = 0
     for (let i = 0; i < shardCount && requested < transfersMax; i++) {
       const shard = this.nextTransfer % shardCount
       this.nextTransfer = shard + 1
-      const record = register.shards.get(shard)
+      const record = metadata.shards.get(shard)
       const [from, to] = [leaders[shard] ?? null, target.shards[shard]?.leader ?? null]
       if (record === undefined || record.operation !== null || from === null || to === null || from === to)
         continue
@@ -437,14 +437,14 @@ export class Controller {
   // --- Metadata commands ---------------------------------------------------------------------------------------------
 
   /** Runs a metadata command on the meta leader. Rejects with the command's error or with NO_META_LEADER. */
-  async execute<Answer>(command: string, request: unknown, hops = 0): Promise<Answer> {
+  async execute<Response>(command: string, request: unknown, hops = 0): Promise<Response> {
     const { host, peers } = this.options
     const replica = host.group(metaGroup)
     if (replica?.isLeader) return this.executeHere(replica, command, request)
     if (hops === 0) {
       for (const address of this.metaAddresses(replica)) {
         try {
-          return (await callPeer(peers, address, 'meta', { command, request }, metaTimeoutMs)) as Answer
+          return (await callPeer(peers, address, 'meta', { command, request }, metaTimeoutMs)) as Response
         } catch (error) {
           if (!mayTryAnother(error)) throw error
         }
@@ -464,12 +464,12 @@ export class Controller {
     return targets.map(addressOf).filter(address => address !== null)
   }
 
-  private executeHere<Answer>(replica: Replica, command: string, request: unknown): Promise<Answer> {
+  private executeHere<Response>(replica: Replica, command: string, request: unknown): Promise<Response> {
     return new Promise((resolve, reject) => {
       const settle = (result: Settled) => {
         if (!result.ok) return reject(result.error)
         const reply = result.replies[0]
-        resolve(JSON.parse(reply?.kind === 'value' ? toUtf8(reply.value) : '{}') as Answer)
+        resolve(JSON.parse(reply?.kind === 'value' ? toUtf8(reply.value) : '{}') as Response)
       }
       const args = [fromUtf8(JSON.stringify(request ?? null))]
       const deadline = this.options.clock.now() + metaTimeoutMs
@@ -477,7 +477,7 @@ export class Controller {
       if (known?.access === 'read') replica.enqueueRead({ command: known, args, deadline, settle })
       else {
         const operations = [{ command, args }]
-        refuseAbove(this.known, operations, metaCommands)
+        rejectAbove(this.known, operations, metaCommands)
         // Before level 4, metadata entries did not record the level.
         const level = this.known !== null && this.known.level >= 4 ? this.known.level : 1
         replica.enqueueWrite({ operations, session: null, level, deadline, settle })

@@ -79,7 +79,7 @@ export class Heartbeats {
     const addresses = new Set(await membership.findSeeds())
     this.isSearching = false
     // Nodes may have swapped addresses, so another member may respond at the missing node's address.
-    for (const { peerAddress } of controller.register?.nodes ?? []) addresses.add(peerAddress)
+    for (const { peerAddress } of controller.metadata?.nodes ?? []) addresses.add(peerAddress)
     for (const { nodeId, state } of detector.view.otherMembers())
       if (!isSuspected(state)) addresses.delete(nodes.addressOf(nodeId) ?? '')
     addresses.delete(node.peerAddress)
@@ -150,7 +150,7 @@ export class Heartbeats {
     const changes = detector.receive(view, node.clock.now())
     nodes.logChanges(changes)
     // If the local metadata is stale, the sender's address may be the only way to update it.
-    if (this.isRegisterStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
+    if (this.isMetadataStale() && sender.nodeId !== node.nodeId) nodes.note([sender])
     for (const change of changes) {
       const isMoved = change.kind === 'address' && change.nodeId !== node.nodeId
       const address = isMoved ? nodes.addressOf(change.nodeId) : null
@@ -160,11 +160,11 @@ export class Heartbeats {
   }
 
   /** Whether the local metadata may lack members, because the meta leader is unknown or is not listed in it. */
-  isRegisterStale(): boolean {
+  isMetadataStale(): boolean {
     const { controller, host } = this.options
-    const { register } = controller
+    const { metadata } = controller
     const leader = host.group(metaGroup)?.leaderNode ?? null
-    return register === null || leader === null || !register.nodes.some(node => node.nodeId === leader)
+    return metadata === null || leader === null || !metadata.nodes.some(node => node.nodeId === leader)
   }
 
   private accidents(): Pick<MemberDetails, 'duplicateAddress' | 'divergedReplicas'> {

@@ -1,9 +1,9 @@
 import { thisRelease } from '../../commands/machine/release.ts'
 import { hasCode, isTransient, RoundhouseError } from '../../errors.ts'
 import { sleep } from '../../lib/clock.ts'
-import type { FoundRequest, JoinRequest, UnfitAnswer } from '../../metadata/commands.ts'
+import type { FoundRequest, JoinRequest, UnfitResponse } from '../../metadata/commands.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
-import { differencesOf, metaGroup, type RegisteredNode } from '../../metadata/metadata.ts'
+import { differencesOf, metaGroup, type NodeRecord } from '../../metadata/metadata.ts'
 import type { Host } from '../../shard/host.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { callPeer } from '../peer-methods.ts'
@@ -31,7 +31,7 @@ export interface MembershipOptions {
   /** The addresses of the nodes that this one knows. */
   readonly addresses: () => readonly string[]
   /** Receives the members and their addresses, which are needed until the metadata arrives. */
-  readonly onMembers: (nodes: readonly RegisteredNode[]) => void
+  readonly onMembers: (nodes: readonly NodeRecord[]) => void
   readonly onLeft: () => void
   readonly onFatal: (error: Error) => void
 }
@@ -115,7 +115,7 @@ export class Membership {
   }
 
   /** Returns the ID of the meta replica for a member that could not open its own. A corrupt one is replaced. */
-  private async usableMetaReplica({ nodeId, metaReplica }: RegisteredNode): Promise<number> {
+  private async usableMetaReplica({ nodeId, metaReplica }: NodeRecord): Promise<number> {
     const unfit = this.host.quarantined
     // If the configuration is lost too, the group is unknown and only the ID identifies the replica.
     const isCorrupt = unfit.has(metaReplica) || [...unfit.values()].some(({ group }) => group === metaGroup)
@@ -129,7 +129,7 @@ export class Membership {
     // An earlier process requested the replacement and exited before it created it.
     if (!this.host.knows(metaReplica)) return metaReplica
     const request = { group: metaGroup, replica: metaReplica }
-    const response = await this.retry(() => this.controller.execute<UnfitAnswer>('META.UNFIT', request))
+    const response = await this.retry(() => this.controller.execute<UnfitResponse>('META.UNFIT', request))
     return response?.metaReplica ?? metaReplica
   }
 
@@ -206,12 +206,12 @@ export class Membership {
       node: { ...this.self(), metaReplica: firstMetaReplica },
     }
     await this.retry(() => this.controller.execute('META.FOUND', request))
-    while (this.controller.register === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
-    this.setCluster(this.controller.register?.clusterId ?? clusterId)
+    while (this.controller.metadata === null && !this.parent.isStopping()) await sleep(this.options.clock, 5)
+    this.setCluster(this.controller.metadata?.clusterId ?? clusterId)
     options.log.info('bootstrapped a cluster', { cluster: this.clusterId, shards: shardCount })
   }
 
-  private async join(): Promise<RegisteredNode | null> {
+  private async join(): Promise<NodeRecord | null> {
     const { options } = this
     if (this.clusterId === null && this.contacts().length === 0 && options.discoverSeeds === undefined)
       throw new RoundhouseError('NOT_READY', {
@@ -266,7 +266,7 @@ export class Membership {
    * even under a metadata leader whose release does not know the setting. A hold cannot lower the cluster's level.
    */
   private get allowedLevel(): number {
-    const reached = Math.max(this.levelReached, this.controller.register?.level ?? 1)
+    const reached = Math.max(this.levelReached, this.controller.metadata?.level ?? 1)
     return Math.min(this.level, Math.max(this.options.featureLevelMax ?? this.level, reached))
   }
 
@@ -281,7 +281,7 @@ export class Membership {
   reportHold(): void {
     const { featureLevelMax = this.level, log } = this.options
     if (featureLevelMax >= this.level) return
-    const fields = { featureLevelMax, cluster: this.controller.register?.level, release: this.level }
+    const fields = { featureLevelMax, cluster: this.controller.metadata?.level, release: this.level }
     if (this.allowedLevel > featureLevelMax)
       log.warn('the cluster is already above feature_level_max and cannot be rolled back', fields)
     else log.info('feature_level_max holds the feature level until the upgrade is finalized', fields)
@@ -295,21 +295,21 @@ export class Membership {
    * Throws if the cluster's feature level is above this release's, because the log may hold entries that it cannot
    * read.
    */
-  refuseOlderRelease(): void {
-    const { register } = this.controller
-    if (register === null || register.level <= this.level) return
+  rejectOlderRelease(): void {
+    const { metadata } = this.controller
+    if (metadata === null || metadata.level <= this.level) return
     const { nodeId: node } = this.options
-    throw new RoundhouseError('RELEASE_TOO_OLD', { node, supported: this.level, level: register.level })
+    throw new RoundhouseError('RELEASE_TOO_OLD', { node, supported: this.level, level: metadata.level })
   }
 
   /**
    * Throws if a member was given settings that differ from the cluster's, as a join would. Otherwise the operator's
    * settings would be ignored silently, and after a rolling restart on every node.
    */
-  refuseOtherSettings(): void {
-    const { register } = this.controller
-    if (register === null) return
-    const differences = differencesOf(this.options.expected ?? {}, register.settings)
+  rejectOtherSettings(): void {
+    const { metadata } = this.controller
+    if (metadata === null) return
+    const differences = differencesOf(this.options.expected ?? {}, metadata.settings)
     if (differences !== null) throw new RoundhouseError('SETTINGS_DIFFER', { differences })
   }
 
@@ -324,12 +324,12 @@ export class Membership {
    */
   async announce(): Promise<void> {
     try {
-      this.refuseOlderRelease()
+      this.rejectOlderRelease()
     } catch (error) {
       this.parent.onFatal(error as Error)
       return
     }
-    const own = this.controller.register?.nodes.find(node => node.nodeId === this.options.nodeId)
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
     const request = this.joinRequest()
     if (own === undefined || this.isAnnouncing || !this.parent.mayAnnounce()) return
     const isSame =
@@ -364,7 +364,7 @@ export class Membership {
 
   /** Polls for this node's removal. The node leaves the meta shard first, so it may never receive that entry. */
   checkRemoval(address: string, heartbeat: number): void {
-    const own = this.controller.register?.nodes.find(node => node.nodeId === this.options.nodeId)
+    const own = this.controller.metadata?.nodes.find(node => node.nodeId === this.options.nodeId)
     if (own?.state !== 'leaving' && heartbeat % heartbeatsBetweenRemovalChecks !== 1) return
     callPeer(this.options.peers, address, 'cluster', {}, requestTimeoutMs).then(
       response => {

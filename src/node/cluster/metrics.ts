@@ -9,24 +9,24 @@ import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
 import type { CommandTable } from '../../commands/machine/machine.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
-import { metaGroup, type Register } from '../../metadata/metadata.ts'
+import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'
 import type { Host } from '../../shard/host.ts'
 import { callPeer } from '../peer-methods.ts'
-import type { FigureService, NodeFigures, Peers, RingLayout } from '../ports.ts'
+import type { MetricsService, NodeMetrics, Peers, RingLayout } from '../ports.ts'
 import { requireAddress } from '../require.ts'
 import type { Router } from '../routing/router.ts'
 
-type Sizes = NonNullable<NodeFigures['sizes']>
+type Sizes = NonNullable<NodeMetrics['sizes']>
 
-interface FiguresOptions {
+interface MetricsSamplerOptions {
   readonly nodeId: string
   readonly host: Pick<Host, 'all'>
   readonly peers: Peers
   readonly hash64: Hash64
   readonly commands: CommandTable
   readonly router: Pick<Router, 'durations' | 'failuresByCommand' | 'slotCalls'>
-  readonly register: () => Register | null
+  readonly metadata: () => ClusterMetadata | null
   readonly addressOf: (node: string) => string | null
   /** The cluster time in ms since 1970, or 0 if it is not known yet. */
   readonly timeMs: () => number
@@ -48,9 +48,9 @@ const background = new Set([
 /** With more nodes than this, their virtual nodes are too dense to draw. */
 const ringNodesMax = 32
 
-export class Figures implements FigureService {
-  static readonly lookMs = 1_000
-  private readonly options: FiguresOptions
+export class MetricsSampler implements MetricsService {
+  static readonly pollMs = 1_000
+  private readonly options: MetricsSamplerOptions
   private readonly rows: (readonly number[])[] = []
   private second = 0
   /** The counters at the last sample. */
@@ -60,7 +60,7 @@ export class Figures implements FigureService {
   private cachedSizes: { readonly second: number; readonly sizes: Sizes } | null = null
   private layout: (RingLayout & { readonly members: string }) | null = null
 
-  constructor(options: FiguresOptions) {
+  constructor(options: MetricsSamplerOptions) {
     this.options = options
   }
 
@@ -86,7 +86,7 @@ export class Figures implements FigureService {
     if (this.rows.length > secondsMax) this.rows.splice(0, this.rows.length - secondsMax)
   }
 
-  async of(node: string, after: number): Promise<NodeFigures> {
+  async of(node: string, after: number): Promise<NodeMetrics> {
     const { nodeId, peers, addressOf } = this.options
     if (node === nodeId) return this.own(after)
     const address = requireAddress(node, addressOf(node))
@@ -94,10 +94,10 @@ export class Figures implements FigureService {
   }
 
   ring(): RingLayout | null {
-    const register = this.options.register()
-    if (register === null) return null
-    const { shardCount, replicationFactor, vNodeCount } = register.settings
-    const nodes = register.nodes
+    const metadata = this.options.metadata()
+    if (metadata === null) return null
+    const { shardCount, replicationFactor, vNodeCount } = metadata.settings
+    const nodes = metadata.nodes
       .filter(({ state }) => state === 'member')
       .map(({ nodeId }) => nodeId)
       .sort()
@@ -118,7 +118,7 @@ export class Figures implements FigureService {
     return this.layout
   }
 
-  own(after: number): NodeFigures {
+  own(after: number): NodeMetrics {
     const missing = Math.min(Math.max(0, this.second - after), this.rows.length)
     return {
       second: this.second,

@@ -1,7 +1,7 @@
 import type { Detector } from '../../gossip/detector.ts'
 import type { DiskState } from '../../gossip/member.ts'
 import type { Change } from '../../gossip/view.ts'
-import { type Register, type RegisteredNode, storeExpected } from '../../metadata/metadata.ts'
+import { type ClusterMetadata, type NodeRecord, storeExpected } from '../../metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
 
 /**
@@ -11,7 +11,7 @@ import type { NodeOptions } from '../node-options.ts'
 export class NodeTable {
   private readonly options: NodeOptions
   private readonly detector: Detector
-  private readonly register: () => Register | null
+  private readonly metadata: () => ClusterMetadata | null
   private readonly isDiskHung: () => boolean
   /** Addresses from the metadata, or from heartbeats while the metadata is stale. */
   private readonly addresses = new Map<string, { readonly peer: string; readonly client: string }>()
@@ -19,12 +19,12 @@ export class NodeTable {
   constructor(
     options: NodeOptions,
     detector: Detector,
-    register: () => Register | null,
+    metadata: () => ClusterMetadata | null,
     isDiskHung: () => boolean,
   ) {
     this.options = options
     this.detector = detector
-    this.register = register
+    this.metadata = metadata
     this.isDiskHung = isDiskHung
   }
 
@@ -37,13 +37,13 @@ export class NodeTable {
     return this.known.filter(node => node !== this.options.nodeId)
   }
 
-  note(nodes: readonly Pick<RegisteredNode, 'nodeId' | 'peerAddress' | 'clientAddress'>[]): void {
+  note(nodes: readonly Pick<NodeRecord, 'nodeId' | 'peerAddress' | 'clientAddress'>[]): void {
     for (const { nodeId, peerAddress, clientAddress } of nodes)
       this.addresses.set(nodeId, { peer: peerAddress, client: clientAddress })
   }
 
   /** Applies a change of the cluster metadata. */
-  update({ nodes }: Register): void {
+  update({ nodes }: ClusterMetadata): void {
     const { nodeId: self } = this.options
     const members = nodes.filter(node => node.state !== 'left')
     for (const node of nodes) {
@@ -94,7 +94,7 @@ export class NodeTable {
 
   /** Whether the node's data directory was abandoned and the node has not yet returned with an empty one. */
   private isBeingReplaced(node: string): boolean {
-    return this.register()?.nodes.find(each => each.nodeId === node)?.storeId === storeExpected
+    return this.metadata()?.nodes.find(each => each.nodeId === node)?.storeId === storeExpected
   }
 
   diskOf(node: string): DiskState {

@@ -13,14 +13,14 @@
 import { hasCode, RoundhouseError } from '../../errors.ts'
 import type { Detector } from '../../gossip/detector.ts'
 import { compareVersions, isSuspected, type MemberRecord } from '../../gossip/member.ts'
-import type { Register } from '../../metadata/metadata.ts'
+import type { ClusterMetadata } from '../../metadata/metadata.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { callPeer, type ProcessInfo, type ProcessRequest } from '../peer-methods.ts'
 
 interface ProcessGuardOptions {
   readonly node: NodeOptions
   readonly detector: Detector
-  readonly register: () => Register | null
+  readonly metadata: () => ClusterMetadata | null
   readonly onAdmitted: () => void
   readonly onFatal: (error: Error) => void
 }
@@ -50,8 +50,8 @@ export class ProcessGuard {
   get mayAnnounce(): boolean {
     if (this.hasLost) return false
     if (this.isAdmitted) return true
-    const { register, node } = this.options
-    return register()?.nodes.every(({ nodeId, state }) => nodeId === node.nodeId || state === 'left') === true
+    const { metadata, node } = this.options
+    return metadata()?.nodes.every(({ nodeId, state }) => nodeId === node.nodeId || state === 'left') === true
   }
 
   /** The address of a duplicate that this process has recently displaced or kept out. */

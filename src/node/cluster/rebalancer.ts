@@ -1,5 +1,5 @@
 import type { OpenRequest } from '../../metadata/commands.ts'
-import { membersOf, metaGroup, type Register, type ShardRecord } from '../../metadata/metadata.ts'
+import { type ClusterMetadata, membersOf, metaGroup, type ShardRecord } from '../../metadata/metadata.ts'
 import { type Placement, place, type ShardPlacement, votersFor } from '../../ring/place.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import { votersAcrossZones } from '../../ring/zones.ts'
@@ -11,7 +11,7 @@ import type { Member } from '../../shard/configuration.ts'
  * time.
  */
 export interface RebalanceInput {
-  readonly register: Register
+  readonly metadata: ClusterMetadata
   /** Whether the node is blocker to send or receive data now. */
   readonly isDown: (node: string) => boolean
   /** Whether the node has been down for too long to wait for it. */
@@ -43,16 +43,16 @@ const metaVotersMin = 3
  * The nodes that should hold data: all members except the lost ones. Joining and leaving nodes are not included. A lost
  * node keeps its replicas if no other node can take them, because dropping them would gain nothing.
  */
-function holders(register: Register, isLost: (node: string) => boolean): ReadonlySet<string> {
-  const members = register.nodes.filter(node => node.state === 'member').map(node => node.nodeId)
+function holders(metadata: ClusterMetadata, isLost: (node: string) => boolean): ReadonlySet<string> {
+  const members = metadata.nodes.filter(node => node.state === 'member').map(node => node.nodeId)
   const remaining = members.filter(node => !isLost(node))
-  const missing = Math.max(0, register.settings.replicationFactor - remaining.length)
+  const missing = Math.max(0, metadata.settings.replicationFactor - remaining.length)
   return new Set([...remaining, ...members.filter(isLost).slice(0, missing)])
 }
 
-export function currentPlacement(register: Register): ShardPlacement[] {
-  return Array.from({ length: register.settings.shardCount }, (_, shard) => {
-    const record = register.shards.get(shard)
+export function currentPlacement(metadata: ClusterMetadata): ShardPlacement[] {
+  return Array.from({ length: metadata.settings.shardCount }, (_, shard) => {
+    const record = metadata.shards.get(shard)
     return {
       replicas: record === undefined ? [] : membersOf(record).map(member => member.node),
       leader: null,
@@ -61,35 +61,35 @@ export function currentPlacement(register: Register): ShardPlacement[] {
 }
 
 export function targetPlacement(
-  register: Register,
+  metadata: ClusterMetadata,
   isLost: (node: string) => boolean,
   hash64: Hash64,
   leaders: readonly (string | null)[] = [],
 ): Placement {
-  const { shardCount, replicationFactor, vNodeCount } = register.settings
-  const held = holders(register, isLost)
-  const members = register.nodes
+  const { shardCount, replicationFactor, vNodeCount } = metadata.settings
+  const held = holders(metadata, isLost)
+  const members = metadata.nodes
     .filter(node => node.state === 'member' || node.state === 'leaving')
     .map(({ nodeId, zone }) => ({ nodeId, zone, weight: 1, isEligible: held.has(nodeId) }))
-  const today = currentPlacement(register).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
+  const today = currentPlacement(metadata).map((shard, i) => ({ ...shard, leader: leaders[i] ?? null }))
   return place({ members, shardCount, replicationFactor, today, hash64, vNodeCount })
 }
 
 export function planRebalance(input: RebalanceInput): RebalancePlan {
-  const { register, isDown, isLost, isFull, hash64, movesMax } = input
+  const { metadata, isDown, isLost, isFull, hash64, movesMax } = input
   /** Why the node cannot receive a replica now, or null if it can. */
   const obstacleOf = (node: string) =>
     isDown(node) ? 'which is down' : isFull(node) ? 'whose disk is full or nearly full' : null
-  const held = holders(register, isLost)
-  const target = targetPlacement(register, isLost, hash64)
+  const held = holders(metadata, isLost)
+  const target = targetPlacement(metadata, isLost, hash64)
   const operations: OpenRequest[] = []
-  const meta = planMeta(register, held, isDown)
+  const meta = planMeta(metadata, held, isDown)
   if (meta !== null) operations.push(meta)
   const receiving = new Map<string, number>()
   let open = 0
   let movesLeft = 0
   const blocked: string[] = []
-  for (const [group, record] of register.shards) {
+  for (const [group, record] of metadata.shards) {
     if (group === metaGroup || record.operation === null) continue
     open++
     const known = new Set(membersOf(record).map(member => member.replica))
@@ -101,11 +101,11 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
       if (obstacle !== null) blocked.push(`shard ${group} is waiting for ${member.node}, ${obstacle}`)
     }
   }
-  const { replicationFactor } = register.settings
+  const { replicationFactor } = metadata.settings
   const voterCount = votersFor(replicationFactor, held.size)
-  const zones = new Map(register.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
-  for (let shard = 0; shard < register.settings.shardCount; shard++) {
-    const record = register.shards.get(shard)
+  const zones = new Map(metadata.nodes.map(({ nodeId, zone }) => [nodeId, zone]))
+  for (let shard = 0; shard < metadata.settings.shardCount; shard++) {
+    const record = metadata.shards.get(shard)
     const wanted = target.shards[shard]
     if (record === undefined || wanted === undefined) continue
     const request = difference(shard, record, wanted, voterCount, zones)
@@ -126,7 +126,7 @@ export function planRebalance(input: RebalanceInput): RebalancePlan {
       continue
     }
     // Replacing an operation does not increase the number of open ones.
-    if (register.isPaused || (current === null && open >= movesMax)) continue
+    if (metadata.isPaused || (current === null && open >= movesMax)) continue
     if (added.some(member => (receiving.get(member.node) ?? 0) >= receivingMax)) continue
     for (const member of added) receiving.set(member.node, (receiving.get(member.node) ?? 0) + 1)
     if (current === null) open++
@@ -180,13 +180,13 @@ function isSame(wanted: OpenRequest['voters'], now: readonly Member[]): boolean 
 
 /** Plans the meta shard. Every node has a replica of it, and at most five of them vote. */
 function planMeta(
-  register: Register,
+  metadata: ClusterMetadata,
   held: ReadonlySet<string>,
   isDown: (node: string) => boolean,
 ): OpenRequest | null {
-  const record = register.shards.get(metaGroup)
+  const record = metadata.shards.get(metaGroup)
   if (record === undefined) return null
-  const nodes = register.nodes.filter(node => node.state !== 'left')
+  const nodes = metadata.nodes.filter(node => node.state !== 'left')
   const mayVote = nodes.filter(node => held.has(node.nodeId))
   const voterCount = votersFor(metaVotersMax, mayVote.length)
   const votes = new Set(record.voters.map(member => member.node))

@@ -53,7 +53,7 @@ export class Replication implements ReplicationService {
 
   /** Queries the leaders of the shards that have fewer than `wanted` followers so far. */
   private async poll(counts: readonly ShardCount[], wanted: number, timeoutMs: number): Promise<void> {
-    const { leaderOf, register } = this.options
+    const { leaderOf, metadata } = this.options
     const byLeader = new Map<string, number[]>()
     for (const [shard, { followers }] of counts.entries()) {
       const leader = followers < wanted ? leaderOf(shard) : null
@@ -72,7 +72,7 @@ export class Replication implements ReplicationService {
         // acknowledges a write only when a majority has it.
         if (!hasCode(error, 'UNKNOWN_COMMAND')) return
         for (const shard of shards)
-          counts[shard]!.followers = Math.floor((register()?.shards.get(shard)?.voters.length ?? 0) / 2)
+          counts[shard]!.followers = Math.floor((metadata()?.shards.get(shard)?.voters.length ?? 0) / 2)
       }
     }
     await Promise.all([...byLeader].map(query))

@@ -3,7 +3,7 @@ import type { Detector } from '../../gossip/detector.ts'
 import type { MemberRecord } from '../../gossip/member.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { levelOfNode } from '../../metadata/feature-level.ts'
-import { membersOf, metaGroup, type Register, storeExpected } from '../../metadata/metadata.ts'
+import { type ClusterMetadata, membersOf, metaGroup, storeExpected } from '../../metadata/metadata.ts'
 import { type Configuration, nodesOf } from '../../shard/configuration.ts'
 import type { Host } from '../../shard/host.ts'
 import type { ClusterStatus, NodeStatus, RebalanceStatus, ShardStatus } from '../ports.ts'
@@ -48,7 +48,7 @@ export class ClusterView {
 
   /** Called once per heartbeat, so that the status can tell an election from an outage. */
   checkLeaders(): void {
-    for (const group of this.controller.register?.shards.keys() ?? []) this.usableLeaderOf(group)
+    for (const group of this.controller.metadata?.shards.keys() ?? []) this.usableLeaderOf(group)
     for (const node of this.refused.keys()) if (!this.isUnreachable(node)) this.refused.delete(node)
   }
 
@@ -90,7 +90,7 @@ export class ClusterView {
   candidates(shard: number): string[] {
     const self = this.detector.view.self.nodeId
     const leader = this.leaderOf(shard)?.nodeId
-    const record = this.controller.register?.shards.get(shard)
+    const record = this.controller.metadata?.shards.get(shard)
     const nodes = leader === undefined || leader === self ? [] : [leader]
     for (const voters of [record?.voters, record?.operation?.voters])
       for (const { node } of voters ?? []) if (node !== self && !nodes.includes(node)) nodes.push(node)
@@ -107,39 +107,39 @@ export class ClusterView {
     if (isVoter && replica.leaderNode !== null) return true
     const voters = this.votersOf(group)
     const heartbeats = isVoter ? silentHeartbeatsMax : Number.POSITIVE_INFINITY
-    const heard = voters.filter(node => this.detector.isHeard(node, heartbeats))
+    const heard = voters.filter(node => this.detector.isResponsive(node, heartbeats))
     return voters.length === 0 || heard.length > voters.length / 2
   }
 
   /** Whether this node can reach a quorum of any shard, including the meta shard. */
   hasAnyQuorum(): boolean {
-    const groups = this.controller.register?.shards.keys() ?? []
+    const groups = this.controller.metadata?.shards.keys() ?? []
     return this.hasQuorum(metaGroup) || [...groups].some(group => this.hasQuorum(group))
   }
 
   status(): Omit<ClusterStatus, 'timeMs'> {
-    const { register } = this.controller
-    const shardCount = register?.settings.shardCount ?? 0
-    const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, register))
+    const { metadata } = this.controller
+    const shardCount = metadata?.settings.shardCount ?? 0
+    const shards = Array.from({ length: shardCount }, (_, shard) => this.shardStatus(shard, metadata))
     return {
-      clusterId: register?.clusterId ?? '',
-      epoch: register?.epoch ?? 0,
-      level: register?.level ?? 0,
+      clusterId: metadata?.clusterId ?? '',
+      epoch: metadata?.epoch ?? 0,
+      level: metadata?.level ?? 0,
       shardCount,
-      replicationFactor: register?.settings.replicationFactor ?? 0,
-      nodes: this.nodes(register, shards),
+      replicationFactor: metadata?.settings.replicationFactor ?? 0,
+      nodes: this.nodes(metadata, shards),
       shards,
-      meta: this.shardStatus(metaGroup, register),
+      meta: this.shardStatus(metaGroup, metadata),
       rebalance: this.rebalance(),
-      isRestoring: register?.restore?.holdsClients === true,
-      backups: register?.backups ?? [],
+      isRestoring: metadata?.restore?.holdsClients === true,
+      backups: metadata?.backups ?? [],
     }
   }
 
   /** The local replica's configuration, or null if there is none or the cluster metadata is newer. */
   private configurationOf(group: number): Configuration | null {
     const configuration = this.host.group(group)?.configuration
-    const index = this.controller.register?.shards.get(group)?.index ?? 0
+    const index = this.controller.metadata?.shards.get(group)?.index ?? 0
     return configuration !== undefined && configuration.index > 0 && configuration.index >= index
       ? configuration
       : null
@@ -148,16 +148,16 @@ export class ClusterView {
   private votersOf(group: number): readonly string[] {
     const configuration = this.configurationOf(group)
     if (configuration !== null) return nodesOf(configuration, configuration.confState.voters)
-    return this.controller.register?.shards.get(group)?.voters.map(member => member.node) ?? []
+    return this.controller.metadata?.shards.get(group)?.voters.map(member => member.node) ?? []
   }
 
-  private shardStatus(group: number, register: Register | null): ShardStatus {
+  private shardStatus(group: number, metadata: ClusterMetadata | null): ShardStatus {
     const replica = this.host.group(group)
-    const record = register?.shards.get(group)
+    const record = metadata?.shards.get(group)
     const leader = this.usableLeaderOf(group)
     const since = this.leaderlessSince.get(group)
-    const isMeta = group === metaGroup || register === null
-    const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, register.settings.shardCount)
+    const isMeta = group === metaGroup || metadata === null
+    const { from, to } = isMeta ? { from: 0, to: 0 } : slotsOfShard(group, metadata.settings.shardCount)
     const configuration = this.configurationOf(group)
     return {
       shardId: group,
@@ -176,8 +176,8 @@ export class ClusterView {
     }
   }
 
-  private nodes(register: Register | null, shards: readonly ShardStatus[]): NodeStatus[] {
-    const registered = register?.nodes.filter(node => node.state !== 'left') ?? []
+  private nodes(metadata: ClusterMetadata | null, shards: readonly ShardStatus[]): NodeStatus[] {
+    const registered = metadata?.nodes.filter(node => node.state !== 'left') ?? []
     return registered.map(node => {
       const { nodeId, storeId, state } = node
       const member = this.detector.view.member(nodeId)
@@ -185,7 +185,7 @@ export class ClusterView {
       const { peerAddress, clientAddress, zone } = member ?? node
       const heard = member?.state ?? 'joining'
       const seen = storeId === storeExpected ? 'dead' : heard
-      const replicas = [...(register?.shards ?? [])].filter(
+      const replicas = [...(metadata?.shards ?? [])].filter(
         ([group, record]) => group !== metaGroup && membersOf(record).some(member => member.node === nodeId),
       ).length
       return {
@@ -213,33 +213,33 @@ export class ClusterView {
 
   rebalance(): RebalanceStatus {
     const plan = this.controller.plan()
-    const { register } = this.controller
-    if (plan === null || register === null) {
+    const { metadata } = this.controller
+    if (plan === null || metadata === null) {
       return { ...idle, state: 'blocked', blockedBy: 'the cluster metadata is not known yet' }
     }
-    const isOpen = [...register.shards.values()].some(record => record.operation !== null)
-    const isDraining = register.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
+    const isOpen = [...metadata.shards.values()].some(record => record.operation !== null)
+    const isDraining = metadata.nodes.some(node => node.state === 'leaving' || node.state === 'joining')
     const isBusy = plan.movesLeft > 0 || isOpen || plan.operations.length > 0 || isDraining
     if (!isBusy) {
       this.run = null
-      return { ...idle, state: register.isPaused ? 'paused' : 'idle' }
+      return { ...idle, state: metadata.isPaused ? 'paused' : 'idle' }
     }
-    this.run ??= { startedMs: this.clock.now(), doneBefore: register.movesDone, epoch: register.epoch }
-    const movesDone = register.movesDone - this.run.doneBefore
+    this.run ??= { startedMs: this.clock.now(), doneBefore: metadata.movesDone, epoch: metadata.epoch }
+    const movesDone = metadata.movesDone - this.run.doneBefore
     const movesTotal = movesDone + plan.movesLeft
     const bytesPerReplica = this.bytesPerReplica()
     const seconds = (this.clock.now() - this.run.startedMs) / 1000
     const bytesDone = Math.round(movesDone * bytesPerReplica)
     const rate = seconds > 0 ? movesDone / seconds : 0
     return {
-      state: register.isPaused ? 'paused' : plan.blockedBy !== null ? 'blocked' : 'running',
+      state: metadata.isPaused ? 'paused' : plan.blockedBy !== null ? 'blocked' : 'running',
       movesDone,
       movesTotal,
       bytesDone,
       bytesTotal: Math.round(movesTotal * bytesPerReplica),
       bytesPerSecond: seconds > 0 ? bytesDone / seconds : 0,
       etaSeconds: rate > 0 ? Math.ceil(plan.movesLeft / rate) : null,
-      blockedBy: register.isPaused ? 'paused by the operator' : plan.blockedBy,
+      blockedBy: metadata.isPaused ? 'paused by the operator' : plan.blockedBy,
     }
   }
 

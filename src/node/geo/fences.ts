@@ -19,7 +19,7 @@ import type { NodeContext } from '../routing/context.ts'
  * copy in an entry of its own. Creating a fence waits for all shards. A shard that is unreachable at that time is updated
  * later by its leader, which periodically compares the shard's version with the metadata.
  */
-export interface FencesOptions extends Pick<NodeContext, 'log' | 'register' | 'meta'> {
+export interface FencesOptions extends Pick<NodeContext, 'log' | 'metadata' | 'meta'> {
   readonly host: Pick<Host, 'all'>
   readonly execute: (call: Call) => Promise<CallResult>
   /**
@@ -103,16 +103,16 @@ export class Fences {
 
   /** Resolves when every shard has the current fences. Throws NOT_EVERYWHERE, which lists the shards that do not. */
   private async sendToAllShards(what: string): Promise<void> {
-    const catalogue = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
-    if (catalogue.version === 0) return
-    const { shardCount } = requireJoined(this.options.register()).settings
+    const catalog = await this.options.meta<KnownFences>('META.FENCE.LIST', {})
+    if (catalog.version === 0) return
+    const { shardCount } = requireJoined(this.options.metadata()).settings
     const left = Array.from({ length: shardCount }, (_, shard) => shard)
     const failed: number[] = []
     let why = ''
     const work = async () => {
       for (let shard = left.pop(); shard !== undefined; shard = left.pop())
         try {
-          await this.sendToShard(shard, catalogue)
+          await this.sendToShard(shard, catalog)
         } catch (error) {
           failed.push(shard)
           why = (error as Error).message
@@ -127,7 +127,7 @@ export class Fences {
   }
 
   private async sendToShard(shard: number, { version, fences, streams }: KnownFences): Promise<void> {
-    const { shardCount } = requireJoined(this.options.register()).settings
+    const { shardCount } = requireJoined(this.options.metadata()).settings
     const byId = new Map(streams.map(each => [each.id, each]))
     const own = fences.flatMap(({ streamId, createdMs, ...fence }): Fence[] => {
       const stream = byId.get(streamId)
@@ -143,16 +143,16 @@ export class Fences {
   /** Updates the shards that this node leads if their fences are out of date. */
   async sweep(): Promise<void> {
     const { host, log } = this.options
-    const register = this.options.register()
-    if (this.isSweeping || register?.fences === undefined) return
-    const catalogue: KnownFences = { ...register.fences, streams: [...register.streams.values()] }
+    const metadata = this.options.metadata()
+    if (this.isSweeping || metadata?.fences === undefined) return
+    const catalog: KnownFences = { ...metadata.fences, streams: [...metadata.streams.values()] }
     this.isSweeping = true
     try {
       for (const replica of [...host.all()]) {
         if (!replica.isLeader || replica.group === metaGroup) continue
         const known = replica.peek(fenceVersion, [])
-        if (known?.kind === 'count' && Number(known.count) < catalogue.version)
-          await this.sendToShard(replica.group, catalogue)
+        if (known?.kind === 'count' && Number(known.count) < catalog.version)
+          await this.sendToShard(replica.group, catalog)
       }
     } catch (error) {
       log.debug('updating the fences of a shard failed and will be retried', {

@@ -11,7 +11,7 @@ import { plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import type { NodeContext } from '../routing/context.ts'
 import type { Router } from '../routing/router.ts'
-import type { OpenWatch, ThingWatchOptions, ThingWatchService, WatchResult } from '../watch/ports.ts'
+import type { AreaWatchOptions, GeoWatchService, OpenWatch, WatchResult } from '../watch/ports.ts'
 import type { Watches } from '../watch/watches.ts'
 
 /**
@@ -21,14 +21,14 @@ import type { Watches } from '../watch/watches.ts'
  * A watch can start with the existing objects. They are sent shard by shard, followed by the changes after the revision at
  * which each was read, so no object is missed or reported twice.
  */
-export interface ThingWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
+export interface GeoWatchesOptions extends Pick<NodeContext, 'clock' | 'shardCount' | 'timeoutMsMax'> {
   /** The watches of object movements. */
   readonly watches: Pick<Watches, 'open'>
   readonly router: Pick<Router, 'execute'>
 }
 
 const shardsAtOnce = 16
-const pageThings = 10_000
+const pageObjects = 10_000
 
 /** A shard's objects after the ID `behind` (or from the first, if it is null) were sent as of `revision`. */
 interface Given {
@@ -36,31 +36,31 @@ interface Given {
   readonly revision: number
 }
 
-export class ThingWatches implements ThingWatchService {
-  private readonly options: ThingWatchesOptions
+export class GeoWatches implements GeoWatchService {
+  private readonly options: GeoWatchesOptions
 
-  constructor(options: ThingWatchesOptions) {
+  constructor(options: GeoWatchesOptions) {
     this.options = options
   }
 
-  async open({ namespace, area, from, onThings, signal }: ThingWatchOptions): Promise<OpenWatch> {
+  async open({ namespace, area, from, onObjects, signal }: AreaWatchOptions): Promise<OpenWatch> {
     checkNamespace(namespace)
     const query = readAreaQuery(area)
     const { watches, clock } = this.options
-    const given = onThings === undefined ? null : await this.give(namespace, area, onThings, signal)
+    const given = onObjects === undefined ? null : await this.give(namespace, area, onObjects, signal)
     const places = given && new Map([...given].map(([shard, [first]]) => [shard, first!.revision]))
     const watch = await watches.open({
       ...{ key: null, prefix: fromLatin1(movementsOf(toLatin1(namespace))), isSpread: true },
       from: places ?? from,
       ...(signal === undefined ? {} : { signal }),
     })
-    return new ThingWatch(watch, query.area, given, clock)
+    return new GeoWatch(watch, query.area, given, clock)
   }
 
   private async give(
     namespace: Bytes,
     area: readonly Bytes[],
-    onThings: NonNullable<ThingWatchOptions['onThings']>,
+    onObjects: NonNullable<AreaWatchOptions['onObjects']>,
     signal: AbortSignal | undefined,
   ): Promise<Map<number, readonly Given[]>> {
     const shardCount = requireJoined(this.options.shardCount())
@@ -69,7 +69,7 @@ export class ThingWatches implements ThingWatchService {
     const work = async () => {
       while (next < shardCount && signal?.aborted !== true) {
         const shard = next++
-        given.set(shard, await this.giveShard(shard, [namespace, ...area], onThings, signal))
+        given.set(shard, await this.giveShard(shard, [namespace, ...area], onObjects, signal))
       }
     }
     await Promise.all(Array.from({ length: shardsAtOnce }, work))
@@ -79,11 +79,11 @@ export class ThingWatches implements ThingWatchService {
   private async giveShard(
     shard: number,
     args: readonly Bytes[],
-    onThings: NonNullable<ThingWatchOptions['onThings']>,
+    onObjects: NonNullable<AreaWatchOptions['onObjects']>,
     signal: AbortSignal | undefined,
   ): Promise<readonly Given[]> {
     const given: Given[] = []
-    const words = ['LIMIT', String(pageThings), 'CURSOR'].map(fromLatin1)
+    const words = ['LIMIT', String(pageObjects), 'CURSOR'].map(fromLatin1)
     for (let cursor: AreaCursor = { shard, after: null, view: 0 }; ; ) {
       const { reply } = await this.options.router.execute({
         ...plainCall('GEO.WITHIN', [...args, ...words, writeAreaCursor(cursor)], this.options.timeoutMsMax),
@@ -96,14 +96,14 @@ export class ThingWatches implements ThingWatchService {
       // If the revision differs from that of the previous page, the shard's leader has changed.
       if (given.at(-1)?.revision !== next.view)
         given.push({ behind: cursor.after && toLatin1(cursor.after), revision: next.view! })
-      if (reply.items.length > 0) await onThings(reply.items as readonly Required<ListItem>[])
+      if (reply.items.length > 0) await onObjects(reply.items as readonly Required<ListItem>[])
       if (next.shard !== shard) return given
       cursor = next
     }
   }
 }
 
-class ThingWatch implements OpenWatch {
+class GeoWatch implements OpenWatch {
   private readonly watch: OpenWatch
   private readonly area: Area
   private readonly given: ReadonlyMap<number, readonly Given[]> | null

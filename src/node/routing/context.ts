@@ -2,7 +2,7 @@ import type { CommandTable } from '../../commands/machine/machine.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Logger } from '../../lib/logger.ts'
 import type { Random } from '../../lib/prng.ts'
-import type { Register } from '../../metadata/metadata.ts'
+import type { ClusterMetadata } from '../../metadata/metadata.ts'
 import type { Hash64 } from '../../ring/ring.ts'
 import type { Host } from '../../shard/host.ts'
 import type { Peers } from '../ports.ts'
@@ -31,9 +31,9 @@ export interface NodeContext extends ShardContext {
   readonly log: Logger
   readonly hash64: Hash64
   /** Returns the cluster metadata, or null until this node has it. */
-  readonly register: () => Register | null
+  readonly metadata: () => ClusterMetadata | null
   /** Runs a command of the meta shard, waiting out an election. */
-  readonly meta: <Answer>(command: string, request: unknown) => Promise<Answer>
+  readonly meta: <Response>(command: string, request: unknown) => Promise<Response>
   readonly leaderOf: (shard: number) => string | null
   /** True if the node is considered dead, so calling it is pointless. */
   readonly isDown: (node: string) => boolean

@@ -23,7 +23,7 @@ interface ForwardedCall {
 }
 
 /** The minimum wait, so that a response in flight during a leader change can still arrive. */
-const answerMsMax = 300
+const responseMsMax = 300
 
 /**
  * A partitioned leader never responds, and the other nodes elect a new one. A retryable call then fails early instead
@@ -65,7 +65,7 @@ export class ForwardedCalls {
 
   /** Must be called every few ticks. */
   review(): void {
-    const beforeMs = this.options.clock.now() - answerMsMax
+    const beforeMs = this.options.clock.now() - responseMsMax
     for (const [shard, waiting] of this.byShard) {
       if (waiting.size === 0) continue
       const leader = this.options.leaderOf(shard)

@@ -21,7 +21,7 @@ import { ShardCalls, type ShardCallsOptions } from './shard-calls.ts'
  */
 export interface RouterOptions extends ShardCallsOptions {
   /** Runs a command whose state is in the cluster's catalog instead of a data shard. */
-  readonly catalogue: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
+  readonly catalog: (command: Command, args: readonly Bytes[]) => Promise<CallResult>
   /** Overrides `callBytesMax`. */
   readonly callBytesMax?: number | undefined
 }
@@ -43,8 +43,8 @@ export class Router {
   readonly failuresByCommand = new Map<string, number>()
   /** Key accesses per slot since the counters were last reset. */
   readonly slotCalls = new Uint32Array(slotCount)
-  private underWay = 0
-  private bytesUnderWay = 0
+  private inFlight = 0
+  private inFlightBytes = 0
   readonly shards: ShardCalls
 
   constructor(options: RouterOptions) {
@@ -57,12 +57,12 @@ export class Router {
     const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked)
     checkSession(call)
     const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
-    if (this.underWay >= callsMax) this.overloaded('calls in flight', callsMax)
+    if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
     const bytesMax = this.options.callBytesMax ?? callBytesMax
-    if (this.bytesUnderWay + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
+    if (this.inFlightBytes + bytes > bytesMax) this.overloaded('bytes in flight', bytesMax)
     this.counters.calls++
-    this.underWay++
-    this.bytesUnderWay += bytes
+    this.inFlight++
+    this.inFlightBytes += bytes
     const beganMs = this.options.clock.now()
     try {
       return await this.run(parsed, call)
@@ -71,20 +71,20 @@ export class Router {
       if (call.hops === 0) this.countFailure(parsed.command, call, error)
       throw error
     } finally {
-      this.underWay--
-      this.bytesUnderWay -= bytes
+      this.inFlight--
+      this.inFlightBytes -= bytes
       if (call.hops === 0) this.durations.observe(parsed.command.name, this.options.clock.now() - beganMs)
     }
   }
 
   /** The number of calls in flight. */
-  get callsUnderWay(): number {
-    return this.underWay
+  get callsInFlight(): number {
+    return this.inFlight
   }
 
   /** The size of the arguments of the calls in flight. */
   get callBytes(): number {
-    return this.bytesUnderWay
+    return this.inFlightBytes
   }
 
   private countFailure(command: Command, call: Call, error: unknown): void {
@@ -102,7 +102,7 @@ export class Router {
   }
 
   private run({ command, args }: ParsedCall, call: Call): Promise<CallResult> | CallResult {
-    if (command.keys === 'catalogue') return this.options.catalogue(command, args)
+    if (command.keys === 'catalogue') return this.options.catalog(command, args)
     if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
     const shardCount = requireJoined(this.options.shardCount())
     if (call.shard !== null) {

@@ -8,8 +8,8 @@ import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.
 import { largeLimitsLevel } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
-import { refuseAbove } from '../../metadata/feature-level.ts'
-import type { Register } from '../../metadata/metadata.ts'
+import { rejectAbove } from '../../metadata/feature-level.ts'
+import type { ClusterMetadata } from '../../metadata/metadata.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
 import type { Call, CallResult } from '../ports.ts'
@@ -36,7 +36,7 @@ import {
  * session makes the retry safe.
  */
 export interface ShardCallsOptions extends ShardContext {
-  readonly register: () => Pick<Register, 'level' | 'nodes'> | null
+  readonly metadata: () => Pick<ClusterMetadata, 'level' | 'nodes'> | null
   /** The known leader's term, or 0 if there is none and the first candidate is only a guess. */
   readonly leaderTerm: (shard: number) => number
   /** Whether enough of the shard's voters can be reached from here. */
@@ -187,7 +187,7 @@ export class ShardCalls {
   }
 
   private get level(): number {
-    return this.options.register()?.level ?? 1
+    return this.options.metadata()?.level ?? 1
   }
 
   private attempt(
@@ -306,7 +306,7 @@ export class ShardCalls {
     else {
       const operations = command.operations?.(args) ?? [{ command: command.name, args }]
       try {
-        refuseAbove(this.options.register(), neededBy(command, operations), this.options.commands)
+        rejectAbove(this.options.metadata(), neededBy(command, operations), this.options.commands)
       } catch (error) {
         done(error as Error)
         return

@@ -1,7 +1,7 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Packed } from '../../lib/packed.ts'
-import type { PartitionPlace } from '../ports.ts'
+import type { PartitionLocation } from '../ports.ts'
 
 /**
  * Group commit for appends. While a partition has an append in flight, new appends wait and then share the next entry, with
@@ -14,7 +14,11 @@ import type { PartitionPlace } from '../ports.ts'
 export interface AppendQueueOptions {
   readonly clock: Clock
   /** Appends the records of all batches as one entry and returns the offset of the first. */
-  readonly append: (place: PartitionPlace, batches: readonly Packed[], timeoutMs: number) => Promise<number>
+  readonly append: (
+    place: PartitionLocation,
+    batches: readonly Packed[],
+    timeoutMs: number,
+  ) => Promise<number>
 }
 
 export const appendLimits = {
@@ -29,13 +33,13 @@ interface Waiting {
   readonly batch: Packed
   /** On the monotonic clock, ms. */
   readonly deadline: number
-  readonly isCalledOff: () => boolean
+  readonly isCanceled: () => boolean
   readonly resolve: (offset: number) => void
   readonly reject: (error: unknown) => void
 }
 
 interface Queue {
-  readonly place: PartitionPlace
+  readonly place: PartitionLocation
   waiting: Waiting[]
 }
 
@@ -54,12 +58,12 @@ export class AppendQueue {
     return this.waiting
   }
 
-  /** `isCalledOff` is checked just before the append is sent. Rejects with the append's error, OVERLOADED or NOT_READY. */
+  /** `isCanceled` is checked just before the append is sent. Rejects with the append's error, OVERLOADED or NOT_READY. */
   append(
-    place: PartitionPlace,
+    place: PartitionLocation,
     batch: Packed,
     timeoutMs: number,
-    isCalledOff: () => boolean = () => false,
+    isCanceled: () => boolean = () => false,
   ): Promise<number> {
     const { clock } = this.options
     if (this.waiting >= appendLimits.waitingMax)
@@ -67,7 +71,7 @@ export class AppendQueue {
         new RoundhouseError('OVERLOADED', { what: 'appends waiting', max: appendLimits.waitingMax }),
       )
     return new Promise((resolve, reject) => {
-      const one = { batch, deadline: clock.now() + timeoutMs, isCalledOff, resolve, reject }
+      const one = { batch, deadline: clock.now() + timeoutMs, isCanceled, resolve, reject }
       const name = `${place.id}/${place.partition}`
       const queue = this.queues.get(name)
       if (queue !== undefined) {
@@ -117,7 +121,7 @@ export class AppendQueue {
     let bytes = 0
     let taken = 0
     for (const each of queue.waiting) {
-      const isOver = each.isCalledOff() || each.deadline <= now
+      const isOver = each.isCanceled() || each.deadline <= now
       if (!isOver) {
         records += each.batch.count
         bytes += each.batch.bytes.length

@@ -1,7 +1,7 @@
 import { fromUtf8, toUtf8 } from '../../lib/bytes.ts'
-import type { Register, StreamRecord } from '../../metadata/metadata.ts'
+import type { ClusterMetadata, StreamRecord } from '../../metadata/metadata.ts'
 import { partitionKey } from '../../metadata/partition-slots.ts'
-import { type Call, type CallResult, type PartitionPlace, plainCall } from '../ports.ts'
+import { type Call, type CallResult, type PartitionLocation, plainCall } from '../ports.ts'
 import type { NodeContext } from '../routing/context.ts'
 
 /**
@@ -9,7 +9,7 @@ import type { NodeContext } from '../routing/context.ts'
  * step is an ordinary log entry, so all replicas truncate at the same offset, and repeating an earlier leader's proposal has
  * no effect.
  */
-export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'register'> {
+export interface KeeperOptions extends Pick<NodeContext, 'timeMs' | 'log' | 'metadata'> {
   /** Shards that this node leads. */
   readonly led: () => readonly number[]
   readonly shardOf: (key: Uint8Array) => number
@@ -38,7 +38,10 @@ export interface GoneStreams {
 }
 
 /** Returns a canonical form, in which `next - 1` is deleted unless nothing is. Creating a stream does not change it. */
-export function goneOf({ streams, nextStream }: Pick<Register, 'streams' | 'nextStream'>): GoneStreams {
+export function goneOf({
+  streams,
+  nextStream,
+}: Pick<ClusterMetadata, 'streams' | 'nextStream'>): GoneStreams {
   const alive = [...streams.values()].map(each => each.id).sort((a, b) => a - b)
   let next = nextStream
   while (alive.at(-1) === next - 1) next = alive.pop()!
@@ -61,15 +64,15 @@ export class StreamKeeper {
 
   /** Truncates the partitions that this node leads to their retention limits. */
   retain(): Promise<void> {
-    return this.alone('retention', async register => {
+    return this.alone('retention', async metadata => {
       const isLimited = (each: StreamRecord) => each.retentionMs !== null || each.retentionBytes !== null
-      for (const { stream, partition, key } of this.ledOf(register, isLimited))
+      for (const { stream, partition, key } of this.ledOf(metadata, isLimited))
         await this.cut(stream, partition, key)
     })
   }
 
-  private *ledOf(register: Register, isWanted: (stream: StreamRecord) => boolean) {
-    const wanted = [...register.streams.values()].filter(isWanted)
+  private *ledOf(metadata: ClusterMetadata, isWanted: (stream: StreamRecord) => boolean) {
+    const wanted = [...metadata.streams.values()].filter(isWanted)
     if (wanted.length === 0) return
     const led = new Set(this.options.led())
     for (const stream of wanted)
@@ -97,8 +100,8 @@ export class StreamKeeper {
 
   /** Compacts the partitions that this node leads, one step each in turn, so that a large one does not delay the others. */
   compact(): Promise<void> {
-    return this.alone('compaction', async register => {
-      let left = [...this.ledOf(register, ({ compactAfterMs }) => compactAfterMs !== undefined)]
+    return this.alone('compaction', async metadata => {
+      let left = [...this.ledOf(metadata, ({ compactAfterMs }) => compactAfterMs !== undefined)]
       while (left.length > 0) {
         const unfinished: typeof left = []
         for (const each of left) {
@@ -113,13 +116,13 @@ export class StreamKeeper {
   }
 
   /** Compacts a partition completely, wherever its leader is. It stops early if another compaction is in progress. */
-  async compactWhole(place: PartitionPlace): Promise<void> {
+  async compactWhole(place: PartitionLocation): Promise<void> {
     while (await this.compactStep(place, Number.MAX_SAFE_INTEGER, 'linearizable'));
   }
 
   /** Returns true if there may be more to compact and no other compaction is in progress. */
   private async compactStep(
-    { key, id, partition }: Pick<PartitionPlace, 'key' | 'id' | 'partition'>,
+    { key, id, partition }: Pick<PartitionLocation, 'key' | 'id' | 'partition'>,
     beforeMs: number,
     read: Call['read'],
   ): Promise<boolean> {
@@ -141,8 +144,8 @@ export class StreamKeeper {
 
   /** Reports deleted streams to the shards that this node leads, which then remove their partitions. */
   sweep(): Promise<void> {
-    return this.alone('sweep of streams', async register => {
-      const gone = goneOf(register)
+    return this.alone('sweep of streams', async metadata => {
+      const gone = goneOf(metadata)
       for (const place of this.cuts.keys())
         if (isGone(gone, Number(place.split('/')[0]))) this.cuts.delete(place)
       for (const shard of this.options.led()) {
@@ -169,12 +172,12 @@ export class StreamKeeper {
   }
 
   /** Runs one round at a time. The next round retries whatever fails. */
-  private async alone(name: string, work: (register: Register) => Promise<void>): Promise<void> {
-    const register = this.options.register()
-    if (register === null || this.busy.has(name)) return
+  private async alone(name: string, work: (metadata: ClusterMetadata) => Promise<void>): Promise<void> {
+    const metadata = this.options.metadata()
+    if (metadata === null || this.busy.has(name)) return
     this.busy.add(name)
     try {
-      await work(register)
+      await work(metadata)
     } catch (error) {
       this.options.log.debug(`${name} interrupted`, { error: (error as Error).message })
     } finally {

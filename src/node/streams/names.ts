@@ -10,7 +10,7 @@ const lookupsMax = 256
  * Resolves stream names with this node's copy of the cluster metadata, or with the metadata shard if that copy may be stale.
  */
 export class StreamNames {
-  private readonly context: Pick<NodeContext, 'register' | 'meta'>
+  private readonly context: Pick<NodeContext, 'metadata' | 'meta'>
   private readonly createDefault: (name: string) => Promise<StreamRecord>
   /** Lookups in flight, by name. Concurrent callers share one result and receive it in the order of their calls. */
   private readonly lookups = new Map<string, Promise<StreamRecord>>()
@@ -18,7 +18,7 @@ export class StreamNames {
   private readonly early = new Map<string, StreamRecord>()
 
   constructor(
-    context: Pick<NodeContext, 'register' | 'meta'>,
+    context: Pick<NodeContext, 'metadata' | 'meta'>,
     createDefault: (name: string) => Promise<StreamRecord>,
   ) {
     this.context = context
@@ -31,7 +31,7 @@ export class StreamNames {
   }
 
   note(stream: StreamRecord): StreamRecord {
-    if (stream.id >= (this.context.register()?.nextStream ?? 0)) this.early.set(stream.name, stream)
+    if (stream.id >= (this.context.metadata()?.nextStream ?? 0)) this.early.set(stream.name, stream)
     return stream
   }
 
@@ -40,13 +40,13 @@ export class StreamNames {
   }
 
   all(): readonly StreamRecord[] {
-    const all = new Map([...this.early, ...(this.context.register()?.streams ?? [])])
+    const all = new Map([...this.early, ...(this.context.metadata()?.streams ?? [])])
     return [...all.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
   }
 
   /** Returns undefined if this node knows no such stream, possibly because its metadata is stale. */
   known(name: string): StreamRecord | undefined {
-    return this.early.get(name) ?? this.context.register()?.streams.get(name)
+    return this.early.get(name) ?? this.context.metadata()?.streams.get(name)
   }
 
   /** Returns synchronously if the name is known. Callers that wait for a lookup resume before any later caller. */

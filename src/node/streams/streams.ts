@@ -5,8 +5,8 @@ import { hasCode, isError, isTransient, RoundhouseError } from '../../errors.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
 import { type Packed, unpack } from '../../lib/packed.ts'
-import { refuseWhileRestoring } from '../../metadata/backups.ts'
-import { metaGroup, type Register, type StreamRecord } from '../../metadata/metadata.ts'
+import { rejectWhileRestoring } from '../../metadata/backups.ts'
+import { type ClusterMetadata, metaGroup, type StreamRecord } from '../../metadata/metadata.ts'
 import {
   argsOf,
   chooseSlots,
@@ -35,7 +35,7 @@ import {
   type CallResult,
   type CopiedRecord,
   type LogServer,
-  type PartitionPlace,
+  type PartitionLocation,
   type PartitionStatus,
   type Produced,
   type ProducedRecord,
@@ -91,7 +91,7 @@ export class Streams implements StreamService {
     this.keeper = new StreamKeeper({
       timeMs: options.timeMs,
       log: options.log,
-      register: options.register,
+      metadata: options.metadata,
       led: () =>
         [...options.host.all()]
           .filter(each => each.isLeader && each.group !== metaGroup)
@@ -125,7 +125,7 @@ export class Streams implements StreamService {
     this.tails.progressed(replica)
   }
 
-  registered({ streams, nextStream }: Register): void {
+  registered({ streams, nextStream }: ClusterMetadata): void {
     this.names.registered(nextStream)
     const ids = new Set([...streams.values()].map(each => each.id))
     const gone = [...this.ids].filter(id => !ids.has(id))
@@ -177,8 +177,8 @@ export class Streams implements StreamService {
    */
   async inAllShards(name: string, maySpread: boolean): Promise<StreamRecord> {
     checkStreamName(name)
-    const { register, random, meta } = this.options
-    const { shardCount } = requireJoined(register()).settings
+    const { metadata, random, meta } = this.options
+    const { shardCount } = requireJoined(metadata()).settings
     checkPartitions(shardCount)
     const stream = this.names.note(
       await meta<StreamRecord>('META.STREAM.PLACE', {
@@ -204,8 +204,8 @@ export class Streams implements StreamService {
 
   /** Returns null below the feature level that stores placements; the stream's name then determines its slots. */
   private slotsFor(name: string, partitions: number): readonly number[] | null {
-    const { register, leaderOf, random } = this.options
-    const known = register()
+    const { metadata, leaderOf, random } = this.options
+    const known = metadata()
     if (known === null || known.level < placedLevel) return null
     const { streams, settings } = known
     const around = { streams: streams.values(), shardCount: settings.shardCount, leaderOf, random }
@@ -229,13 +229,13 @@ export class Streams implements StreamService {
     await this.options.meta('META.STREAM.DELETE', { name: named(name), id } satisfies DeleteStreamRequest)
     this.names.forget(named(name))
     const untilMs = this.options.clock.now() + shownMsMax
-    while (this.options.register()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
+    while (this.options.metadata()?.streams.get(named(name))?.id === id && this.options.clock.now() < untilMs)
       await sleep(this.options.clock, 5)
-    const register = this.options.register()
+    const metadata = this.options.metadata()
     // The local metadata does not show yet which earlier IDs are deleted. A node with newer metadata will sweep soon.
-    if (register === null || id >= register.nextStream) return
-    const streams = new Map([...register.streams].filter(([, each]) => each.id !== id))
-    const gone = goneOf({ streams, nextStream: register.nextStream })
+    if (metadata === null || id >= metadata.nextStream) return
+    const streams = new Map([...metadata.streams].filter(([, each]) => each.id !== id))
+    const gone = goneOf({ streams, nextStream: metadata.nextStream })
     const shards = range(0, partitions).map(each => this.shardOf(partitionKey(stream, each)))
     // A shard that is unreachable now is updated later by its leader's sweep.
     await Promise.allSettled([...new Set(shards)].map(shard => this.keeper.drop(shard, gone)))
@@ -256,10 +256,10 @@ export class Streams implements StreamService {
   }
 
   private async statusOf(stream: StreamRecord, partition: number): Promise<PartitionStatus> {
-    const { register, leaderOf } = this.options
+    const { metadata, leaderOf } = this.options
     const place = this.placeOf(stream, partition)
     const { shard } = place
-    const record = register()?.shards.get(shard)
+    const record = metadata()?.shards.get(shard)
     const replicas = [...(record?.voters ?? []), ...(record?.learners ?? [])].map(member => member.node)
     const where = { partition, shard, leader: leaderOf(shard), replicas }
     try {
@@ -282,7 +282,7 @@ export class Streams implements StreamService {
   servers(name: string, partition: number): readonly LogServer[] {
     const stream = this.names.known(named(name)) ?? { name: named(name) }
     const leader = this.options.leaderOf(this.shardOf(partitionKey(stream, partition)))
-    const nodes = this.options.register()?.nodes.filter(node => node.state !== 'left') ?? []
+    const nodes = this.options.metadata()?.nodes.filter(node => node.state !== 'left') ?? []
     return nodes.map(({ nodeId, clientAddress }) => ({
       nodeId,
       clientAddress: this.options.clientAddressOf(nodeId) ?? clientAddress,
@@ -292,7 +292,7 @@ export class Streams implements StreamService {
 
   // --- Partition lookup ---------------------------------------------------------------------------------------------
 
-  async find(name: string, partition: number, id = 0): Promise<PartitionPlace> {
+  async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
     let stream = await this.names.find(name)
     // IDs only increase, so this node's metadata is stale.
     if (stream.id < id) stream = await this.names.refresh(stream.name)
@@ -301,7 +301,7 @@ export class Streams implements StreamService {
     return this.placeOf(stream, partition)
   }
 
-  private placeOf(stream: StreamRecord, partition: number): PartitionPlace {
+  private placeOf(stream: StreamRecord, partition: number): PartitionLocation {
     const { name, id, partitions } = stream
     if (!Number.isInteger(partition) || partition < 0 || partition >= partitions)
       throw new RoundhouseError('NO_SUCH_PARTITION', { stream: name, partition, partitions })
@@ -310,14 +310,14 @@ export class Streams implements StreamService {
   }
 
   private shardOf(key: Bytes): number {
-    return shardOfSlot(slotOf(key), requireJoined(this.options.register()).settings.shardCount)
+    return shardOfSlot(slotOf(key), requireJoined(this.options.metadata()).settings.shardCount)
   }
 
   // --- Records ------------------------------------------------------------------------------------------------------
 
   async produce(batch: Batch): Promise<Produced> {
     const { session, timeoutMs, signal, order } = batch
-    refuseWhileRestoring(this.options.register(), 'PRODUCE')
+    rejectWhileRestoring(this.options.metadata(), 'PRODUCE')
     const packed = packBatch(batch.records)
     const found = this.names.find(batch.stream)
     const stream = found instanceof Promise ? await found : found
@@ -326,8 +326,8 @@ export class Streams implements StreamService {
     let offset: number
     try {
       if (session === null) {
-        const isCalledOff = batch.isCalledOff ?? (() => signal?.aborted === true)
-        offset = await this.appends.append(place, packed, timeoutMs, isCalledOff)
+        const isCanceled = batch.isCanceled ?? (() => signal?.aborted === true)
+        offset = await this.appends.append(place, packed, timeoutMs, isCanceled)
       } else {
         const result = await this.options.router.execute({
           ...this.appendCall(place, [packed], timeoutMs),
@@ -349,9 +349,9 @@ export class Streams implements StreamService {
   }
 
   /** Sends the records one by one until every node can read packed records. */
-  private appendCall(place: PartitionPlace, batches: readonly Packed[], timeoutMs: number): Call {
+  private appendCall(place: PartitionLocation, batches: readonly Packed[], timeoutMs: number): Call {
     const bytes = batches.map(batch => batch.bytes)
-    const isKnown = (this.options.register()?.level ?? 1) >= streamBatch.since!
+    const isKnown = (this.options.metadata()?.level ?? 1) >= streamBatch.since!
     if (isKnown)
       return { ...plainCall(streamBatch.name, [...argsOf(place), ...bytes], timeoutMs), isChecked: true }
     return plainCall('STREAM.APPEND', [...argsOf(place), ...bytes.flatMap(unpack)], timeoutMs)
@@ -397,9 +397,9 @@ export class Streams implements StreamService {
     return Number(this.options.hash64(`${id} ${session.sequence}`) % BigInt(partitions))
   }
 
-  async read(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords> {
+  async read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.counters.reads++
-    refuseWhileRestoring(this.options.register(), 'CONSUME')
+    rejectWhileRestoring(this.options.metadata(), 'CONSUME')
     this.checkPlace(place)
     const { isLinearizable } = options
     try {
@@ -412,7 +412,7 @@ export class Streams implements StreamService {
     }
   }
 
-  private async readOnce(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords> {
+  private async readOnce(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     const { bytesMax, isLinearizable, timeoutMs, signal } = options
     const args = [...argsOf(place), text(from), text(bytesMax)]
     const { reply, lagMs } = await this.options.router.execute({
@@ -428,18 +428,18 @@ export class Streams implements StreamService {
     return { kept: reply.items.map(item => item.value!), offsets, start, end, lagMs }
   }
 
-  async seek(place: PartitionPlace, timestampMs: number): Promise<number> {
+  async seek(place: PartitionLocation, timestampMs: number): Promise<number> {
     this.checkPlace(place)
     return this.count('STREAM.SEEK', place, [String(timestampMs)])
   }
 
-  async rangeOf(place: PartitionPlace): Promise<{ readonly start: number; readonly end: number }> {
+  async rangeOf(place: PartitionLocation): Promise<{ readonly start: number; readonly end: number }> {
     this.checkPlace(place)
     const { start, end } = await this.info(place)
     return { start, end }
   }
 
-  wait(place: PartitionPlace, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+  wait(place: PartitionLocation, offset: number, timeoutMs: number, signal: AbortSignal): Promise<boolean> {
     this.checkPlace(place)
     return this.tails.wait(place, offset, timeoutMs, signal)
   }
@@ -450,13 +450,13 @@ export class Streams implements StreamService {
   }
 
   /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */
-  private checkPlace({ stream, id }: PartitionPlace): void {
-    const register = this.options.register()
-    if (register === null || id >= register.nextStream || register.streams.get(stream)?.id === id) return
+  private checkPlace({ stream, id }: PartitionLocation): void {
+    const metadata = this.options.metadata()
+    if (metadata === null || id >= metadata.nextStream || metadata.streams.get(stream)?.id === id) return
     throw new RoundhouseError('NO_SUCH_STREAM', { stream })
   }
 
-  private async info(place: PartitionPlace): Promise<typeof nothing> {
+  private async info(place: PartitionLocation): Promise<typeof nothing> {
     const call = plainCall('STREAM.INFO', argsOf(place), this.options.timeoutMsMax)
     const { reply } = await this.options.router.execute(call)
     const values = reply.kind === 'list' ? reply.items.map(item => Number(toUtf8(item.value!))) : []
@@ -465,13 +465,13 @@ export class Streams implements StreamService {
     return { start, end, timestampMs, bytes, records }
   }
 
-  private async count(command: string, place: PartitionPlace, more: readonly string[]): Promise<number> {
+  private async count(command: string, place: PartitionLocation, more: readonly string[]): Promise<number> {
     const call = plainCall(command, [...argsOf(place), ...more.map(text)], this.options.timeoutMsMax)
     return countOf(await this.options.router.execute(call))
   }
 
   /** Adds the stream's name and its valid range to the error, because an error from another node has lost its facts. */
-  private async withRange(error: unknown, place: PartitionPlace, offset: number): Promise<unknown> {
+  private async withRange(error: unknown, place: PartitionLocation, offset: number): Promise<unknown> {
     if (!hasCode(error, 'OFFSET_OUT_OF_RANGE')) return error
     const what = `${place.stream}/${place.partition}`
     if (isError(error, 'OFFSET_OUT_OF_RANGE'))

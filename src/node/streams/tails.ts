@@ -16,7 +16,7 @@ export interface TailsOptions extends Pick<NodeContext, 'clock'>, LongPollsOptio
   readonly host: Pick<Host, 'readable'>
 }
 
-export interface TailPlace {
+export interface TailLocation {
   readonly shard: number
   /** The stream's ID. */
   readonly id: number
@@ -31,7 +31,7 @@ export const tailLimits = {
   /** The allowance for network delay. */
   askSlackMs: 5_000,
   /** The polling interval while readers wait, because a replica can be added or removed without applying an entry. */
-  lookMs: 1_000,
+  pollMs: 1_000,
   retryMs: { min: 20, max: 1_000 },
 } as const
 
@@ -41,7 +41,7 @@ interface Waiter {
   readonly fail: (error: RoundhouseError) => void
 }
 
-interface Tail extends TailPlace {
+interface Tail extends TailLocation {
   readonly waiters: Set<Waiter>
   /** The end that other nodes reported. It is used only without a local replica. */
   knownEnd: number
@@ -49,7 +49,7 @@ interface Tail extends TailPlace {
 }
 
 /** An internal command that reads the end from a row, without opening the partition's files. */
-function endOf({ id, partition }: TailPlace): Command {
+function endOf({ id, partition }: TailLocation): Command {
   return {
     name: 'STREAM.END',
     summary: 'The end of a partition',
@@ -87,7 +87,7 @@ export class StreamTails {
    * Resolves with true when the partition may extend past `offset`, and with false after `timeoutMs` or an abort. Rejects
    * with OVERLOADED, or with SHUTTING_DOWN, because false would make the reader retry in a tight loop.
    */
-  async wait(place: TailPlace, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
+  async wait(place: TailLocation, offset: number, timeoutMs: number, signal?: AbortSignal): Promise<boolean> {
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     if (signal?.aborted === true) return false
     const replica = this.options.host.readable(place.shard)
@@ -163,7 +163,7 @@ export class StreamTails {
         for (const waiter of [...tail.waiters]) waiter.fail(new RoundhouseError('SHUTTING_DOWN', {}))
   }
 
-  private endAt(replica: Replica, place: TailPlace): number {
+  private endAt(replica: Replica, place: TailLocation): number {
     const reply = replica.peek(endOf(place), [])
     return reply?.kind === 'count' ? Number(reply.count) : 0
   }
@@ -178,7 +178,7 @@ export class StreamTails {
     this.wake(tail, end)
   }
 
-  private add({ shard, id, partition }: TailPlace): Tail {
+  private add({ shard, id, partition }: TailLocation): Tail {
     const tail: Tail = { shard, id, partition, waiters: new Set(), knownEnd: 0, isAsking: false }
     const tails = this.tails.get(shard)
     if (tails === undefined) this.tails.set(shard, new Map([[nameOf(tail), tail]]))
@@ -195,7 +195,7 @@ export class StreamTails {
 
   private scheduleCheck(): void {
     if (this.cancelCheck !== null) return
-    this.cancelCheck = this.options.clock.after(tailLimits.lookMs, () => {
+    this.cancelCheck = this.options.clock.after(tailLimits.pollMs, () => {
       this.cancelCheck = null
       this.longPolls.review()
       for (const [shard, tails] of [...this.tails]) {
@@ -235,6 +235,6 @@ export class StreamTails {
   }
 }
 
-function nameOf({ id, partition }: TailPlace): string {
+function nameOf({ id, partition }: TailLocation): string {
   return `${id}/${partition}`
 }

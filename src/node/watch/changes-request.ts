@@ -13,7 +13,7 @@ export interface ChangesRequest {
   readonly waitMs: number
 }
 
-export interface ChangesAnswer {
+export interface ChangesResponse {
   /** The replica retains the changes after this index. If it is greater than `after`, nothing was read. */
   readonly start: number
   /** The replica's last applied entry. */
@@ -23,8 +23,8 @@ export interface ChangesAnswer {
   readonly upTo: number
 }
 
-/** A `ChangesAnswer` as it is sent between nodes. */
-export interface ChangesJson extends Omit<ChangesAnswer, 'changes'> {
+/** A `ChangesResponse` as it is sent between nodes. */
+export interface ChangesJson extends Omit<ChangesResponse, 'changes'> {
   readonly changes: readonly (Omit<Change, 'value'> & { readonly value?: string })[]
 }
 
@@ -32,7 +32,7 @@ export interface ChangesJson extends Omit<ChangesAnswer, 'changes'> {
  * Encodes keys and values in base64. A key has one character per byte, which JSON could expand to six bytes. All changes of
  * an entry, up to 4 MiB, go into one response, and that must fit in a message between nodes.
  */
-export function writeAnswer({ changes, ...rest }: ChangesAnswer): ChangesJson {
+export function writeResponse({ changes, ...rest }: ChangesResponse): ChangesJson {
   return {
     ...rest,
     changes: changes.map(({ key, value, ...change }) => ({
@@ -44,7 +44,7 @@ export function writeAnswer({ changes, ...rest }: ChangesAnswer): ChangesJson {
 }
 
 /** Returns null for a malformed response. */
-export function readAnswer({ start, end, upTo, changes }: ChangesJson): ChangesAnswer | null {
+export function readResponse({ start, end, upTo, changes }: ChangesJson): ChangesResponse | null {
   if (![start, end, upTo].every(Number.isSafeInteger) || !Array.isArray(changes)) return null
   return {
     start,

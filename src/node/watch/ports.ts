@@ -23,7 +23,7 @@ export interface WatchService {
   open(options: WatchOptions): Promise<OpenWatch>
 }
 
-export interface ThingWatchOptions {
+export interface AreaWatchOptions {
   readonly namespace: Bytes
   /** The area arguments of GEO.WITHIN: BOX, CIRCLE or POLYGON, followed by its numbers. */
   readonly area: readonly Bytes[]
@@ -33,13 +33,13 @@ export interface ThingWatchOptions {
    * Receives the existing objects first, with positions as GEO.GET returns them. The changes continue from exactly that
    * state.
    */
-  readonly onThings?: (things: readonly Required<ListItem>[]) => Promise<void>
+  readonly onObjects?: (objects: readonly Required<ListItem>[]) => Promise<void>
   readonly signal?: AbortSignal
 }
 
-export interface ThingWatchService {
+export interface GeoWatchService {
   /** Throws the same errors as a watch of keys. geo/watches.ts describes the changes. */
-  open(options: ThingWatchOptions): Promise<OpenWatch>
+  open(options: AreaWatchOptions): Promise<OpenWatch>
 }
 
 export interface OpenWatch {

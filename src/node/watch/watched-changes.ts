@@ -12,7 +12,7 @@ export const changesOfKeys: WatchedChanges = {
   ringOf: replica => replica.changes,
 }
 
-export const changesOfThings: WatchedChanges = {
+export const geoChanges: WatchedChanges = {
   method: 'WATCH.THINGS',
   ringOf: replica => replica.movements,
 }

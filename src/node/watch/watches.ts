@@ -11,11 +11,11 @@ import type { NodeContext } from '../routing/context.ts'
 import { LongPolls, type LongPollsOptions } from '../routing/long-polls.ts'
 import type { Router } from '../routing/router.ts'
 import {
-  type ChangesAnswer,
   type ChangesJson,
   type ChangesRequest,
-  readAnswer,
-  writeAnswer,
+  type ChangesResponse,
+  readResponse,
+  writeResponse,
 } from './changes-request.ts'
 import { type FeedRead, type Source, type Subscription, WatchFeed } from './feed.ts'
 import type { OpenWatch, WatchOptions, WatchService } from './ports.ts'
@@ -61,7 +61,7 @@ export const watchLimits = {
   askSlackMs: 5_000,
   retryMs: { min: 20, max: 1_000 },
   /** The polling interval while watches are open, because a replica can be added or removed without applying an entry. */
-  lookMs: 1_000,
+  pollMs: 1_000,
   /** The number of shards whose position is queried concurrently. */
   placesAtOnce: 32,
   /** How long a lenient watch waits for a shard's position. */
@@ -248,7 +248,7 @@ export class Watches implements WatchService, WatchOwner {
 
   /** Serves a node that has no replica of the shard. */
   serveRead(request: ChangesRequest): Promise<ChangesJson> {
-    return this.answerRead(request).then(writeAnswer)
+    return this.answerRead(request).then(writeResponse)
   }
 
   stop(): void {
@@ -294,7 +294,7 @@ export class Watches implements WatchService, WatchOwner {
 
   private scheduleCheck(): void {
     if (this.cancelCheck !== null || this.isStopped) return
-    this.cancelCheck = this.options.clock.after(watchLimits.lookMs, () => {
+    this.cancelCheck = this.options.clock.after(watchLimits.pollMs, () => {
       this.cancelCheck = null
       this.longPolls.review()
       for (const shard of this.shards.values()) this.advance(shard)
@@ -401,7 +401,7 @@ export class Watches implements WatchService, WatchOwner {
     else this.drop(shard)
   }
 
-  private take(shard: Shard, after: number, answer: ChangesAnswer): void {
+  private take(shard: Shard, after: number, answer: ChangesResponse): void {
     const isWhole = after >= 0 && answer.start <= after
     const mirror = shard.mirror ?? { ring: new ChangeRing(), end: after }
     if (shard.mirror === null || !isWhole) mirror.ring.reset(isWhole ? after : answer.end)
@@ -412,7 +412,11 @@ export class Watches implements WatchService, WatchOwner {
     this.advance(shard)
   }
 
-  private async ask(node: string, request: ChangesRequest, timeoutMs: number): Promise<ChangesAnswer | null> {
+  private async ask(
+    node: string,
+    request: ChangesRequest,
+    timeoutMs: number,
+  ): Promise<ChangesResponse | null> {
     const address = this.options.addressOf(node)
     if (address === null) return null
     const answer = callPeer(this.options.peers, address, this.watched.method, request, timeoutMs)
@@ -425,14 +429,14 @@ export class Watches implements WatchService, WatchOwner {
     target,
     bytesMax,
     waitMs,
-  }: ChangesRequest): Promise<ChangesAnswer> {
+  }: ChangesRequest): Promise<ChangesResponse> {
     const find = (): Replica => {
       const replica = this.isStopped ? null : this.options.host.readable(shard)
       if (replica === null)
         throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })
       return replica
     }
-    const now = (): ChangesAnswer => {
+    const now = (): ChangesResponse => {
       const replica = find()
       const { revision: end } = replica
       const ring = this.watched.ringOf(replica)
@@ -460,9 +464,9 @@ export class Watches implements WatchService, WatchOwner {
 }
 
 /** Returns null if there is no response or this release cannot read it. */
-function readOrNull(answer: ChangesJson | null): ChangesAnswer | null {
+function readOrNull(answer: ChangesJson | null): ChangesResponse | null {
   try {
-    return answer === null ? null : readAnswer(answer)
+    return answer === null ? null : readResponse(answer)
   } catch {
     return null
   }

@@ -5,7 +5,7 @@ import { encodeHeaders, type HeaderList } from '../../net/http2/hpack.ts'
 
 const answerFields = [':status', '200', 'content-type', 'application/grpc+proto']
 
-export const answerHeaders = encodeHeaders(answerFields)
+export const responseHeaders = encodeHeaders(answerFields)
 export const okTrailers = encodeHeaders(['grpc-status', '0', 'grpc-message', 'OK'])
 
 /** The trailers that end a call with an error. */

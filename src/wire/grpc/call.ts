@@ -13,7 +13,7 @@ import type { Respond, ServerCall, ServerMethod } from '../../net/grpc/server-ca
 import { type GrpcStatus, statusOf } from '../../net/grpc/status.ts'
 import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import type { CallMemory } from '../shared/connections.ts'
-import { answerHeaders, okTrailers, statusAlone, statusTrailers } from './answer.ts'
+import { okTrailers, responseHeaders, statusAlone, statusTrailers } from './answer.ts'
 import { grpcLimits } from './limits.ts'
 import { notOneMessage, unreadable } from './unreadable.ts'
 
@@ -65,7 +65,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   private isEndReported = false
   /** Whether the only request of a non-streaming call has arrived. */
   private hasRequest = false
-  private isAnswered = false
+  private hasResponded = false
   private isClosed = false
 
   constructor(options: {
@@ -111,19 +111,19 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   // --- Called by the handler ---
 
   sendHeaders(): void {
-    this.stream.respond(answerHeaders)
+    this.stream.respond(responseHeaders)
   }
 
   write(message: Buffer, onSent?: () => void): void {
-    if (this.isAnswered) return
-    if (!this.stream.isAnswered) this.stream.respond(answerHeaders)
+    if (this.hasResponded) return
+    if (!this.stream.hasResponded) this.stream.respond(responseHeaders)
     writeMessage(this.stream, message, onSent)
   }
 
   end(): void {
-    if (this.isAnswered) return
-    if (!this.stream.isAnswered) this.stream.respond(answerHeaders)
-    this.isAnswered = true
+    if (this.hasResponded) return
+    if (!this.stream.hasResponded) this.stream.respond(responseHeaders)
+    this.hasResponded = true
     this.stream.finish(okTrailers)
   }
 
@@ -141,7 +141,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   // --- Called by the HTTP/2 stream ---
 
   data(bytes: Buffer): void {
-    if (this.isAnswered) return
+    if (this.hasResponded) return
     this.memory.add(bytes.length)
     this.reader.push(bytes)
     this.deliver()
@@ -155,7 +155,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
     if (this.isClosed) return
     this.isClosed = true
     if (this.timer !== null) clearTimeout(this.timer)
-    this.isAnswered = true
+    this.hasResponded = true
     // Further data is read and discarded, because all calls of the connection share its flow-control window.
     this.stream.release()
     this.memory.close()
@@ -191,7 +191,7 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   }
 
   private get isWaiting(): boolean {
-    return this.isAnswered || this.isPaused || this.isInflating
+    return this.hasResponded || this.isPaused || this.isInflating
   }
 
   private next(): Buffer | null {
@@ -261,10 +261,10 @@ export class GrpcCall extends EventEmitter implements Call<unknown>, StreamRecei
   }
 
   fail(error: GrpcStatus): void {
-    if (this.isAnswered) return
-    this.isAnswered = true
+    if (this.hasResponded) return
+    this.hasResponded = true
     if (error.code === status.PERMISSION_DENIED) this.onDenied(error.details)
-    if (this.stream.isAnswered) this.stream.finish(statusTrailers(error))
+    if (this.stream.hasResponded) this.stream.finish(statusTrailers(error))
     else this.stream.respond(statusAlone(error), true)
     // Stop the call's work now, whether or not the client reads the status.
     this.cancel()

@@ -25,7 +25,7 @@ import type { Stream, StreamReceiver } from '../../net/http2/stream.ts'
 import { peerMethods } from '../../peer/service.ts'
 import type { CallMemory, Connection } from '../shared/connections.ts'
 import type { RequestService } from '../shared/http2.ts'
-import { answerHeaders, okTrailers, statusAlone } from './answer.ts'
+import { okTrailers, responseHeaders, statusAlone } from './answer.ts'
 import { encodings, GrpcCall, type Handler, type Handlers, isEncoding } from './call.ts'
 import { DeferredReceiver } from './deferred-receiver.ts'
 import { grpcLimits } from './limits.ts'
@@ -237,7 +237,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
 
   data(chunk: Buffer): void {
     // The rest of a rejected request is read and discarded, so that it does not block the connection.
-    if (this.stream.isAnswered) return
+    if (this.stream.hasResponded) return
     this.memory.received(chunk.length)
     this.reader.push(chunk)
     try {
@@ -249,7 +249,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
   }
 
   complete(): void {
-    if (this.stream.isAnswered) return
+    if (this.stream.hasResponded) return
     if (this.message === null) {
       this.answer(statusOf(notOneMessage()))
       return
@@ -271,9 +271,9 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
 
   private answer(refusal: GrpcStatus | null, message?: Bytes): void {
     const { stream } = this
-    if (stream.isOver || stream.isAnswered) return
+    if (stream.isOver || stream.hasResponded) return
     if (refusal === null) {
-      stream.respond(answerHeaders)
+      stream.respond(responseHeaders)
       writeMessage(stream, message!)
       stream.finish(okTrailers)
       return

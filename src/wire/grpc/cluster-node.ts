@@ -125,7 +125,7 @@ export class ClusterNodeHandlers {
         requireForwarder(caller, requested)
         call = new UnaryCall(requested, this.timeoutMs(arrival.deadlineMs), arrival)
         return service.execute(call).then(result => {
-          call!.isAnswered = true
+          call!.hasResponded = true
           return encodeResponse(result, message.id)
         })
       })
@@ -282,7 +282,7 @@ class UnaryCall implements Call {
   readonly shard: number | null
   readonly timeoutMs: number
   /** Every call ends with a cancellation event, which means nothing after the response. */
-  isAnswered = false
+  hasResponded = false
   private readonly arrival: UnaryArrival<CommandRequest>
   private controller: AbortController | null = null
 
@@ -305,7 +305,7 @@ class UnaryCall implements Call {
       setMaxListeners(0, controller.signal)
       this.controller = controller
       if (this.arrival.isCancelled) controller.abort()
-      else this.arrival.onCancelled(() => this.isAnswered || controller.abort())
+      else this.arrival.onCancelled(() => this.hasResponded || controller.abort())
     }
     return this.controller.signal
   }

@@ -1,7 +1,7 @@
 /** One ConsumeStream call: follows a partition as fast as the client reads. */
 import type { Bytes } from '../../lib/bytes.ts'
 import type { GrpcStatus } from '../../net/grpc/status.ts'
-import type { PartitionPlace, StreamService } from '../../node/ports.ts'
+import type { PartitionLocation, StreamService } from '../../node/ports.ts'
 import { follow, type Position, startOf } from '../shared/follow.ts'
 import type { Call } from './call.ts'
 import { encodeBatchResponse, encodeRecordResponse, type PartitionState } from './log-codec.ts'
@@ -12,7 +12,7 @@ export interface ConsumerOptions {
   readonly streams: StreamService
   /** Aborts when the consumer is gone. */
   readonly signal: AbortSignal
-  readonly find: () => Promise<PartitionPlace>
+  readonly find: () => Promise<PartitionLocation>
   readonly position: Position
   /** The size limit of one read and one response. */
   readonly bytesMax: number

@@ -19,7 +19,7 @@ import { type GrpcStatus, isExpected, statusOf } from '../../net/grpc/status.ts'
 import {
   type Batch,
   offsetAt,
-  type PartitionPlace,
+  type PartitionLocation,
   plainCall,
   type Service,
   type Session,
@@ -168,10 +168,10 @@ export class LogHandlers {
       const number = begun++
       if (message === null) return refuse(number, error)
       // The call ends with the first error.
-      if (failedAt < number) return noAnswer
-      const isCalledOff = () => isGone || failedAt < number
+      if (failedAt < number) return noResponse
+      const isCanceled = () => isGone || failedAt < number
       try {
-        const batch = { ...this.batchOf(message, stream, abort.signal, order), isCalledOff }
+        const batch = { ...this.batchOf(message, stream, abort.signal, order), isCanceled }
         return stream.principal.service.streams
           .produce(batch)
           .then(encodeProduced)
@@ -291,12 +291,12 @@ export class LogHandlers {
 function placeOf(
   { streams }: Service,
   { stream, partition, streamId }: ConsumeRequest,
-): Promise<PartitionPlace> {
+): Promise<PartitionLocation> {
   return streams.find(stream, partition, toSafeInteger(streamId, 'stream_id'))
 }
 
 /** A placeholder for requests behind an error in the window. It is never sent. */
-const noAnswer = Buffer.alloc(0)
+const noResponse = Buffer.alloc(0)
 
 function readSession({ session: id, sequence, ackedBelow }: ArrivedBatch): Session | null {
   if (id.length === 0) return null

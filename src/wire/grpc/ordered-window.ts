@@ -16,7 +16,7 @@ import type { CallMemory } from '../shared/connections.ts'
 export interface WindowLimits {
   readonly requestsMax: number
   readonly bytesMax: number
-  /** The expected size of the first responses. Defaults to `firstAnswerBytes`. */
+  /** The expected size of the first responses. Defaults to `firstResponseBytes`. */
   readonly answerBytes?: number
 }
 
@@ -25,7 +25,7 @@ export interface Sized {
 }
 
 /** The default expected size of a response. A window of 8 MiB holds 32 of them. */
-export const firstAnswerBytes = 256 * 1024
+export const firstResponseBytes = 256 * 1024
 /** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
 
@@ -33,17 +33,17 @@ interface Slot {
   readonly requestBytes: number
   /** The bytes that it currently counts toward the window. */
   bytes: number
-  response: Answer | null
+  response: Response | null
 }
 
 /** An error ends the stream when its turn comes. Earlier requests get their responses, and later ones do not. */
-type Answer = Buffer | GrpcStatus
+type Response = Buffer | GrpcStatus
 
 export class OrderedWindow<Request extends Sized> {
   private readonly stream: ServerCall<Request>
   private readonly limits: WindowLimits
   private readonly memory: CallMemory
-  private readonly answer: (request: Request) => Promise<Answer> | Answer
+  private readonly answer: (request: Request) => Promise<Response> | Response
   /** Oldest first. The slots before `head` have been sent, and those before `next` have been written. */
   private slots: Slot[] = []
   private head = 0
@@ -60,13 +60,13 @@ export class OrderedWindow<Request extends Sized> {
     stream: ServerCall<Request>,
     limits: WindowLimits,
     memory: CallMemory,
-    answer: (request: Request) => Promise<Answer> | Answer,
+    answer: (request: Request) => Promise<Response> | Response,
   ) {
     this.stream = stream
     this.limits = limits
     this.memory = memory
     this.answer = answer
-    this.expectedBytes = limits.answerBytes ?? firstAnswerBytes
+    this.expectedBytes = limits.answerBytes ?? firstResponseBytes
     stream.on('data', (request: Request) => this.accept(request))
     stream.once('end', () => this.finish())
   }
@@ -102,13 +102,13 @@ export class OrderedWindow<Request extends Sized> {
     const answered = this.answer(request)
     if (answered instanceof Promise) void answered.then(response => this.fill(slot, response))
     else this.fill(slot, answered)
-    if (!this.isPaused && !this.hasRoom()) {
+    if (!this.isPaused && !this.hasCapacity()) {
       this.isPaused = true
       this.stream.pause()
     }
   }
 
-  private fill(slot: Slot, response: Answer): void {
+  private fill(slot: Slot, response: Response): void {
     const bytes = response instanceof Uint8Array ? response.length : 0
     this.expectedBytes = Math.max(bytes, this.expectedBytes * fading)
     slot.response = response
@@ -148,7 +148,7 @@ export class OrderedWindow<Request extends Sized> {
       this.next -= this.head
       this.head = 0
     }
-    if (this.isPaused && this.hasRoom()) {
+    if (this.isPaused && this.hasCapacity()) {
       this.isPaused = false
       this.stream.resume()
     }
@@ -161,7 +161,7 @@ export class OrderedWindow<Request extends Sized> {
     else this.stream.fail(this.endError)
   }
 
-  private hasRoom(): boolean {
+  private hasCapacity(): boolean {
     // Reading resumes when a response has been sent, so an empty window is never throttled.
     if (this.requestsInFlight > 0 && this.memory.isThrottled) return false
     return this.requestsInFlight < this.limits.requestsMax && this.bytes < this.limits.bytesMax

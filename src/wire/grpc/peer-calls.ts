@@ -14,7 +14,7 @@ import type { Call as GrpcCall } from './call.ts'
 
 type CallsStream = GrpcCall<Buffer>
 
-interface Answer {
+interface Response {
   readonly id: number
   readonly outcome: Outcome
   readonly memory: CallMemory
@@ -26,7 +26,7 @@ export class PeerCalls {
   /** The accounts of the calls whose responses have not been sent. */
   private readonly held = new Set<CallMemory>()
   private unanswered = 0
-  private answers: Answer[] = []
+  private answers: Response[] = []
   private isEnding = false
 
   constructor(stream: CallsStream, options: ProtocolOptions) {

@@ -227,7 +227,7 @@ function open(service: Service, message: WatchRequest, signal: AbortSignal): Pro
   if (target?.$case !== 'things') return service.watches.open({ ...asked, signal })
   if (typeof asked.from === 'number')
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'geo watch', accepted: 'a cursor' })
-  return service.things.open({
+  return service.geoWatches.open({
     ...{ namespace: target.value, area: area.length === 0 ? everywhere : area, from: asked.from, signal },
   })
 }

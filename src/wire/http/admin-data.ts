@@ -19,7 +19,7 @@ interface AdminData {
   readonly QueueCount: number
 }
 
-const answerMsMax = 500
+const responseMsMax = 500
 const states: Partial<Record<NodeStatus['state'], string>> = {
   suspect: 'Suspect',
   dead: 'Dead',
@@ -61,7 +61,7 @@ export function adminDataRoute(service: Service): Route {
 /** Returns no metrics if the node is slow to respond, so that a dead node does not delay the others. */
 async function statsOf(service: Service, node: string): Promise<Readonly<Record<string, number>>> {
   if (node === service.nodeId) return service.stats()
-  const late = new Promise<null>(resolve => setTimeout(resolve, answerMsMax, null).unref())
-  const answer = service.figures.of(node, Number.MAX_SAFE_INTEGER).catch(() => null)
+  const late = new Promise<null>(resolve => setTimeout(resolve, responseMsMax, null).unref())
+  const answer = service.metrics.of(node, Number.MAX_SAFE_INTEGER).catch(() => null)
   return (await Promise.race([answer, late]))?.stats ?? {}
 }

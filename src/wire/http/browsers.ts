@@ -20,7 +20,7 @@ export interface HostNames {
 }
 
 /** Returns the error response, or null if the request is allowed. */
-export function refusalOf(request: IncomingRequest, names: HostNames): HttpResponse | null {
+export function rejectionOf(request: IncomingRequest, names: HostNames): HttpResponse | null {
   const host = request.header('host') ?? ''
   if (!isOurs(nameOf(host), names))
     return refusal(

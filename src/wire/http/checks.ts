@@ -13,7 +13,7 @@ export function checkRoutes(service: NodeView): readonly Route[] {
     const own = nodes.find(({ nodeId }) => nodeId === service.nodeId)
     return [
       { name: 'joined', why: clusterId === '' ? 'it has not joined a cluster yet' : null },
-      { name: 'serving', why: service.isWell() ? null : 'it is starting, stopping or busy' },
+      { name: 'serving', why: service.isHealthy() ? null : 'it is starting, stopping or busy' },
       { name: 'member', why: own?.state === 'left' ? 'it has left the cluster' : null },
     ]
   }

@@ -8,9 +8,9 @@ import { recordJson } from '../../api/json/record.ts'
 import { parseStartPosition } from '../../api/streams/start-position.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { decodeKept } from '../../keyspace/streams/record.ts'
+import { decodeStored } from '../../keyspace/streams/record.ts'
 import type { Bytes } from '../../lib/bytes.ts'
-import { offsetAt, type PartitionPlace } from '../../node/ports.ts'
+import { offsetAt, type PartitionLocation } from '../../node/ports.ts'
 import { type FollowOptions, follow, type Position, startOf } from '../shared/follow.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom, wantsEvents } from './events.ts'
@@ -31,7 +31,7 @@ const consumeLimits = {
 } as const
 
 interface Start {
-  readonly place: PartitionPlace
+  readonly place: PartitionLocation
   readonly offset: number
 }
 
@@ -125,11 +125,11 @@ async function sendRecords(
 }
 
 export function jsonOfStored(
-  { partition }: PartitionPlace,
+  { partition }: PartitionLocation,
   offset: number,
   kept: Bytes,
 ): Record<string, unknown> {
-  const { headers, ...record } = decodeKept(kept)
+  const { headers, ...record } = decodeStored(kept)
   return recordJson({
     ...{ ...record, partition, offset },
     headers: headers.map(({ name, value }) => [name, value] as const),

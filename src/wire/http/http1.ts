@@ -139,7 +139,7 @@ class Http1Exchange implements IncomingRequest {
   private readonly queryText: string
   private readonly abandonment = new Abandonment()
   private isOver = false
-  private isAnswered = false
+  private hasResponded = false
   private isFollowed = false
 
   constructor(message: IncomingMessage, response: ServerResponse, session: Http1Session) {
@@ -172,16 +172,16 @@ class Http1Exchange implements IncomingRequest {
   async body(bytesMax: number): Promise<Buffer> {
     const parts: Buffer[] = []
     let bytes = Number(this.header('content-length') ?? 0)
-    const refuseAbove = () => {
+    const rejectAbove = () => {
       if (bytes > bytesMax) throw new RoundhouseError('TOO_LARGE', { what: 'body', bytes, max: bytesMax })
     }
-    refuseAbove()
+    rejectAbove()
     if (this.header('expect') !== undefined) this.response.writeContinue()
     bytes = 0
     try {
       for await (const part of this.message as AsyncIterable<Buffer>) {
         bytes += part.length
-        refuseAbove()
+        rejectAbove()
         this.memory.received(part.length)
         parts.push(part)
       }
@@ -211,7 +211,7 @@ class Http1Exchange implements IncomingRequest {
       return
     }
     const bytes = body?.length ?? 0
-    this.isAnswered = true
+    this.hasResponded = true
     this.memory.answered(bytes)
     response.writeHead(status, { ...headers, 'content-length': bytes })
     // A short body passed as a string is sent in one write with the headers.
@@ -229,7 +229,7 @@ class Http1Exchange implements IncomingRequest {
     if (this.isOver) return
     this.isOver = true
     this.memory.close()
-    if (!this.isAnswered) this.abandonment.abort()
+    if (!this.hasResponded) this.abandonment.abort()
     this.session.exchanges.delete(this)
     this.session.endWhenIdle()
   }

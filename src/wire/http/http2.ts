@@ -61,7 +61,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
   private readonly queryText: string
   private readonly followed: Set<Abandonment>
   private readonly abandonment = new Abandonment()
-  private isAnswered = false
+  private hasResponded = false
   private readonly parts: Buffer[] = []
   private bytes = 0
   private isComplete = false
@@ -129,7 +129,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
       return
     }
     const bytes = body?.length ?? 0
-    this.isAnswered = true
+    this.hasResponded = true
     memory.answered(bytes)
     const hasBody = bytes > 0 && this.method !== 'HEAD'
     if (status !== 204 && status !== 304) list.push('content-length', String(bytes))
@@ -161,7 +161,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     this.isClosed = true
     this.followed.delete(this.abandonment)
     this.memory.close()
-    if (!this.isAnswered) this.abandonment.abort()
+    if (!this.hasResponded) this.abandonment.abort()
     this.changed()
   }
 }

@@ -2,7 +2,7 @@
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { isError, RemoteError } from '../../errors.ts'
-import { wideLimits } from '../../keyspace/limits.ts'
+import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
@@ -57,7 +57,7 @@ export function kvRoutes(run: Run): readonly Route[] {
         const key = bytesOfPart(part!)
         const { expiry, existence } = optionsOf(request.query)
         const conditions = preconditionsOf(request)
-        const value = await request.body(wideLimits.valueBytesMax)
+        const value = await request.body(largeLimits.valueBytesMax)
         const { reply, revision } = await runIf(
           run,
           request,

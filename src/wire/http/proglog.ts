@@ -5,7 +5,7 @@
 
 import { bytesOfBase64 } from '../../api/json/bytes.ts'
 import { RoundhouseError } from '../../errors.ts'
-import { decodeKept } from '../../keyspace/streams/record.ts'
+import { decodeStored } from '../../keyspace/streams/record.ts'
 import { defaultStream } from '../../metadata/streams.ts'
 import { offsetAt } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
@@ -78,7 +78,7 @@ export function proglogRoutes(
           throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what: `${defaultStream}/0`, offset, start, end })
         }
         const record = {
-          value: Buffer.from(decodeKept(kept).value).toString('base64'),
+          value: Buffer.from(decodeStored(kept).value).toString('base64'),
           offset: offsetAt(found, offset, 0),
         }
         return json({ record })

@@ -3,7 +3,7 @@ import type { Need } from '../../auth/principal.ts'
 import { isError } from '../../errors.ts'
 import { isExpected } from '../../net/grpc/status.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
-import { type HostNames, refusalOf } from './browsers.ts'
+import { type HostNames, rejectionOf } from './browsers.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpRequest, HttpResponse, IncomingRequest, Outlet } from './exchange.ts'
 import { failure, refusal } from './failure.ts'
@@ -98,7 +98,7 @@ export class HttpService {
     })
     const found = there.find(({ route }) => route.method === method)
     if (found?.route.need !== 'anyone') {
-      const refused = refusalOf(request, this.names)
+      const refused = rejectionOf(request, this.names)
       if (refused !== null) {
         connection.reportDenied(`${method} ${path}`, `HTTP ${refused.status}`)
         return refused

@@ -23,11 +23,11 @@ export function lineOf(namespace: Uint8Array, id: Uint8Array, position: Uint8Arr
 
 export function areaLines(
   namespace: Uint8Array,
-  things: readonly ListItem[],
+  objects: readonly ListItem[],
   subscription: Uint8Array | null = null,
 ): Buffer {
   const name = subscription === null ? namespace : Buffer.concat([subscription, comma, namespace])
-  return Buffer.concat(things.flatMap(({ key, value }) => lineOf(name, key!, value!)))
+  return Buffer.concat(objects.flatMap(({ key, value }) => lineOf(name, key!, value!)))
 }
 
 export function errorLine(text: string): Buffer {

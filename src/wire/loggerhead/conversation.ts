@@ -50,9 +50,9 @@ export class Conversation implements PipelineProtocol<Request> {
     this.port = port
     this.options = options
     setMaxListeners(0, this.abort.signal)
-    this.subscriptions = new Subscriptions(this.service.things, this.abort.signal, {
+    this.subscriptions = new Subscriptions(this.service.geoWatches, this.abort.signal, {
       push: lines => this.push(lines),
-      refusalOf: error => this.refusal(error),
+      rejectionOf: error => this.refusal(error),
       end: () => this.pipeline.drain(),
     })
     this.pipeline = new Pipeline(connection, this, options.clock, eofWaitMs)

@@ -1,6 +1,6 @@
 import { isError, RoundhouseError } from '../../errors.ts'
 import { fromLatin1 } from '../../lib/bytes.ts'
-import type { OpenWatch, ThingWatchService } from '../../node/watch/ports.ts'
+import type { GeoWatchService, OpenWatch } from '../../node/watch/ports.ts'
 import { areaLines } from './answers.ts'
 import type { Query } from './queries.ts'
 
@@ -8,7 +8,7 @@ import type { Query } from './queries.ts'
 export interface Listener {
   /** Resolves when the client has taken them. */
   push(lines: Buffer): Promise<void>
-  refusalOf(error: unknown): Buffer
+  rejectionOf(error: unknown): Buffer
   /** Ends the connection after the lines that were pushed. */
   end(): void
 }
@@ -16,18 +16,18 @@ export interface Listener {
 const subscriptionsMax = 100
 /** The changes that are read at a time. The next read waits until the client has taken their lines. */
 const changesBytesMax = 256 * 1024
-const lookMs = 60_000
+const pollMs = 60_000
 
 export class Subscriptions {
-  private readonly things: ThingWatchService
+  private readonly geoWatches: GeoWatchService
   private readonly signal: AbortSignal
   private readonly listener: Listener
   /** By the client's ID for the subscription, as a latin1 string. Reusing an ID replaces its subscription. */
   private readonly watches = new Map<string, OpenWatch>()
 
   /** `signal`: aborted when the connection closes. */
-  constructor(things: ThingWatchService, signal: AbortSignal, listener: Listener) {
-    this.things = things
+  constructor(geoWatches: GeoWatchService, signal: AbortSignal, listener: Listener) {
+    this.geoWatches = geoWatches
     this.signal = signal
     this.listener = listener
     signal.addEventListener('abort', () => this.close(), { once: true })
@@ -52,9 +52,9 @@ export class Subscriptions {
         what: 'subscriptions per connection',
         max: subscriptionsMax,
       })
-    const watch = await this.things.open({
+    const watch = await this.geoWatches.open({
       ...{ namespace, area: box.map(fromLatin1), from: null, signal: this.signal },
-      ...(hasDump ? { onThings: things => dump(areaLines(namespace, things, id)) } : {}),
+      ...(hasDump ? { onObjects: geoWatches => dump(areaLines(namespace, geoWatches, id)) } : {}),
     })
     if (this.signal.aborted) {
       watch.close()
@@ -81,11 +81,11 @@ export class Subscriptions {
     const isOpen = () => this.watches.get(name) === watch
     try {
       while (isOpen()) {
-        const news = await watch.next(changesBytesMax, lookMs)
+        const news = await watch.next(changesBytesMax, pollMs)
         if (news.kind === 'idle' || !isOpen()) continue
         const saved = news.changes.filter(({ kind, type }) => kind === 'set' && type !== 'exit')
-        const things = saved.map(({ key, value }) => ({ key: fromLatin1(key), value: value! }))
-        if (things.length > 0) await this.listener.push(areaLines(namespace, things, id))
+        const geoWatches = saved.map(({ key, value }) => ({ key: fromLatin1(key), value: value! }))
+        if (geoWatches.length > 0) await this.listener.push(areaLines(namespace, geoWatches, id))
       }
     } catch (error) {
       if (!isOpen()) return
@@ -93,7 +93,7 @@ export class Subscriptions {
       await this.listener.push(
         isError(error, 'COMPACTED')
           ? Buffer.concat([Buffer.from('1.0,"subscription '), id, Buffer.from(' fell behind"\n')])
-          : this.listener.refusalOf(error),
+          : this.listener.rejectionOf(error),
       )
       this.listener.end()
     }

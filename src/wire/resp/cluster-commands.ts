@@ -71,7 +71,7 @@ function line(node: MapNode, isMyself: boolean, { epoch }: ClusterMap, conversat
   const flags = `${isMyself ? 'myself,' : ''}master${node.isUp ? '' : ',fail'}`
   const link = node.isUp ? 'connected' : 'disconnected'
   const ranges = node.ranges.map(([from, to]) => (to - from === 1 ? `${from}` : `${from}-${to - 1}`))
-  return [node.redisId, address, flags, '-', 0, node.heardAtMs, epoch, link, ...ranges].join(' ')
+  return [node.redisId, address, flags, '-', 0, node.lastContactAtMs, epoch, link, ...ranges].join(' ')
 }
 
 function info(nodes: readonly MapNode[], { epoch }: ClusterMap, { shards }: ClusterStatus): string {

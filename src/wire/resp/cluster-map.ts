@@ -23,7 +23,7 @@ export interface MapNode {
   readonly innerHost: string
   readonly isUp: boolean
   /** When this node last received anything from it, in ms since 1970. 0 for this node itself, or if unknown. */
-  readonly heardAtMs: number
+  readonly lastContactAtMs: number
   /** Half-open, non-adjacent slot ranges. */
   readonly ranges: readonly (readonly [from: number, to: number])[]
 }
@@ -113,12 +113,12 @@ export class ClusterMap {
     this.shardCount = shardCount
     this.epoch = epoch
     this.nodes = speaking
-      .map(node => mapNode(node, slots.get(node.nodeId) ?? [], this.heardAtMs(node)))
+      .map(node => mapNode(node, slots.get(node.nodeId) ?? [], this.lastContactAtMs(node)))
       .sort((a, b) => Number(b.nodeId === this.service.nodeId) - Number(a.nodeId === this.service.nodeId))
     this.byId = new Map(this.nodes.map(node => [node.nodeId, node]))
   }
 
-  private heardAtMs({ nodeId, silentMs = Number.NaN }: NodeStatus): number {
+  private lastContactAtMs({ nodeId, silentMs = Number.NaN }: NodeStatus): number {
     return nodeId !== this.service.nodeId && Number.isFinite(silentMs)
       ? Math.round(this.clock.wall() - silentMs)
       : 0
@@ -150,7 +150,7 @@ function isUp({ state }: NodeStatus): boolean {
   return state === 'alive' || state === 'leaving'
 }
 
-function mapNode(node: NodeStatus, ranges: MapNode['ranges'], heardAtMs: number): MapNode {
+function mapNode(node: NodeStatus, ranges: MapNode['ranges'], lastContactAtMs: number): MapNode {
   return {
     nodeId: node.nodeId,
     redisId: createHash('sha1').update(node.nodeId).digest('hex'),
@@ -158,7 +158,7 @@ function mapNode(node: NodeStatus, ranges: MapNode['ranges'], heardAtMs: number)
     host: hostOf(node.clientAddress),
     innerHost: hostOf(node.address),
     isUp: isUp(node),
-    heardAtMs,
+    lastContactAtMs,
     ranges,
   }
 }

@@ -14,7 +14,7 @@ import {
 } from '../shared/pipeline.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { laneOf } from './lanes.ts'
-import type { Answer } from './own-command.ts'
+import type { RespReply } from './own-command.ts'
 import { ProtocolError, RespParser, respLimits, type Words } from './parser.ts'
 import { Subscriptions } from './subscriptions.ts'
 import type { Transaction } from './transaction.ts'
@@ -173,7 +173,7 @@ export class Conversation implements PipelineProtocol<Request> {
     // Read after the command has run, because CLIENT REPLY also applies to its own reply.
     const isSilent = this.replies !== 'on'
     if (this.replies === 'skipped') this.replies = 'on'
-    const reply = (value: Answer | Error) => respond(this.encode(value, isSilent))
+    const reply = (value: RespReply | Error) => respond(this.encode(value, isSilent))
     if (result instanceof Promise) result.then(reply, reply)
     else reply(result)
   }
@@ -202,7 +202,7 @@ export class Conversation implements PipelineProtocol<Request> {
     )
   }
 
-  private run(request: Exclude<Request, { kind: 'malformed' }>): Answer | Error | Promise<Answer> {
+  private run(request: Exclude<Request, { kind: 'malformed' }>): RespReply | Error | Promise<RespReply> {
     try {
       if (request.kind === 'command') return this.dispatcher.run(this, request)
       this.transaction?.abort()
@@ -226,7 +226,7 @@ export class Conversation implements PipelineProtocol<Request> {
     this.queued.add(bytes)
   }
 
-  private encode(value: Answer | Error, isSilent: boolean): Buffer {
+  private encode(value: RespReply | Error, isSilent: boolean): Buffer {
     const writer = new RespWriter(this.version)
     if (value instanceof Error) {
       // Also for a silent command, because this reports unexpected errors.

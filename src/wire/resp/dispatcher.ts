@@ -17,7 +17,7 @@ import { ClusterMap } from './cluster-map.ts'
 import type { Conversation, RedisRequest } from './conversation.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { neverQueued } from './lanes.ts'
-import { type Answer, checkArity, type OwnCommand, ownKeysOf } from './own-command.ts'
+import { checkArity, type OwnCommand, ownKeysOf, type RespReply } from './own-command.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
 import { serverCommands } from './server-commands.ts'
 import { transactionCommands } from './transaction-commands.ts'
@@ -56,7 +56,7 @@ export class Dispatcher {
   }
 
   /** Pass any error or rejection to `errorText`. */
-  run(conversation: Conversation, { name, written, args }: RedisRequest): Answer | Promise<Answer> {
+  run(conversation: Conversation, { name, written, args }: RedisRequest): RespReply | Promise<RespReply> {
     this.commandCount++
     const { transaction, version, subscriptions, principal } = conversation
     if (!beforeLogin.includes(name)) {

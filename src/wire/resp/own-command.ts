@@ -7,11 +7,11 @@ import type { Conversation } from './conversation.ts'
 import { RespError } from './values.ts'
 
 /** `pushes` is a reply of several messages. SUBSCRIBE, for example, sends one per channel. */
-export type Answer =
+export type RespReply =
   | RedisValue
   | { readonly kind: 'pushes'; readonly items: readonly (readonly RedisValue[])[] }
 
-export type Run<Result = Answer> = (
+export type Run<Result = RespReply> = (
   conversation: Conversation,
   args: readonly Buffer[],
 ) => Result | Promise<Result>

@@ -3,7 +3,14 @@ import type { RedisValue } from '../../commands/redis/reply.ts'
 import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { isKeyspaceChannel } from '../../node/pubsub/channels.ts'
 import type { ChannelKind, ChannelQuery } from '../../node/pubsub/ports.ts'
-import { type Answer, describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
+import {
+  describe,
+  type OwnCommand,
+  plain,
+  type RespReply,
+  type Run,
+  unknownSubcommand,
+} from './own-command.ts'
 import { array, bulk, integer, RespError, text } from './values.ts'
 
 /** The name of each kind in the confirmation of a subscription. */
@@ -17,7 +24,7 @@ const unsubscribed = (kind: ChannelKind) => kinds[kind].replace('sub', 'unsub')
 const subscribe =
   (kind: ChannelKind): Run =>
   (conversation, names) => {
-    const add = (): Answer => ({
+    const add = (): RespReply => ({
       kind: 'pushes',
       items: names.map(name => {
         const count = conversation.subscriptions.add(kind, toLatin1(name))

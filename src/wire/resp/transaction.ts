@@ -7,7 +7,7 @@
 import type { Command } from '../../commands/command.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
-import { exec, refusalIn } from '../../commands/server/exec.ts'
+import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { parseCall } from '../../commands/table.ts'
@@ -159,7 +159,7 @@ export class Transaction {
       const reply = await dispatcher.call(conversation, exec, atomicArgs(key!, [...guards, ...operations]))
       const replies = repliesOf(reply).slice(guards.length)
       for (const [i, { command, args, answer }] of found.entries()) {
-        const refusal = refusalIn(replies[i]!)
+        const refusal = rejectionIn(replies[i]!)
         const value: RedisValue =
           refusal === undefined
             ? answer(redisValue(command, args, replies[i]!))

@@ -8,7 +8,7 @@
  */
 import type { Server, Socket } from 'node:net'
 import type { Clock } from '../../lib/clock.ts'
-import type { Refusals } from '../../net/refusals.ts'
+import type { RejectionReporter } from '../../net/refusals.ts'
 import { type ConnectionLimits, reservedConnections } from './options.ts'
 
 /** Idle time before TCP keep-alive probes start. They close the connections of machines that have disappeared. */
@@ -43,16 +43,16 @@ export class ConnectionTable {
   tooSlow = 0
   private readonly limits: ConnectionLimits
   private readonly clock: Clock
-  private readonly refusals: Refusals
+  private readonly rejections: RejectionReporter
   /** By the addresses of both ends. This is how a TLS socket finds the TCP socket below it. */
   private readonly sockets = new Map<string, AcceptedSocket>()
   /** Oldest first. */
   private readonly reserve = new Set<AcceptedSocket>()
 
-  constructor(limits: ConnectionLimits, clock: Clock, refusals: Refusals) {
+  constructor(limits: ConnectionLimits, clock: Clock, rejections: RejectionReporter) {
     this.limits = limits
     this.clock = clock
-    this.refusals = refusals
+    this.rejections = rejections
   }
 
   get size(): number {
@@ -86,7 +86,7 @@ export class ConnectionTable {
     accepted.cancelDeadline ??= this.clock.after(handshakeMsMax, () => {
       this.tooSlow++
       if (accepted.hasSentBytes)
-        this.refusals.report(
+        this.rejections.report(
           'connection',
           accepted.from,
           `it sent no complete request within ${handshakeMsMax} ms`,
@@ -140,7 +140,7 @@ export class ConnectionTable {
 
   private reportFull(from: string): void {
     this.refused++
-    this.refusals.report(
+    this.rejections.report(
       'connection',
       from,
       `the limit of ${this.limits.connectionsMax} client connections is reached`,

@@ -19,14 +19,14 @@ import type { Credentials } from '../../auth/authenticator.ts'
 import type { Need, Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
-import type { Refusals } from '../../net/refusals.ts'
+import type { RejectionReporter } from '../../net/refusals.ts'
 import { type AcceptedSocket, ConnectionTable } from './connection-table.ts'
 import type { ConnectionLimits } from './options.ts'
 
 /** The approximate fixed cost of an open call: its stream, headers and timers. */
 export const callBytes = 8 * 1024
 /** The expected size of a response until the connection has seen real ones. */
-export const firstAnswerBytes = 256 * 1024
+export const firstResponseBytes = 256 * 1024
 
 const throttledRetryMs = 10
 
@@ -48,7 +48,7 @@ export class Connection {
   /** The expected total size of the responses of running calls. */
   expectedBytes = 0
   /** The expected size of the next response. */
-  answerBytes = firstAnswerBytes
+  answerBytes = firstResponseBytes
   /** Whether it carries Raft frames. Such a connection is closed last at shutdown. */
   isPeer = false
   /** Requests that are still running although their calls were canceled or timed out. */
@@ -91,7 +91,7 @@ export class Connection {
   }
 
   reportDenied(method: string, why: string): void {
-    this.connections.refusals.report(method, this.from, why)
+    this.connections.rejections.report(method, this.from, why)
   }
 
   /** Closes the connection of a subscriber that has more than `bytesMax` of unread messages. */
@@ -245,7 +245,7 @@ export class CallMemory {
 export class Connections {
   readonly clock: Clock
   readonly limits: ConnectionLimits
-  readonly refusals: Refusals
+  readonly rejections: RejectionReporter
   readonly table: ConnectionTable
   readonly isShortOfMemory: () => boolean
   slowSubscribers = 0
@@ -258,14 +258,14 @@ export class Connections {
   constructor(
     limits: ConnectionLimits,
     clock: Clock,
-    refusals: Refusals,
+    rejections: RejectionReporter,
     isShortOfMemory: () => boolean = () => false,
   ) {
     this.isShortOfMemory = isShortOfMemory
     this.limits = limits
     this.clock = clock
-    this.refusals = refusals
-    this.table = new ConnectionTable(limits, clock, refusals)
+    this.rejections = rejections
+    this.table = new ConnectionTable(limits, clock, rejections)
   }
 
   /** `connections`, `connections_max` and `calls_bytes` are current values. The others count from the start. */
@@ -309,7 +309,7 @@ export class Connections {
     begin: () => void,
     refuse: (error: RoundhouseError) => void,
   ): Waiting | null {
-    if (connection.waiting.size === 0 && this.hasRoom(connection)) {
+    if (connection.waiting.size === 0 && this.hasCapacity(connection)) {
       begin()
       return null
     }
@@ -352,7 +352,7 @@ export class Connections {
   private startWaiting(connection: Connection, mayStartOne: boolean): void {
     let ignoresThrottle = mayStartOne
     for (const waiting of connection.waiting) {
-      if (!this.hasRoom(connection, ignoresThrottle)) {
+      if (!this.hasCapacity(connection, ignoresThrottle)) {
         this.retryLater(connection)
         return
       }
@@ -363,7 +363,7 @@ export class Connections {
     }
   }
 
-  private hasRoom(connection: Connection, ignoresThrottle = false): boolean {
+  private hasCapacity(connection: Connection, ignoresThrottle = false): boolean {
     const { unreadBytes, expectedBytes, answerBytes } = connection
     const held = unreadBytes + expectedBytes
     // One call may always run, however large the last response was.
@@ -381,7 +381,7 @@ export class Connections {
     if (connection.isCut) return
     connection.isCut = true
     this.cuts++
-    this.refusals.report('connection', connection.from, why)
+    this.rejections.report('connection', connection.from, why)
     // Deferred, because this can be called from inside one of the connection's handlers.
     setImmediate(() => {
       this.open.get(connection)?.()

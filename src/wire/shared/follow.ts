@@ -1,6 +1,6 @@
 /** Reading a partition from a position and waiting at its end, for every protocol that streams records. */
 import { isError, isTransient } from '../../errors.ts'
-import { offsetAt, type PartitionPlace, type ReadRecords, type StreamService } from '../../node/ports.ts'
+import { offsetAt, type PartitionLocation, type ReadRecords, type StreamService } from '../../node/ports.ts'
 
 export type Position =
   | { readonly kind: 'offset'; readonly offset: number }
@@ -8,11 +8,11 @@ export type Position =
   | { readonly kind: 'latest' }
   | { readonly kind: 'time'; readonly timestampMs: number }
   /** A consumer group's committed offset, or the start of the partition if it has none. */
-  | { readonly kind: 'committed'; readonly offsetOf: (place: PartitionPlace) => Promise<number | null> }
+  | { readonly kind: 'committed'; readonly offsetOf: (place: PartitionLocation) => Promise<number | null> }
 
 export async function startOf(
   streams: StreamService,
-  place: PartitionPlace,
+  place: PartitionLocation,
   position: Position,
 ): Promise<number> {
   switch (position.kind) {
@@ -56,7 +56,7 @@ const failingMsMax = 30_000
 /** Reads only when the caller asks for more, so a client that stops reading costs the memory of one read and no CPU time. */
 export async function* follow(
   options: FollowOptions,
-  place: PartitionPlace,
+  place: PartitionLocation,
   offset: number,
 ): AsyncGenerator<Followed> {
   const { streams, signal, bytesMax, timeoutMs, idleMs = null, promisedEnd = 0 } = options

@@ -1,7 +1,7 @@
 import type { AccessControl } from '../../auth/access.ts'
 import type { Clock } from '../../lib/clock.ts'
 import type { Durations } from '../../lib/durations.ts'
-import type { Refusal } from '../../net/refusals.ts'
+import type { Rejection } from '../../net/refusals.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import type { PeerService, Service } from '../../node/ports.ts'
@@ -15,7 +15,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
   /** The users and rules. Without them, every caller that the certificates admit may do everything. */
   readonly access?: AccessControl
   /** Called for rejected calls and connections, with a rate limit. */
-  readonly onRefused?: (refusal: Refusal) => void
+  readonly onRejected?: (rejection: Rejection) => void
   /** The process's limit of open files and sockets, if it has one. */
   readonly openFilesMax?: number | null
   /** While it returns true, a client's next requests wait for its earlier ones. */
@@ -25,7 +25,7 @@ export interface ServerOptions extends Omit<ProtocolOptions, 'node'> {
 }
 
 /** What a protocol may know about the node without a caller: no user data, and nothing that changes state. */
-export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isWell' | 'isServing'>
+export type NodeView = Pick<Service, 'nodeId' | 'status' | 'isHealthy' | 'isServing'>
 
 /** What a protocol gets. It reaches data only through the principal of a request (auth/principal.ts). */
 export interface ProtocolOptions {

@@ -10,7 +10,7 @@ import type { Credentials } from '../../auth/authenticator.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Clock } from '../../lib/clock.ts'
 import { statusOf } from '../../net/grpc/status.ts'
-import { Refusals } from '../../net/refusals.ts'
+import { RejectionReporter } from '../../net/refusals.ts'
 import type { CertificateWatch } from '../../net/tls/certificate-watch.ts'
 import type { NodeCertificates } from '../../net/tls/node-certificates.ts'
 import { statusAlone } from '../grpc/answer.ts'
@@ -29,7 +29,7 @@ import { connectionLimits } from './options.ts'
 
 /** Delay between the start of the process and opening the port. */
 const quietMs = 1_000
-const answerMsMax = 1_000
+const responseMsMax = 1_000
 
 interface StartupPortOptions {
   readonly host: string
@@ -42,10 +42,10 @@ interface StartupPortOptions {
 /** Returns a function that closes the port. Once it resolves, the node can listen there. */
 export function openStartupPort(options: StartupPortOptions): () => Promise<void> {
   const { host, port, clock, certificates, afterMs = quietMs } = options
-  const connections = new Connections(connectionLimits, clock, new Refusals(clock, () => {}))
+  const connections = new Connections(connectionLimits, clock, new RejectionReporter(clock, () => {}))
   const listener = new Listener(connections, () => noCredentials, clock, certificates)
-  const http1 = new Http1Wire(answers, answerMsMax)
-  const wires = [new Http2Wire([grpc, new Http2Requests(answers, answerMsMax)]), http1, loadingRedis]
+  const http1 = new Http1Wire(answers, responseMsMax)
+  const wires = [new Http2Wire([grpc, new Http2Requests(answers, responseMsMax)]), http1, loadingRedis]
   let listening: Promise<unknown> = Promise.resolve()
   const cancel = clock.after(afterMs, () => {
     // A port that is in use is reported when the node itself opens it.

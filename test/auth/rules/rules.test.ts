@@ -130,10 +130,10 @@ describe('the files', () => {
     ] as const) {
       const read = readPolicy(text, null)
       assert.ok(!read.ok)
-      assert.match(read.mistakes.join(), why)
+      assert.match(read.problems.join(), why)
     }
     const users = readUsers('alice:secret')
-    assert.ok(!users.ok && !users.mistakes.join().includes('secret'))
+    assert.ok(!users.ok && !users.problems.join().includes('secret'))
   })
 
   it('from Proglog keep their meaning, with or without its model', async () => {

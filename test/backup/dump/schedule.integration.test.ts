@@ -28,7 +28,7 @@ describe('scheduled backups', () => {
   })
 
   it('run when due, are pruned to the configured count, and report failures', async () => {
-    const input = { options: { timeout: '60s' }, positionals: [], mistakes: [] }
+    const input = { options: { timeout: '60s' }, positionals: [], problems: [] }
     const nodes = Nodes.from(input, fakeShell({ ROUNDHOUSE_NODE: cluster.addresses[0]! }))
     const source = await sourceOf(nodes)
     let look: (() => void) | null = null

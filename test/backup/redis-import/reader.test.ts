@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { type RedisFeatures, RedisReader } from '../../../src/backup/redis-import/reader.ts'
-import { type RedisReply, RefusedReply } from '../../../src/backup/redis-import/replies.ts'
+import { ErrorReply, type RedisReply } from '../../../src/backup/redis-import/replies.ts'
 import type { KeyPart } from '../../../src/backup/restore/key-writer.ts'
 
-const wrongType = new RefusedReply('WRONGTYPE Operation against a key holding the wrong kind of value')
+const wrongType = new ErrorReply('WRONGTYPE Operation against a key holding the wrong kind of value')
 const bytes = (...texts: string[]) => texts.map(text => Buffer.from(text))
 
 /** Runs a reader against scripted replies. Each command gets its replies in order, and the last one repeats. */
@@ -21,7 +21,7 @@ async function read(
   const source = {
     ask: async (commands: readonly (readonly (Buffer | string)[])[]) =>
       commands.map(command => live(command.map(String)) ?? answer(String(command[0]))),
-    refusal: ({ text }: RefusedReply) => new Error(text),
+    refusal: ({ text }: ErrorReply) => new Error(text),
   }
   const parts: KeyPart[] = []
   const events: string[] = []

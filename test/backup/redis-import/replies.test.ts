@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import {
+  ErrorReply,
   NotRedis,
   type RedisReply,
-  RefusedReply,
   ReplyParser,
 } from '../../../src/backup/redis-import/replies.ts'
 
@@ -24,7 +24,7 @@ function encode(reply: RedisReply): Buffer {
   if (typeof reply === 'string') return Buffer.from(`+${reply}\r\n`)
   if (typeof reply === 'number') return Buffer.from(`:${reply}\r\n`)
   if (reply === null) return Buffer.from('$-1\r\n')
-  if (reply instanceof RefusedReply) return Buffer.from(`-${reply.text}\r\n`)
+  if (reply instanceof ErrorReply) return Buffer.from(`-${reply.text}\r\n`)
   if (Buffer.isBuffer(reply))
     return Buffer.concat([Buffer.from(`$${reply.byteLength}\r\n`), reply, Buffer.from('\r\n')])
   const items = reply as readonly RedisReply[]
@@ -34,7 +34,7 @@ function encode(reply: RedisReply): Buffer {
 describe('Redis replies', () => {
   it('parse the same however their bytes are split', () => {
     const scalar = fc.oneof(
-      fc.constantFrom<RedisReply>('OK', null, -2, 1_790_000_000_000, new RefusedReply('WRONGTYPE no')),
+      fc.constantFrom<RedisReply>('OK', null, -2, 1_790_000_000_000, new ErrorReply('WRONGTYPE no')),
       fc.uint8Array({ maxLength: 30 }).map(each => Buffer.from(each)),
     )
     const { reply } = fc.letrec<{ reply: RedisReply }>(tie => ({

@@ -147,9 +147,9 @@ describe('a command line', () => {
   })
 
   it('passes usage errors to a subcommand that reports them with its own', async () => {
-    const { input } = await parse(['put', '--what', 'x', '--fast=perhaps'], { collectsMistakes: true })
+    const { input } = await parse(['put', '--what', 'x', '--fast=perhaps'], { collectsErrors: true })
     assert.deepEqual(input?.options, { fast: 'perhaps' })
-    assert.equal(input?.mistakes.length, 3)
+    assert.equal(input?.problems.length, 3)
   })
 
   it('exits with 1 and a stack trace if a subcommand crashes', async () => {

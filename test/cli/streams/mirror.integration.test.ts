@@ -11,7 +11,7 @@ import {
 import { runCli } from '../../../src/cli/core/cli.ts'
 import { mirrorSubcommand } from '../../../src/cli/streams/mirror.ts'
 import { type ConsumeRequest, ConsumeResponse, LogService } from '../../../src/gen/log/v1/log.ts'
-import { decodeKept } from '../../../src/keyspace/streams/record.ts'
+import { decodeStored } from '../../../src/keyspace/streams/record.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { FakeStreams } from '../../wire/grpc/fake-streams.ts'
 import { type Harness, startServer, until } from '../../wire/grpc/harness.ts'
@@ -57,7 +57,7 @@ describe('mirror', () => {
     const { start, end } = await h.service.streams.rangeOf(place)
     const options = { bytesMax: 1 << 20, isLinearizable: true, timeoutMs: 1_000 }
     const { kept } = await h.service.streams.read(place, start, options)
-    return { start, end, records: kept.map(each => ({ ...decodeKept(each), term: 0 })) }
+    return { start, end, records: kept.map(each => ({ ...decodeStored(each), term: 0 })) }
   }
   const values = async (h: Harness, stream: string) =>
     (await held(h, stream)).records.map(({ value }) => toUtf8(value))

@@ -5,7 +5,7 @@ import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
-import { type RedisReply, RefusedReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
+import { ErrorReply, type RedisReply, ReplyParser } from '../../../src/backup/redis-import/replies.ts'
 import type { RedisDoor, Seen } from './door.ts'
 
 /** A RESP2 connection. Replies arrive in request order. */
@@ -46,7 +46,7 @@ export class RedisConnection implements RedisDoor {
 
 function seenOf(reply: RedisReply): Seen {
   if (Buffer.isBuffer(reply)) return reply.toString('latin1')
-  if (reply instanceof RefusedReply) return `-${reply.text}`
+  if (reply instanceof ErrorReply) return `-${reply.text}`
   return Array.isArray(reply) ? reply.map(seenOf) : (reply as Seen)
 }
 

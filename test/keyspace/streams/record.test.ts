@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { isError } from '../../../src/errors.ts'
 import {
-  decodeKept,
   decodeRecord,
+  decodeStored,
   encodeRecord,
   encodeRecords,
   keepRecord,
@@ -30,7 +30,7 @@ describe('a record', () => {
         const encoded = encodeRecord(record)
         assert.deepEqual(plain(decodeRecord(encoded)), plain(record))
         const kept = keepRecord(encoded, recordStamp(timestampMs, term))
-        assert.deepEqual(plain(decodeKept(kept)), plain({ timestampMs, term, ...record }))
+        assert.deepEqual(plain(decodeStored(kept)), plain({ timestampMs, term, ...record }))
         assert.equal(timestampOf(kept), timestampMs)
       }),
     ))

@@ -43,14 +43,14 @@ class Echo extends Served {
   }
 }
 
-interface Answer {
+interface Response {
   readonly status: number
   readonly body: Buffer
   readonly trailers: IncomingHttpHeaders
   readonly code: number
 }
 
-function answerOf(stream: ClientHttp2Stream): Promise<Answer> {
+function answerOf(stream: ClientHttp2Stream): Promise<Response> {
   return new Promise(resolve => {
     const chunks: Buffer[] = []
     let status = 0

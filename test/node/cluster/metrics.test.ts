@@ -3,8 +3,8 @@ import { describe, it } from 'node:test'
 import { addHeat } from '../../../src/api/heat.ts'
 import { commands } from '../../../src/commands/table.ts'
 import { Durations } from '../../../src/lib/durations.ts'
-import type { Register } from '../../../src/metadata/metadata.ts'
-import { Figures } from '../../../src/node/cluster/metrics.ts'
+import type { ClusterMetadata } from '../../../src/metadata/metadata.ts'
+import { MetricsSampler } from '../../../src/node/cluster/metrics.ts'
 
 function start() {
   const router = {
@@ -12,14 +12,14 @@ function start() {
     failuresByCommand: new Map<string, number>(),
     slotCalls: new Uint32Array(16_384),
   }
-  const register = {
+  const metadata = {
     settings: { shardCount: 4, replicationFactor: 3, vNodeCount: 8 },
     nodes: ['n2', 'n1'].map(nodeId => ({ nodeId, state: 'member' })),
-  } as unknown as Register
+  } as unknown as ClusterMetadata
   const asked: string[] = []
   const world = { timeMs: 1_000_500 }
-  const figures = new Figures({
-    ...{ nodeId: 'n1', commands, router, register: () => register },
+  const metrics = new MetricsSampler({
+    ...{ nodeId: 'n1', commands, router, metadata: () => metadata },
     host: { all: () => [] } as never,
     hash64: text => BigInt(text.length * 7_919 + text.charCodeAt(text.length - 1)) << 40n,
     peers: {
@@ -38,31 +38,31 @@ function start() {
   }
   const second = (seconds = 1) => {
     world.timeMs += seconds * 1_000
-    figures.look()
+    metrics.look()
   }
-  figures.look()
-  return { figures, router, call, second, asked, world }
+  metrics.look()
+  return { metrics, router, call, second, asked, world }
 }
 
 describe('a node’s figures', () => {
   it('have reads, writes, failures and durations of each second', async () => {
-    const { figures, router, call, second } = start()
+    const { metrics, router, call, second } = start()
     call('GET', 5)
     call('SET', 2, 7)
     call('GROUP.LIST', 9)
     router.failuresByCommand.set('SET', 1).set('STREAM.TRIM', 4)
     second()
-    const { second: last, rows, clockAheadMs, stats } = await figures.of('n1', 0)
+    const { second: last, rows, clockAheadMs, stats } = await metrics.of('n1', 0)
     assert.deepEqual({ last, clockAheadMs, stats }, { last: 1_001, clockAheadMs: 3, stats: { cpu_s: 1 } })
     assert.deepEqual(rows[0]!.slice(0, 3), [5, 2, 1])
     assert.deepEqual([rows[0]![3 + 3], rows[0]![3 + 7]], [5, 2])
   })
 
   it('spread what a late look finds over the seconds that it missed, and lose none', async () => {
-    const { figures, call, second } = start()
+    const { metrics, call, second } = start()
     call('GET', 10)
     second(3)
-    const { rows } = await figures.of('n1', 0)
+    const { rows } = await metrics.of('n1', 0)
     assert.deepEqual(
       rows.map(([reads]) => reads),
       [3, 3, 4],
@@ -70,47 +70,47 @@ describe('a node’s figures', () => {
   })
 
   it('tell only the seconds that the caller lacks, at most five minutes', async () => {
-    const { figures, second } = start()
+    const { metrics, second } = start()
     for (let i = 0; i < 320; i++) second()
-    assert.equal((await figures.of('n1', 0)).rows.length, 300)
-    assert.equal((await figures.of('n1', 1_318)).rows.length, 2)
-    assert.equal((await figures.of('n1', 1_320)).rows.length, 0)
+    assert.equal((await metrics.of('n1', 0)).rows.length, 300)
+    assert.equal((await metrics.of('n1', 1_318)).rows.length, 2)
+    assert.equal((await metrics.of('n1', 1_320)).rows.length, 0)
   })
 
   it('begin anew when the time jumps', async () => {
-    const { figures, second, world } = start()
+    const { metrics, second, world } = start()
     second()
     world.timeMs -= 60_000
-    figures.look()
-    assert.deepEqual((await figures.of('n1', 0)).rows, [])
+    metrics.look()
+    assert.deepEqual((await metrics.of('n1', 0)).rows, [])
   })
 
   it('have the load of each slot, which fades', async () => {
-    const { figures, router, second } = start()
+    const { metrics, router, second } = start()
     for (let i = 0; i < 20; i++) {
       router.slotCalls[42] = 100
       second()
     }
     const heatOf = async () => {
       const rates = new Float32Array(16_384)
-      addHeat((await figures.of('n1', 0)).heat, rates)
+      addHeat((await metrics.of('n1', 0)).heat, rates)
       return rates[42]!
     }
     const busy = await heatOf()
     assert.ok(busy > 85 && busy < 115, String(busy))
     for (let i = 0; i < 40; i++) second()
-    assert.equal((await figures.of('n1', 0)).heat, '')
+    assert.equal((await metrics.of('n1', 0)).heat, '')
   })
 
   it('of others are asked of them', async () => {
-    const { figures, asked } = start()
-    assert.equal((await figures.of('n2', 5)).second, 7)
+    const { metrics, asked } = start()
+    assert.equal((await metrics.of('n2', 5)).second, 7)
     assert.deepEqual(asked, ['two:1 figures {"after":5}'])
-    await assert.rejects(figures.of('n3', 0), { code: 'UNREACHABLE' })
+    await assert.rejects(metrics.of('n3', 0), { code: 'UNREACHABLE' })
   })
 
   it('have the ring, with the tokens of all members in order', () => {
-    const { tokens, points, replicationFactor } = start().figures.ring()!
+    const { tokens, points, replicationFactor } = start().metrics.ring()!
     assert.deepEqual([tokens.length, points.length, replicationFactor], [16, 4, 3])
     assert.deepEqual(
       tokens.map(([at]) => at),

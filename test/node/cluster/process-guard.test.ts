@@ -23,7 +23,7 @@ async function move(atOld: (guard: ProcessGuard) => ProcessInfo, state: MemberSt
   const guard: ProcessGuard = new ProcessGuard({
     node: { ...self, ...ports, clusterId: 'c', startCount: 2 } as unknown as NodeOptions,
     detector,
-    register: () => null,
+    metadata: () => null,
     onAdmitted: () => {},
     onFatal: () => seen.exits++,
   })

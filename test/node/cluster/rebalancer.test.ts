@@ -1,6 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { metaGroup, type Operation, type Register, type ShardRecord } from '../../../src/metadata/metadata.ts'
+import {
+  type ClusterMetadata,
+  metaGroup,
+  type Operation,
+  type ShardRecord,
+} from '../../../src/metadata/metadata.ts'
 import { planRebalance, type RebalancePlan } from '../../../src/node/cluster/rebalancer.ts'
 import { foundRequest, hash64, MetaShard, settings } from '../cluster-register.ts'
 
@@ -14,12 +19,12 @@ interface Around {
 }
 
 function plan(
-  register: Register,
+  metadata: ClusterMetadata,
   { down = [], lost = [], full = [], movesMax = 24 }: Around = {},
 ): RebalancePlan {
   const isLost = (node: string) => lost.includes(node)
   const isDown = (node: string) => down.includes(node) || isLost(node)
-  return planRebalance({ register, isDown, isLost, isFull: node => full.includes(node), hash64, movesMax })
+  return planRebalance({ metadata, isDown, isLost, isFull: node => full.includes(node), hash64, movesMax })
 }
 
 const shardsOf = ({ operations }: RebalancePlan) => operations.filter(({ group }) => group !== metaGroup)
@@ -33,7 +38,7 @@ const added = ({ voters, learners }: ReturnType<typeof shardsOf>[number]) =>
 function settle(meta: MetaShard, around: Around = {}): number {
   for (let rounds = 0; ; rounds++) {
     assert.ok(rounds < 50, 'it never comes to rest')
-    const { operations } = plan(meta.register, around)
+    const { operations } = plan(meta.metadata, around)
     if (operations.length === 0) return rounds
     for (const request of operations) assert.notEqual(meta.open(request), null)
     for (const { group } of operations) meta.close(group)
@@ -50,7 +55,7 @@ function cluster(count: number, shardCount = settings.shardCount): MetaShard {
 }
 
 /** How many replicas of shards each node has. */
-function shares({ shards }: Register): Record<string, number> {
+function shares({ shards }: ClusterMetadata): Record<string, number> {
   const counted: Record<string, number> = {}
   for (const [group, { voters, learners }] of shards)
     if (group !== metaGroup)
@@ -58,21 +63,24 @@ function shares({ shards }: Register): Record<string, number> {
   return counted
 }
 
-/** `register` with some records changed, as another history would have left it. */
-function changed(register: Register, records: ReadonlyMap<number, Partial<ShardRecord>>): Register {
-  const shards = new Map(register.shards)
+/** `metadata` with some records changed, as another history would have left it. */
+function changed(
+  metadata: ClusterMetadata,
+  records: ReadonlyMap<number, Partial<ShardRecord>>,
+): ClusterMetadata {
+  const shards = new Map(metadata.shards)
   for (const [group, record] of records) shards.set(group, { ...shards.get(group)!, ...record })
-  return { ...register, shards }
+  return { ...metadata, shards }
 }
 
 describe('the plan of a cluster', () => {
   it('has nothing to do for one node', () => {
-    const { operations, movesLeft, blockedBy } = plan(new MetaShard().found().register)
+    const { operations, movesLeft, blockedBy } = plan(new MetaShard().found().metadata)
     assert.deepEqual({ operations, movesLeft, blockedBy }, { operations: [], movesLeft: 0, blockedBy: null })
   })
 
   it('gives a second node a learner of every shard', () => {
-    const result = plan(new MetaShard().found().admit('node2').register)
+    const result = plan(new MetaShard().found().admit('node2').metadata)
     assert.equal(shardsOf(result).length, settings.shardCount)
     for (const request of shardsOf(result)) {
       assert.deepEqual(request.voters, [{ node: 'node1', replica: 2 + request.group }])
@@ -83,7 +91,7 @@ describe('the plan of a cluster', () => {
 
   it('lets three vote when a third node comes, and keeps the replicas that are there', () => {
     const meta = cluster(2).admit('node3')
-    for (const request of shardsOf(plan(meta.register))) {
+    for (const request of shardsOf(plan(meta.metadata))) {
       assert.deepEqual(nodes(request.voters), ['node1', 'node2', 'node3'])
       assert.deepEqual(request.learners, [])
       assert.deepEqual(added(request), ['node3'])
@@ -92,68 +100,68 @@ describe('the plan of a cluster', () => {
 
   it('moves to a fourth node its share and nothing else', () => {
     const meta = cluster(3).admit('node4')
-    const operations = shardsOf(plan(meta.register))
+    const operations = shardsOf(plan(meta.metadata))
     assert.ok(operations.every(request => added(request).join() === 'node4'))
     assert.equal(operations.length, (settings.shardCount * 3) / 4)
     settle(meta)
-    assert.deepEqual(shares(meta.register), { node1: 6, node2: 6, node3: 6, node4: 6 })
+    assert.deepEqual(shares(meta.metadata), { node1: 6, node2: 6, node3: 6, node4: 6 })
   })
 
   it('has nothing to do when it has been carried out', () => {
     for (const count of [1, 2, 3, 4, 5]) {
-      const { operations, movesLeft, blockedBy } = plan(cluster(count).register)
+      const { operations, movesLeft, blockedBy } = plan(cluster(count).metadata)
       assert.deepEqual([operations, movesLeft, blockedBy], [[], 0, null], `${count} nodes`)
     }
   })
 
   it('is the same for every node that looks at the same register', () => {
-    const make = () => plan(cluster(3).admit('node4', 'node5').register)
+    const make = () => plan(cluster(3).admit('node4', 'node5').metadata)
     assert.deepEqual(make(), make())
   })
 
   it('gives nothing to a node that is still joining', () => {
     const meta = cluster(3)
     meta.join('node4')
-    assert.deepEqual(shardsOf(plan(meta.register)), [])
+    assert.deepEqual(shardsOf(plan(meta.metadata)), [])
   })
 
   it('draws a leaving node off, to nodes that had not got the shard', () => {
     const meta = cluster(4)
     meta.run('META.STATE', { nodeId: 'node2', state: 'leaving' })
-    const result = plan(meta.register)
+    const result = plan(meta.metadata)
     assert.equal(shardsOf(result).length, 6)
     for (const request of shardsOf(result)) {
       assert.deepEqual(nodes(request.voters), ['node1', 'node3', 'node4'])
       assert.equal(added(request).length, 1)
     }
     settle(meta)
-    assert.equal(shares(meta.register).node2, undefined)
+    assert.equal(shares(meta.metadata).node2, undefined)
   })
 
   it('draws off a leaving node that is down just so', () => {
     const meta = cluster(4)
     meta.run('META.STATE', { nodeId: 'node2', state: 'leaving' })
-    const { operations, blockedBy } = plan(meta.register, { down: ['node2'] })
-    assert.deepEqual(operations, plan(meta.register).operations)
+    const { operations, blockedBy } = plan(meta.metadata, { down: ['node2'] })
+    assert.deepEqual(operations, plan(meta.metadata).operations)
     assert.equal(blockedBy, null)
     settle(meta, { down: ['node2'] })
-    assert.equal(shares(meta.register).node2, undefined)
+    assert.equal(shares(meta.metadata).node2, undefined)
   })
 
   it('lets the votes of a shrunk cluster be odd', () => {
     const meta = cluster(3)
     meta.run('META.STATE', { nodeId: 'node3', state: 'leaving' })
     settle(meta)
-    for (const [group, { voters, learners }] of meta.register.shards)
+    for (const [group, { voters, learners }] of meta.metadata.shards)
       if (group !== metaGroup) assert.deepEqual([voters.length, learners.length], [1, 1])
   })
 
   it('moves nothing to or from a member that is down: it may come back', () => {
-    assert.deepEqual(plan(cluster(4).register, { down: ['node2'] }).operations, [])
+    assert.deepEqual(plan(cluster(4).metadata, { down: ['node2'] }).operations, [])
   })
 
   it('says what holds it up when a shard must move to a node that is down', () => {
-    const result = plan(cluster(3).admit('node4').register, { down: ['node4'] })
+    const result = plan(cluster(3).admit('node4').metadata, { down: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, 6)
     assert.match(result.blockedBy ?? '', /^shard \d+ must move to node4, which is down$/)
@@ -162,7 +170,7 @@ describe('the plan of a cluster', () => {
   it('opens nothing while it is paused, but still knows what is left', () => {
     const meta = cluster(3).admit('node4')
     meta.run('META.PAUSE', { isPaused: true })
-    const result = plan(meta.register)
+    const result = plan(meta.metadata)
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, 6)
   })
@@ -171,55 +179,55 @@ describe('the plan of a cluster', () => {
 describe('operations under way', () => {
   it('are no more than the limit at one time', () => {
     const meta = cluster(3).admit('node4')
-    const first = plan(meta.register, { movesMax: 2 })
+    const first = plan(meta.metadata, { movesMax: 2 })
     assert.deepEqual([shardsOf(first).length, first.movesLeft], [2, 6])
     for (const request of first.operations) meta.open(request)
-    const second = plan(meta.register, { movesMax: 2 })
+    const second = plan(meta.metadata, { movesMax: 2 })
     assert.deepEqual([shardsOf(second).length, second.movesLeft], [0, 6])
     meta.close(shardsOf(first)[0]!.group)
-    const third = plan(meta.register, { movesMax: 2 })
+    const third = plan(meta.metadata, { movesMax: 2 })
     assert.deepEqual([shardsOf(third).length, third.movesLeft], [1, 5])
   })
 
   it('give one node no more than twelve replicas at one time', () => {
     const meta = cluster(3, 64).admit('node4')
-    const first = plan(meta.register, { movesMax: 100 })
+    const first = plan(meta.metadata, { movesMax: 100 })
     assert.deepEqual([shardsOf(first).length, first.movesLeft], [12, 48])
     for (const request of first.operations) meta.open(request)
-    assert.deepEqual(shardsOf(plan(meta.register, { movesMax: 100 })), [])
+    assert.deepEqual(shardsOf(plan(meta.metadata, { movesMax: 100 })), [])
   })
 
   it('are not opened twice on one shard', () => {
     const meta = cluster(3).admit('node4')
-    for (const request of plan(meta.register).operations) meta.open(request)
-    const { operations, movesLeft, blockedBy } = plan(meta.register)
+    for (const request of plan(meta.metadata).operations) meta.open(request)
+    const { operations, movesLeft, blockedBy } = plan(meta.metadata)
     assert.deepEqual([operations, movesLeft, blockedBy], [[], 6, null])
   })
 
   it('end before a changed wish is followed, as long as they can end', () => {
     const meta = cluster(3).admit('node4')
-    for (const request of plan(meta.register).operations) meta.open(request)
+    for (const request of plan(meta.metadata).operations) meta.open(request)
     meta.admit('node5')
     const open = new Set(
-      [...meta.register.shards].filter(([, each]) => each.operation).map(([group]) => group),
+      [...meta.metadata.shards].filter(([, each]) => each.operation).map(([group]) => group),
     )
-    assert.ok(shardsOf(plan(meta.register)).every(({ group }) => !open.has(group)))
+    assert.ok(shardsOf(plan(meta.metadata)).every(({ group }) => !open.has(group)))
   })
 
   it('say that they wait for a node that went down', () => {
     const meta = cluster(3).admit('node4')
-    for (const request of plan(meta.register).operations) meta.open(request)
-    const { blockedBy } = plan(meta.register, { down: ['node4'] })
+    for (const request of plan(meta.metadata).operations) meta.open(request)
+    const { blockedBy } = plan(meta.metadata, { down: ['node4'] })
     assert.match(blockedBy ?? '', /^shard \d+ is waiting for node4, which is down$/)
   })
 
   it('that wait for a node which left are replaced, however many are open', () => {
     const meta = cluster(3).admit('node4')
-    for (const request of plan(meta.register).operations) meta.open(request)
+    for (const request of plan(meta.metadata).operations) meta.open(request)
     meta.run('META.STATE', { nodeId: 'node4', state: 'leaving' })
     meta.admit('node5')
-    const stuck = new Map([...meta.register.shards].map(([group, { operation }]) => [group, operation?.id]))
-    const result = plan(meta.register, { down: ['node4'], movesMax: 6 })
+    const stuck = new Map([...meta.metadata.shards].map(([group, { operation }]) => [group, operation?.id]))
+    const result = plan(meta.metadata, { down: ['node4'], movesMax: 6 })
     const replacing = shardsOf(result).filter(request => request.replaces !== 0)
     assert.ok(replacing.length > 0)
     for (const request of replacing) {
@@ -230,8 +238,8 @@ describe('operations under way', () => {
   })
 
   it('keep the replicas that they made when they are replaced', () => {
-    const register = cluster(4).register
-    const record = register.shards.get(0)!
+    const metadata = cluster(4).metadata
+    const record = metadata.shards.get(0)!
     const spare = ['node1', 'node2', 'node3', 'node4'].find(node => !nodes(record.voters).includes(node))!
     const gone = record.voters[0]!
     const operation: Operation = {
@@ -239,11 +247,11 @@ describe('operations under way', () => {
       voters: [record.voters[1]!, record.voters[2]!, { node: spare, replica: 901 }],
       learners: [{ node: 'node9', replica: 902 }],
     }
-    const leaving = register.nodes.map(node =>
+    const leaving = metadata.nodes.map(node =>
       node.nodeId === gone.node ? { ...node, state: 'leaving' as const } : node,
     )
     const { operations } = plan(
-      { ...changed(register, new Map([[0, { operation }]])), nodes: leaving, nextReplica: 1_000 },
+      { ...changed(metadata, new Map([[0, { operation }]])), nodes: leaving, nextReplica: 1_000 },
       { down: ['node9'] },
     )
     const request = operations.find(({ group }) => group === 0)!
@@ -256,7 +264,7 @@ describe('the meta shard', () => {
   it('takes in a node that joins as a learner at once, under the id that it was given', () => {
     const meta = cluster(1)
     const { metaReplica } = meta.join('node2')
-    assert.deepEqual(metaOf(plan(meta.register)), {
+    assert.deepEqual(metaOf(plan(meta.metadata)), {
       group: metaGroup,
       replaces: 0,
       voters: [{ node: 'node1', replica: 1 }],
@@ -268,7 +276,7 @@ describe('the meta shard', () => {
     const meta = cluster(1)
     meta.run('META.PAUSE', { isPaused: true })
     meta.join('node2')
-    assert.notEqual(metaOf(plan(meta.register)), undefined)
+    assert.notEqual(metaOf(plan(meta.metadata)), undefined)
   })
 
   it('has an odd number of voters, five at most', () => {
@@ -280,7 +288,7 @@ describe('the meta shard', () => {
       [5, 5],
       [7, 5],
     ] as const) {
-      const { voters, learners } = cluster(count).register.shards.get(metaGroup)!
+      const { voters, learners } = cluster(count).metadata.shards.get(metaGroup)!
       assert.deepEqual([voters.length, learners.length], [voterCount, count - voterCount], `${count} nodes`)
     }
   })
@@ -289,7 +297,7 @@ describe('the meta shard', () => {
     const meta = cluster(3)
     meta.run('META.STATE', { nodeId: 'node1', state: 'leaving' })
     meta.join('node4')
-    const request = metaOf(plan(meta.register))!
+    const request = metaOf(plan(meta.metadata))!
     assert.deepEqual(nodes(request.voters), ['node2'])
     assert.deepEqual(nodes(request.learners), ['node1', 'node3', 'node4'])
   })
@@ -297,25 +305,25 @@ describe('the meta shard', () => {
   it('forgets a node that has left', () => {
     const meta = cluster(3)
     meta.run('META.STATE', { nodeId: 'node3', state: 'left' })
-    const request = metaOf(plan(meta.register))!
+    const request = metaOf(plan(meta.metadata))!
     assert.ok(!nodes([...request.voters, ...request.learners]).includes('node3'))
   })
 
   it('keeps its voters: a sixth node that runs takes no vote from one that is down', () => {
-    const { register } = cluster(6)
-    const voters = nodes(register.shards.get(metaGroup)!.voters)
-    assert.equal(metaOf(plan(register, { down: [voters[0]!] })), undefined)
+    const { metadata } = cluster(6)
+    const voters = nodes(metadata.shards.get(metaGroup)!.voters)
+    assert.equal(metaOf(plan(metadata, { down: [voters[0]!] })), undefined)
   })
 
   it('gives a new vote to a node that runs rather than to one that is down', () => {
     const meta = cluster(6)
-    const record = meta.register.shards.get(metaGroup)!
+    const record = meta.metadata.shards.get(metaGroup)!
     const spare = record.learners[0]!.node
     meta.admit('node7')
     settle(meta, { down: [spare] })
     const [voter] = nodes(record.voters)
     meta.run('META.STATE', { nodeId: voter!, state: 'leaving' })
-    const request = metaOf(plan(meta.register, { down: [spare] }))!
+    const request = metaOf(plan(meta.metadata, { down: [spare] }))!
     assert.ok(nodes(request.voters).includes('node7'))
     assert.ok(!nodes(request.voters).includes(spare))
   })
@@ -323,10 +331,10 @@ describe('the meta shard', () => {
   it('is planned anew while an operation waits, in its place', () => {
     const meta = cluster(1)
     meta.join('node2')
-    const first = meta.open(metaOf(plan(meta.register))!)!
-    assert.equal(metaOf(plan(meta.register)), undefined)
+    const first = meta.open(metaOf(plan(meta.metadata))!)!
+    assert.equal(metaOf(plan(meta.metadata)), undefined)
     meta.join('node3')
-    const second = metaOf(plan(meta.register))!
+    const second = metaOf(plan(meta.metadata))!
     assert.equal(second.replaces, first.id)
     assert.deepEqual(nodes(second.learners), ['node2', 'node3'])
   })
@@ -334,31 +342,31 @@ describe('the meta shard', () => {
 
 describe('a node that is lost', () => {
   const held = (meta: MetaShard, node: string) =>
-    [...meta.register.shards]
+    [...meta.metadata.shards]
       .filter(([group]) => group !== metaGroup)
       .filter(([, { voters, learners }]) => nodes([...voters, ...learners]).includes(node)).length
 
   it('gives its replicas to the others, and its vote in the meta shard; nothing else moves', () => {
     const meta = cluster(4, 64)
     const before = held(meta, 'node2')
-    const moves = meta.register.movesDone
+    const moves = meta.metadata.movesDone
     settle(meta, { lost: ['node2'] })
     assert.equal(held(meta, 'node2'), 0)
-    assert.equal(meta.register.movesDone - moves, before)
-    assert.ok(!nodes(meta.register.shards.get(metaGroup)!.voters).includes('node2'))
-    for (const [group, { voters }] of meta.register.shards)
+    assert.equal(meta.metadata.movesDone - moves, before)
+    assert.ok(!nodes(meta.metadata.shards.get(metaGroup)!.voters).includes('node2'))
+    for (const [group, { voters }] of meta.metadata.shards)
       if (group !== metaGroup) assert.equal(voters.length, 3)
   })
 
   it('keeps its place where nobody can take it', () => {
     const meta = cluster(3)
-    assert.deepEqual(plan(meta.register, { lost: ['node2'] }).operations, [])
+    assert.deepEqual(plan(meta.metadata, { lost: ['node2'] }).operations, [])
     const four = cluster(4)
-    const before = four.register
+    const before = four.metadata
     assert.deepEqual(shardsOf(plan(before, { lost: ['node2', 'node3'] })).length > 0, true)
     settle(four, { lost: ['node2', 'node3'] })
     assert.ok(held(four, 'node2') + held(four, 'node3') > 0)
-    for (const { voters } of four.register.shards.values()) assert.equal(voters.length, 3)
+    for (const { voters } of four.metadata.shards.values()) assert.equal(voters.length, 3)
   })
 
   it('takes its share again when it is back', () => {
@@ -372,33 +380,33 @@ describe('a node that is lost', () => {
 describe('a node whose disk is full', () => {
   it('is given nothing, and what would go there says why', () => {
     const meta = cluster(3).admit('node4')
-    const result = plan(meta.register, { full: ['node4'] })
+    const result = plan(meta.metadata, { full: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, (settings.shardCount * 3) / 4)
     assert.match(result.blockedBy!, /^shard \d+ must move to node4, whose disk is full or nearly full$/)
     // What it is asked to follow is small, and without it it is no member.
     meta.join('node5')
-    assert.notEqual(metaOf(plan(meta.register, { full: ['node5'] })), undefined)
+    assert.notEqual(metaOf(plan(meta.metadata, { full: ['node5'] })), undefined)
   })
 
   it('gets its share once there is room', () => {
     const meta = cluster(3).admit('node4')
     settle(meta, { full: ['node4'] })
-    assert.deepEqual(shares(meta.register), { node1: 8, node2: 8, node3: 8 })
+    assert.deepEqual(shares(meta.metadata), { node1: 8, node2: 8, node3: 8 })
     settle(meta)
-    assert.deepEqual(shares(meta.register), { node1: 6, node2: 6, node3: 6, node4: 6 })
+    assert.deepEqual(shares(meta.metadata), { node1: 6, node2: 6, node3: 6, node4: 6 })
   })
 
   it('keeps what it has, and gives what others take', () => {
-    assert.deepEqual(plan(cluster(4).register, { full: ['node2'] }).operations, [])
+    assert.deepEqual(plan(cluster(4).metadata, { full: ['node2'] }).operations, [])
     const meta = cluster(3).admit('node4')
     settle(meta, { full: ['node1', 'node2', 'node3'] })
-    assert.deepEqual(shares(meta.register), { node1: 6, node2: 6, node3: 6, node4: 6 })
+    assert.deepEqual(shares(meta.metadata), { node1: 6, node2: 6, node3: 6, node4: 6 })
   })
 
   it('does not hold up moves to others', () => {
     const meta = cluster(3).admit('node4', 'node5')
-    const result = plan(meta.register, { full: ['node5'] })
+    const result = plan(meta.metadata, { full: ['node5'] })
     const going = shardsOf(result).flatMap(added)
     assert.ok(going.length > 0)
     assert.ok(going.every(node => node === 'node4'))
@@ -407,8 +415,8 @@ describe('a node whose disk is full', () => {
 
   it('is named where a move has begun already, which goes on when it can', () => {
     const meta = cluster(3).admit('node4')
-    for (const request of plan(meta.register).operations) meta.open(request)
-    const { operations, blockedBy } = plan(meta.register, { full: ['node4'] })
+    for (const request of plan(meta.metadata).operations) meta.open(request)
+    const { operations, blockedBy } = plan(meta.metadata, { full: ['node4'] })
     assert.deepEqual(operations, [])
     assert.match(blockedBy!, /^shard \d+ is waiting for node4, whose disk is full or nearly full$/)
   })
@@ -417,10 +425,10 @@ describe('a node whose disk is full', () => {
 describe('a replica that can not go on', () => {
   it('is replaced by another on its node, and nothing else moves', () => {
     const meta = cluster(4, 64)
-    const record = meta.register.shards.get(5)!
+    const record = meta.metadata.shards.get(5)!
     const [old] = record.voters
     meta.run('META.UNFIT', { group: 5, replica: old!.replica })
-    const { operations } = plan(meta.register)
+    const { operations } = plan(meta.metadata)
     assert.deepEqual(
       operations.map(({ group }) => group),
       [5],
@@ -431,12 +439,12 @@ describe('a replica that can not go on', () => {
 
   it('is replaced even when it is what an open operation wishes for', () => {
     const meta = cluster(4, 64)
-    const [old] = meta.register.shards.get(5)!.voters
+    const [old] = meta.metadata.shards.get(5)!.voters
     meta.run('META.UNFIT', { group: 5, replica: old!.replica })
-    const operation = meta.open(plan(meta.register).operations[0]!)!
+    const operation = meta.open(plan(meta.metadata).operations[0]!)!
     const fresh = operation.voters.find(({ node }) => node === old!.node)!
     meta.run('META.UNFIT', { group: 5, replica: fresh.replica })
-    const [again] = plan(meta.register).operations
+    const [again] = plan(meta.metadata).operations
     assert.equal(again!.replaces, operation.id)
     assert.deepEqual(added(again!), [old!.node])
   })
@@ -456,7 +464,7 @@ describe('zones', () => {
       settle(meta)
     }
     const assertApart = () => {
-      for (const [group, { voters }] of meta.register.shards)
+      for (const [group, { voters }] of meta.metadata.shards)
         if (group !== metaGroup)
           assert.equal(new Set(voters.map(member => zones.get(member.node))).size, 3, `shard ${group}`)
     }

@@ -10,8 +10,8 @@ function settle(meta: MetaShard, down: readonly string[] = []): void {
   const isDown = (node: string) => down.includes(node)
   for (let round = 0; ; round++) {
     assert.ok(round < 50, 'the plan does not converge')
-    const { register } = meta
-    const plan = planRebalance({ register, isDown, isLost: never, isFull: never, hash64, movesMax: 24 })
+    const { metadata } = meta
+    const plan = planRebalance({ metadata, isDown, isLost: never, isFull: never, hash64, movesMax: 24 })
     if (plan.operations.length === 0) return
     for (const request of plan.operations) meta.open(request)
     for (const { group } of plan.operations) meta.close(group)
@@ -37,8 +37,8 @@ function grow(nodes: string, replicationFactor = 3): MetaShard {
   return meta
 }
 
-function voterZones({ register }: MetaShard, group: number): string {
-  const { voters } = register.shards.get(group)!
+function voterZones({ metadata }: MetaShard, group: number): string {
+  const { voters } = metadata.shards.get(group)!
   return voters
     .map(({ node }) => node[0])
     .sort()

@@ -7,7 +7,7 @@ import type { Fence } from '../../../src/keyspace/geo/fences.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import { fenceCatalogueLimits } from '../../../src/metadata/fences.ts'
+import { fenceCatalogLimits } from '../../../src/metadata/fences.ts'
 import type { StreamRecord } from '../../../src/metadata/metadata.ts'
 import { slotsInAllShards } from '../../../src/metadata/partition-slots.ts'
 import type { PlaceStreamRequest } from '../../../src/metadata/streams.ts'
@@ -36,7 +36,7 @@ class Bench {
     this.fences = new Fences({
       host: { all: () => [...Array(shardCount).keys()].map(replicaOf) as unknown as Iterable<Replica> },
       log: silentLogger,
-      register: () => this.meta.register,
+      metadata: () => this.meta.metadata,
       meta: async (command, request) => this.meta.run(command, request),
       streamInAllShards: async name => this.stream(name),
       execute: async ({ command, args, shard }: Call) => {
@@ -87,7 +87,7 @@ describe('the catalogue of fences', () => {
     await bench.fences.sweep()
     assert.deepEqual([bench.told.size, bench.told.get(5)![0]], [shardCount, 1])
     await bench.run(create)
-    assert.equal(bench.meta.register.fences!.version, 1, 'the same again is no other fence')
+    assert.equal(bench.meta.metadata.fences!.version, 1, 'the same again is no other fence')
   })
 
   it('refuses another fence of that name, too many of them, and to lose their stream', async () => {
@@ -102,7 +102,7 @@ describe('the catalogue of fences', () => {
     )
     const corners = Array.from({ length: 1_000 }, (_, i) => `${i / 7e3} ${i / 9e3}`).join(' ')
     await assert.rejects(async () => {
-      for (let i = 0; i < fenceCatalogueLimits.fencesMax; i++)
+      for (let i = 0; i < fenceCatalogLimits.fencesMax; i++)
         await bench.run(`GEO.FENCE.CREATE fleet f${i} events POLYGON ${corners}`)
     }, refusal('OVERLOADED'))
   })

@@ -9,7 +9,7 @@ import { ChangeRing } from '../../../src/keyspace/watch/changes.ts'
 import { fromUtf8, toLatin1 } from '../../../src/lib/bytes.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import { ThingWatches } from '../../../src/node/geo/watches.ts'
+import { GeoWatches } from '../../../src/node/geo/watches.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import type { WatchResult } from '../../../src/node/watch/ports.ts'
 
@@ -32,7 +32,7 @@ class Bench {
 
   async seen(area: string): Promise<string[]> {
     const seen: string[] = []
-    const things = new ThingWatches({
+    const geoWatches = new GeoWatches({
       clock: systemClock,
       shardCount: () => 1,
       timeoutMsMax: 1_000,
@@ -54,9 +54,9 @@ class Bench {
         },
       },
     })
-    const watch = await things.open({
+    const watch = await geoWatches.open({
       ...{ namespace: fromUtf8('n'), area: area.split(' ').map(fromUtf8), from: null },
-      onThings: async given => {
+      onObjects: async given => {
         for (const { key, value } of given) seen.push(`${toLatin1(key)} ${toLatin1(value)}`)
         this.meanwhile()
       },

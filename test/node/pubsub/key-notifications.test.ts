@@ -151,9 +151,9 @@ describe('expired keys', () => {
         return '{}'
       },
     }
-    const node = (name: 'a' | 'b', others: string[], isHeard: () => boolean) =>
+    const node = (name: 'a' | 'b', others: string[], isResponsive: () => boolean) =>
       new PromptExpiry({
-        ...{ clock, peers, others: () => others, hasListeners: isHeard },
+        ...{ clock, peers, others: () => others, hasListeners: isResponsive },
         sweep: () => void swept[name]++,
       })
     nodes.set(

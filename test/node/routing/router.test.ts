@@ -7,7 +7,7 @@ import { type Bytes, fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Clock } from '../../../src/lib/clock.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import type { RegisteredNode } from '../../../src/metadata/metadata.ts'
+import type { NodeRecord } from '../../../src/metadata/metadata.ts'
 import type { Call, CallResult, Peers } from '../../../src/node/ports.ts'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 import { Router } from '../../../src/node/routing/router.ts'
@@ -61,7 +61,7 @@ class LeapingClock implements Clock {
   }
 }
 
-type Answer = (caller: Write | Read) => Settled | null
+type Response = (caller: Write | Read) => Settled | null
 
 /** What a release brings that is newer than the cluster's level. */
 const younger = { ...commands.get('SET')!, name: 'SET2', since: 2 }
@@ -78,7 +78,7 @@ class Bench {
   shardCount: number | null = shardCount
   /** What may be written, and who supports more. */
   level = 1
-  nodes: RegisteredNode[] = []
+  nodes: NodeRecord[] = []
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
   readonly router: Router
   private readonly replicas = new Map<number, Replica>()
@@ -99,12 +99,12 @@ class Bench {
       clock: this.clock,
       random: new Prng(1),
       commands: new Map([...commands, [younger.name, younger]]),
-      register: () => ({ level: this.level, nodes: this.nodes }),
+      metadata: () => ({ level: this.level, nodes: this.nodes }),
       shardCount: () => this.shardCount,
       candidates: () => this.candidates,
       leaderTerm: () => this.leaderTerm,
       hasQuorum: () => this.hasQuorum,
-      catalogue: () => Promise.reject(new Error('not here')),
+      catalog: () => Promise.reject(new Error('not here')),
       addressOf: node => (node === 'lost' ? null : `${node}:peers`),
       clientAddressOf: node => `${node}:clients`,
       nodeId: 'node1',
@@ -113,12 +113,12 @@ class Bench {
   }
 
   /** This node leads the shard, and answers so; null leaves the caller waiting. */
-  lead(shard: number, answer: Answer): this {
+  lead(shard: number, answer: Response): this {
     return this.hold(shard, { isLeader: true }, answer)
   }
 
   /** This node has a replica of it. */
-  hold(shard: number, replica: Partial<Replica>, answer: Answer = () => null): this {
+  hold(shard: number, replica: Partial<Replica>, answer: Response = () => null): this {
     const enqueue = (caller: Write | Read) => {
       this.here.push({ shard, caller })
       const settled = answer(caller)
@@ -161,7 +161,7 @@ const session = { id: new Uint8Array(16), sequence: 1, ackedBelow: 0 }
 const text = ({ reply }: CallResult) => (reply.kind === 'value' ? toUtf8(reply.value) : reply.kind)
 
 describe('a command of a newer release', () => {
-  const registered = (nodeId: string, level: number, state: RegisteredNode['state'] = 'member') => ({
+  const registered = (nodeId: string, level: number, state: NodeRecord['state'] = 'member') => ({
     ...{ nodeId, level, state, storeId: '', peerAddress: '', clientAddress: '', zone: '', metaReplica: 1 },
   })
 

@@ -4,10 +4,10 @@ import { isError, RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import type { Clock } from '../../../src/lib/clock.ts'
 import { pack, unpack } from '../../../src/lib/packed.ts'
-import type { PartitionPlace } from '../../../src/node/ports.ts'
+import type { PartitionLocation } from '../../../src/node/ports.ts'
 import { AppendQueue, appendLimits } from '../../../src/node/streams/append-queue.ts'
 
-const placeOf = (partition: number): PartitionPlace => ({
+const placeOf = (partition: number): PartitionLocation => ({
   stream: 's',
   id: 1,
   partition,
@@ -24,7 +24,7 @@ class Bench {
   readonly sent: string[] = []
   readonly timeouts: number[] = []
   private readonly ends = new Map<number, number>()
-  private readonly underWay: { end(error: Error | null): void }[] = []
+  private readonly inFlight: { end(error: Error | null): void }[] = []
   readonly queue: AppendQueue
 
   constructor() {
@@ -49,7 +49,7 @@ class Bench {
             this.ends.set(place.partition, first + records.length)
             resolve(first)
           }
-          this.underWay.push({ end })
+          this.inFlight.push({ end })
         })
       },
     })
@@ -57,7 +57,7 @@ class Bench {
 
   /** The oldest entry is through, or fails; everybody hears of it, then time passes. */
   async answer(error: Error | null = null): Promise<void> {
-    this.underWay.shift()!.end(error)
+    this.inFlight.shift()!.end(error)
     await new Promise(resolve => setImmediate(resolve))
     for (const run of this.later.splice(0)) run()
     await new Promise(resolve => setImmediate(resolve))

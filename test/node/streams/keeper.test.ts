@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
-import type { Register, StreamRecord } from '../../../src/metadata/metadata.ts'
+import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Call, CallResult } from '../../../src/node/ports.ts'
 import { goneOf, StreamKeeper } from '../../../src/node/streams/keeper.ts'
 
@@ -34,9 +34,9 @@ class Bench {
   readonly keeper = new StreamKeeper({
     timeMs: () => clusterMs,
     log: silentLogger,
-    register: () => {
+    metadata: () => {
       const streams = new Map(this.streams.map(each => [each.name, each]))
-      return { streams, nextStream: this.nextStream } as unknown as Register
+      return { streams, nextStream: this.nextStream } as unknown as ClusterMetadata
     },
     led: () => this.led,
     shardOf: key => Number(toUtf8(key).split('/').at(-1)),

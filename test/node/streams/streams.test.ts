@@ -5,7 +5,7 @@ import { fromUtf8, toUtf8 } from '../../../src/lib/bytes.ts'
 import { deferred } from '../../../src/lib/deferred.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
 import { Prng } from '../../../src/lib/prng.ts'
-import type { Register, StreamRecord } from '../../../src/metadata/metadata.ts'
+import type { ClusterMetadata, StreamRecord } from '../../../src/metadata/metadata.ts'
 import type { Batch, Call, CallResult, ReadOptions, Session } from '../../../src/node/ports.ts'
 import { Streams, type StreamsOptions } from '../../../src/node/streams/streams.ts'
 import { hash64 } from '../cluster-register.ts'
@@ -64,8 +64,9 @@ class Bench {
       random: new Prng(1),
       hash64,
       router: { execute },
-      register: () => this.register,
-      meta: <Answer>(command: string, request: unknown) => this.onMeta(command, request) as Promise<Answer>,
+      metadata: () => this.metadata,
+      meta: <Response>(command: string, request: unknown) =>
+        this.onMeta(command, request) as Promise<Response>,
       candidates: () => [],
       leaderOf: () => 'n2',
       addressOf: (node: string) => `${node}:1`,
@@ -73,7 +74,7 @@ class Bench {
     } as unknown as StreamsOptions)
   }
 
-  get register(): Register {
+  get metadata(): ClusterMetadata {
     return {
       settings: { shardCount: 8 },
       level: 1,
@@ -81,14 +82,14 @@ class Bench {
       nextStream: this.nextStream,
       nodes: [],
       shards: new Map(),
-    } as unknown as Register
+    } as unknown as ClusterMetadata
   }
 
   /** Streams as the register has them from now on. */
   know(...streams: readonly StreamRecord[]): this {
     this.streams = [...streams]
     this.nextStream = Math.max(this.nextStream, ...streams.map(each => each.id + 1))
-    this.node.registered(this.register)
+    this.node.registered(this.metadata)
     return this
   }
 

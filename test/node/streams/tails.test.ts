@@ -106,7 +106,7 @@ describe('waiting at the tail, with a replica here', () => {
     bench.apply(1, 1)
     await settle()
     assert.ok(waits.every(each => each.answer() === true))
-    await bench.clock.pass(tailLimits.lookMs)
+    await bench.clock.pass(tailLimits.pollMs)
     assert.equal(bench.clock.pending, 0)
   })
 
@@ -140,13 +140,13 @@ describe('waiting at the tail, with a replica here', () => {
     const wait = bench.wait(3)
     await settle()
     bench.ends.delete(1)
-    await bench.clock.pass(tailLimits.lookMs)
+    await bench.clock.pass(tailLimits.pollMs)
     assert.deepEqual(
       bench.asked.map(({ address, request }) => [address, request.offset]),
       [['n2:1', 3]],
     )
     bench.ends.set(1, 4)
-    await bench.clock.pass(tailLimits.lookMs)
+    await bench.clock.pass(tailLimits.pollMs)
     assert.equal(wait.answer(), true)
   })
 })
@@ -197,16 +197,16 @@ describe('waiting at the tail, without a replica here', () => {
     const wait = bench.wait(5)
     await settle()
     bench.silent.add('n2')
-    await bench.clock.pass(tailLimits.lookMs + tailLimits.retryMs.min)
+    await bench.clock.pass(tailLimits.pollMs + tailLimits.retryMs.min)
     bench.candidates = ['n4', 'n2', 'n3']
-    await bench.clock.pass(tailLimits.lookMs + 2 * tailLimits.retryMs.min)
+    await bench.clock.pass(tailLimits.pollMs + 2 * tailLimits.retryMs.min)
     assert.deepEqual(
       bench.asked.map(({ address }) => address),
       ['n2:1', 'n3:1', 'n4:1'],
     )
     bench.onAsk = async () => ({ end: 6 })
     bench.silent.add('n4')
-    await bench.clock.pass(tailLimits.lookMs + 4 * tailLimits.retryMs.min)
+    await bench.clock.pass(tailLimits.pollMs + 4 * tailLimits.retryMs.min)
     assert.equal(wait.answer(), true)
   })
 

@@ -219,7 +219,7 @@ describe('watches of a node', () => {
     bench.write('a')
     bench.apply(2)
     bench.isSilent[1] = true
-    await bench.clock.pass(watchLimits.lookMs + watchLimits.retryMs.min)
+    await bench.clock.pass(watchLimits.pollMs + watchLimits.retryMs.min)
     assert.equal((await next).kind, 'changes')
   })
 

@@ -9,7 +9,7 @@ import { readUsers } from '../../../src/auth/rules/users.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'
-import { Refusals } from '../../../src/net/refusals.ts'
+import { RejectionReporter } from '../../../src/net/refusals.ts'
 import { CertificateWatch } from '../../../src/net/tls/certificate-watch.ts'
 import {
   loadNodeCertificates,
@@ -127,7 +127,7 @@ describe('access', () => {
         checksCertificates: true,
         access,
       })
-      const connections = new Connections(connectionLimits, clock, new Refusals(clock, () => {}))
+      const connections = new Connections(connectionLimits, clock, new RejectionReporter(clock, () => {}))
       const listener = new Listener(connections, authenticate, clock, certificates)
       const response = await text(
         await openSocket({}, await listener.listen('127.0.0.1', 0, [careless]), identities.none),

@@ -11,7 +11,7 @@ import type { CallResult } from '../../../src/node/ports.ts'
 import { encodeFrames, encodeHandshake } from '../../../src/peer/frames.ts'
 import { draft } from '../../../src/raft/types.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
-import { callBytes, firstAnswerBytes } from '../../../src/wire/shared/connections.ts'
+import { callBytes, firstResponseBytes } from '../../../src/wire/shared/connections.ts'
 import {
   type ConnectionLimits,
   connectionLimits,
@@ -196,7 +196,7 @@ describe('answers that a connection does not read', () => {
       await answered(h)
       const begun = h.service.calls.length - 1
       // The first are taken for small ones.
-      assert.ok(begun >= 7 && begun <= unreadBytesMax / firstAnswerBytes, `${begun} were begun`)
+      assert.ok(begun >= 7 && begun <= unreadBytesMax / firstResponseBytes, `${begun} were begun`)
       assert.ok((await h.counters()).calls_bytes! < 2 * unreadBytesMax + 102 * callBytes)
       assert.deepEqual(
         await Promise.all(streams.map(ended)),

@@ -7,9 +7,9 @@ import type {
   CallResult,
   ClusterStatus,
   CopyService,
-  FigureService,
   Heartbeat,
   Identity,
+  MetricsService,
   PeerService,
   RebalanceStatus,
   Service,
@@ -18,7 +18,7 @@ import type {
 } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 import type { KeyNotificationService, PopService } from '../../../src/node/pubsub/ports.ts'
-import type { ThingWatchService } from '../../../src/node/watch/ports.ts'
+import type { GeoWatchService } from '../../../src/node/watch/ports.ts'
 import type { PeerMessage } from '../../../src/shard/ports.ts'
 import { FakeStreams } from './fake-streams.ts'
 import { FakeWatches } from './fake-watches.ts'
@@ -94,7 +94,7 @@ export class FakeService implements Service {
   readonly nodeId = 'n1'
   readonly streams = new FakeStreams()
   readonly watches = new FakeWatches()
-  things: ThingWatchService = { open: () => Promise.reject(new Error('no things here')) }
+  geoWatches: GeoWatchService = { open: () => Promise.reject(new Error('no things here')) }
   readonly channels = new Channels({ others: () => [], peers: null as never, log: silentLogger })
   readonly scanCursors: Service['scanCursors'] = { encode: () => 0, decode: async () => fromUtf8('0') }
   readonly replication: Service['replication'] = { wait: async () => 0 }
@@ -107,7 +107,7 @@ export class FakeService implements Service {
     drop: async () => {},
     restore: async () => '',
   }
-  readonly figures: FigureService = {
+  readonly metrics: MetricsService = {
     of: async () => ({ second: 0, rows: [], heat: '', clockAheadMs: 0, stats: {} }),
     ring: () => null,
   }
@@ -165,7 +165,7 @@ export class FakeService implements Service {
     return { ...noRebalance, state: 'paused', blockedBy: 'n2 is full' }
   }
 
-  isWell(): boolean {
+  isHealthy(): boolean {
     return this.serving
   }
 

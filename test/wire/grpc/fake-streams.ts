@@ -8,7 +8,7 @@ import type {
   Batch,
   CopiedRecord,
   LogServer,
-  PartitionPlace,
+  PartitionLocation,
   Produced,
   ProducedRecord,
   ReadOptions,
@@ -143,7 +143,7 @@ export class FakeStreams implements StreamService {
     return { command: 'STREAM.APPEND', args: [...places, ...encodeBatch(records)] }
   }
 
-  async find(name: string, partition: number, id = 0): Promise<PartitionPlace> {
+  async find(name: string, partition: number, id = 0): Promise<PartitionLocation> {
     if ((name === '' || name === 'default') && !this.streams.has('default'))
       await this.create({
         name: 'default',
@@ -165,7 +165,7 @@ export class FakeStreams implements StreamService {
     return { stream: record.name, id: record.id, partition, shard: partition, key }
   }
 
-  async read(place: PartitionPlace, from: number, options: ReadOptions): Promise<ReadRecords> {
+  async read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.reads.push({ from, options })
     const { start, kept } = this.partition(place)
     if (from < start || from > kept.length)
@@ -180,18 +180,18 @@ export class FakeStreams implements StreamService {
     return { kept: found, offsets: null, start, end: kept.length, lagMs: this.lagMs }
   }
 
-  async seek(place: PartitionPlace, timestampMs: number): Promise<number> {
+  async seek(place: PartitionLocation, timestampMs: number): Promise<number> {
     const { start, kept } = this.partition(place)
     const found = kept.findIndex((each, offset) => offset >= start && timestampOf(each) >= timestampMs)
     return found === -1 ? kept.length : found
   }
 
-  async rangeOf(place: PartitionPlace): Promise<{ start: number; end: number }> {
+  async rangeOf(place: PartitionLocation): Promise<{ start: number; end: number }> {
     const { start, kept } = this.partition(place)
     return { start, end: kept.length }
   }
 
-  wait(place: PartitionPlace, offset: number, _timeoutMs: number, signal: AbortSignal): Promise<boolean> {
+  wait(place: PartitionLocation, offset: number, _timeoutMs: number, signal: AbortSignal): Promise<boolean> {
     this.waiting++
     return new Promise(resolve => {
       const look = () => {
@@ -222,7 +222,7 @@ export class FakeStreams implements StreamService {
     return stream
   }
 
-  private partition({ stream, id, partition }: PartitionPlace): FakeStream['partitions'][number] {
+  private partition({ stream, id, partition }: PartitionLocation): FakeStream['partitions'][number] {
     const found = this.of(stream)
     if (found.record.id !== id) throw new RoundhouseError('NO_SUCH_STREAM', { stream })
     return found.partitions[partition]!

@@ -3,7 +3,7 @@ import { credentials } from '@grpc/grpc-js'
 import { ClusterNodeClient } from '../../../src/gen/clusterpb/cluster.ts'
 import { AdminClient } from '../../../src/gen/roundhouse/v1/admin.ts'
 import { systemClock } from '../../../src/lib/clock.ts'
-import type { Refusal } from '../../../src/net/refusals.ts'
+import type { Rejection } from '../../../src/net/refusals.ts'
 import { createServer, type Server } from '../../../src/wire/server.ts'
 import type { ConnectionLimits, ServerOptions } from '../../../src/wire/shared/options.ts'
 import { FakePeerService, FakeService } from './fake-service.ts'
@@ -18,7 +18,7 @@ export interface Harness {
   readonly admin: AdminClient
   /** What the server called unexpected. */
   readonly unexpected: unknown[]
-  readonly refusals: readonly Refusal[]
+  readonly refusals: readonly Rejection[]
   counters(): Promise<Readonly<Record<string, number>>>
   close(): Promise<void>
 }
@@ -33,7 +33,7 @@ export async function startServer(
   const service = new FakeService()
   const peerService = new FakePeerService()
   const unexpected: unknown[] = []
-  const refusals: Refusal[] = []
+  const refusals: Rejection[] = []
   const server = createServer({
     service,
     peerService,
@@ -41,7 +41,7 @@ export async function startServer(
     messageTimeoutMs,
     clock: systemClock,
     onUnexpected: error => unexpected.push(error),
-    onRefused: refusal => refusals.push(refusal),
+    onRejected: refusal => refusals.push(refusal),
     limits,
     ...more,
   })

@@ -175,7 +175,7 @@ describe('the gRPC server', () => {
   })
 
   describe('health', () => {
-    type Answer = { status: string }
+    type Response = { status: string }
     const connectHealth = () => {
       const Health = makeClientConstructor(healthService, 'Health')
       return new Health(h.address, credentials.createInsecure())
@@ -183,7 +183,7 @@ describe('the gRPC server', () => {
 
     it('is SERVING as long as the node says so, at every check', async () => {
       const client = connectHealth()
-      const check = (service: string) => promised<Answer>(done => client.check!({ service }, done))
+      const check = (service: string) => promised<Response>(done => client.check!({ service }, done))
       assert.equal((await check('')).status, 'SERVING')
       h.service.serving = false
       assert.equal((await check('')).status, 'NOT_SERVING')
@@ -198,7 +198,7 @@ describe('the gRPC server', () => {
       const client = connectHealth()
       const seen: string[] = []
       const call = client.watch!({ service: '' })
-      call.on('data', (answer: Answer) => seen.push(answer.status))
+      call.on('data', (answer: Response) => seen.push(answer.status))
       call.on('error', () => {})
       await until('the first status', () => seen.length === 1)
       h.service.serving = false

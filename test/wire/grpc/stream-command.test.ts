@@ -7,7 +7,7 @@ import { crc32 } from '../../../src/lib/crc.ts'
 import { type Deferred, deferred } from '../../../src/lib/deferred.ts'
 import type { CallResult } from '../../../src/node/ports.ts'
 import { grpcLimits } from '../../../src/wire/grpc/limits.ts'
-import { firstAnswerBytes } from '../../../src/wire/grpc/ordered-window.ts'
+import { firstResponseBytes } from '../../../src/wire/grpc/ordered-window.ts'
 import { nothing, value } from './fake-service.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
@@ -162,7 +162,7 @@ describe('StreamCommand', () => {
     const args = [Buffer.alloc(1000)]
     for (let i = 0; i < total; i++) send({ command: 'SET', key: `${i}`, args, id: BigInt(i) })
     stream.end()
-    const first = grpcLimits.windowBytesMax / firstAnswerBytes
+    const first = grpcLimits.windowBytesMax / firstResponseBytes
     await until('the first ones are begun', () => waiting.length === first)
     // Nobody knew how long their answers would be; now the others may be begun.
     for (const each of waiting) each.resolve(nothing)
@@ -247,7 +247,7 @@ describe('StreamCommand', () => {
     const total = 600
     for (let i = 0; i < total; i++) send({ command: 'GET', key: 'k' })
     stream.end()
-    const first = grpcLimits.windowBytesMax / firstAnswerBytes
+    const first = grpcLimits.windowBytesMax / firstResponseBytes
     await until('the first ones are begun', () => waiting.length === first)
     let settled = 0
     let most = 0

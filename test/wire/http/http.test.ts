@@ -180,10 +180,10 @@ describe('HTTP on the node’s port', () => {
   })
 
   it('tells Loggerhead’s scripts of all nodes, also of one that does not answer', async () => {
-    const { figures } = h.service
-    Object.assign(h.service, { figures: { ...figures, of: () => new Promise(() => {}) } })
+    const { metrics } = h.service
+    Object.assign(h.service, { metrics: { ...metrics, of: () => new Promise(() => {}) } })
     const data = JSON.parse((await h.call('GET', '/admin-data')).text)
-    Object.assign(h.service, { figures })
+    Object.assign(h.service, { metrics })
     const { nodes } = h.service.status()
     assert.deepEqual([data.Name, data.State, data.Health], [h.service.nodeId, 'Alive', 0])
     assert.equal(data.Others.length, nodes.length - 1)

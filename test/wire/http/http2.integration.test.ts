@@ -10,16 +10,16 @@ import { type HttpHarness, startHttp } from './harness.ts'
 
 type Session = ReturnType<typeof connect>
 
-interface Answer {
+interface Response {
   readonly headers: IncomingHttpHeaders & { readonly ':status'?: number | undefined }
   readonly body: Buffer
 }
 
-function call(session: Session, headers: Record<string, string>, body?: Buffer): Promise<Answer> {
+function call(session: Session, headers: Record<string, string>, body?: Buffer): Promise<Response> {
   return new Promise((resolve, reject) => {
     const stream = session.request(headers, { endStream: body === undefined })
     const parts: Buffer[] = []
-    let found: Answer['headers'] = {}
+    let found: Response['headers'] = {}
     stream.on('response', answered => {
       found = answered
     })

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { Refusals } from '../../../src/net/refusals.ts'
+import { RejectionReporter } from '../../../src/net/refusals.ts'
 import { text } from '../../../src/wire/http/exchange.ts'
 import { Http1Wire } from '../../../src/wire/http/http1.ts'
 import { HttpService } from '../../../src/wire/http/service.ts'
@@ -17,7 +17,7 @@ import { openCredentials } from '../unauthenticated.ts'
 const limits = { headersMsMax: 150, requestMsMax: 300, idleMsMax: 200, checkMs: 20 }
 
 describe('the port of HTTP/1.1', () => {
-  const refusals = new Refusals(systemClock, () => {})
+  const refusals = new RejectionReporter(systemClock, () => {})
   const connections = new Connections({ ...connectionLimits, handshakeMsMax: 200 }, systemClock, refusals)
   const listener = new Listener(connections, () => openCredentials(), systemClock, null)
   const options = {

@@ -190,10 +190,10 @@ describe('Loggerhead’s ports', () => {
     const asked: string[] = []
     let watches = 0
     let failure: Error | null = null
-    h.service.things = {
-      async open({ namespace, area, onThings }) {
+    h.service.geoWatches = {
+      async open({ namespace, area, onObjects }) {
         asked.push([namespace, ...area].map(String).join(' '))
-        await onThings?.([{ key: Buffer.from('there'), value: Buffer.from('1 2') }])
+        await onObjects?.([{ key: Buffer.from('there'), value: Buffer.from('1 2') }])
         watches++
         let at = news.length
         return {

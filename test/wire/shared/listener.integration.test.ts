@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net'
 import { after, afterEach, before, describe, it } from 'node:test'
 import { connect as connectTls } from 'node:tls'
 import { systemClock } from '../../../src/lib/clock.ts'
-import { type Refusal, Refusals } from '../../../src/net/refusals.ts'
+import { type Rejection, RejectionReporter } from '../../../src/net/refusals.ts'
 import type { Connection } from '../../../src/wire/shared/connections.ts'
 import { Connections } from '../../../src/wire/shared/connections.ts'
 import { Listener, listenerLimits, type Session, type Wire } from '../../../src/wire/shared/listener.ts'
@@ -45,12 +45,12 @@ interface Client {
 }
 
 describe('a port of several wires', () => {
-  const refusals: Refusal[] = []
+  const refusals: Rejection[] = []
   const limits = { ...connectionLimits, handshakeMsMax: 300 }
   const connections = new Connections(
     limits,
     systemClock,
-    new Refusals(systemClock, each => refusals.push(each)),
+    new RejectionReporter(systemClock, each => refusals.push(each)),
   )
   const listener = new Listener(connections, () => openCredentials(), systemClock, null)
   const [apple, apricot] = [new LineWire('apple'), new LineWire('apricot')]

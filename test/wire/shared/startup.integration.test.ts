@@ -58,7 +58,7 @@ describe('the port of a node that opens its data', () => {
         ...{ paths: pathsOf(files), load: () => loadNodeCertificates(files, Date.now()) },
         ...{ clock: systemClock, log: silentLogger },
       },
-      mistakes => new Error(mistakes.join()),
+      problems => new Error(problems.join()),
     )
     const close = openStartupPort({ host: '127.0.0.1', port, clock: systemClock, certificates, afterMs: 0 })
     const answer = () =>

@@ -12,7 +12,7 @@ import type { GroupLag } from './group-lag.ts'
 /** The input of one scrape. */
 export interface Scrape {
   readonly nodeId: string
-  readonly isWell: boolean
+  readonly isHealthy: boolean
   readonly stats: Readonly<Record<string, number>>
   readonly status: ClusterStatus
   readonly own: NodeStatus | undefined
@@ -87,7 +87,7 @@ export const families: readonly Family[] = [
   gauge(
     'ready',
     'Whether the node has joined the cluster and is serving, as reported by /readyz.',
-    ({ isWell }) => Number(isWell),
+    ({ isHealthy }) => Number(isHealthy),
   ),
   gauge(
     'clock_offset_seconds',

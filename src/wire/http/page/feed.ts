@@ -10,7 +10,7 @@ import type { ClusterPart, Overview, PageNode, ShardRow, Size } from '../../../a
 import { slotCount } from '../../../api/slot.ts'
 import type { StatusResponse } from '../../../gen/roundhouse/v1/admin.ts'
 import type { Clock } from '../../../lib/clock.ts'
-import type { ClusterStatus, NodeFigures, NodeStatus, Service } from '../../../node/ports.ts'
+import type { ClusterStatus, NodeMetrics, NodeStatus, Service } from '../../../node/ports.ts'
 import { statusMessage } from '../../grpc/admin.ts'
 import type { HttpResponse, Outlet } from '../exchange.ts'
 import { GroupLags } from '../metrics/group-lag.ts'
@@ -42,7 +42,7 @@ interface Reader {
 }
 
 interface Report {
-  readonly figures: NodeFigures
+  readonly metrics: NodeMetrics
   readonly atMs: number
   readonly cpu: number
 }
@@ -154,7 +154,7 @@ export class Feed {
       shards: JSON.stringify(this.shardRows(message)),
       seconds: this.secondsText(settlingSeconds),
       heat: JSON.stringify(this.heat(nowMs)),
-      ring: JSON.stringify(this.service.figures.ring()),
+      ring: JSON.stringify(this.service.metrics.ring()),
       sizes: JSON.stringify(this.sizes(status, nowMs)),
     }
     const changed = (Object.keys(next) as Part[]).filter(part => next[part] !== this.parts.get(part))
@@ -170,18 +170,18 @@ export class Feed {
   private ask(node: string): void {
     if (this.asked.has(node)) return
     this.asked.add(node)
-    this.service.figures
+    this.service.metrics
       .of(node, this.seconds.lastOf(node))
       .then(
-        figures => {
+        metrics => {
           const before = this.reports.get(node)
           const atMs = this.clock.now()
-          const spent = (figures.stats.cpu_s ?? 0) - (before?.figures.stats.cpu_s ?? 0)
+          const spent = (metrics.stats.cpu_s ?? 0) - (before?.metrics.stats.cpu_s ?? 0)
           const cpu =
             before === undefined ? 0 : Math.max(0, (spent * 1_000) / Math.max(1, atMs - before.atMs))
-          this.reports.set(node, { figures, atMs, cpu })
-          this.seconds.add(node, figures.second, figures.rows)
-          if (figures.rows.length > settlingSeconds) for (const reader of this.readers) reader.isBehind = true
+          this.reports.set(node, { metrics, atMs, cpu })
+          this.seconds.add(node, metrics.second, metrics.rows)
+          if (metrics.rows.length > settlingSeconds) for (const reader of this.readers) reader.isBehind = true
         },
         // The node is down or too old to report metrics, so it is shown without them.
         () => {},
@@ -192,9 +192,9 @@ export class Feed {
   /** Prefers the leader's replica. A learner may hold only part of the data. */
   private sizes({ shards }: ClusterStatus, nowMs: number): (Size | null)[] {
     const sizes = shards.map((): Size | null => null)
-    for (const [node, { figures, atMs }] of this.reports) {
+    for (const [node, { metrics, atMs }] of this.reports) {
       if (nowMs - atMs >= freshMs) continue
-      for (const [index, keys, bytes] of figures.sizes ?? []) {
+      for (const [index, keys, bytes] of metrics.sizes ?? []) {
         const shard = shards[index]
         if (shard?.leader === node || (sizes[index] === null && shard?.voters.includes(node)))
           sizes[index] = [keys, bytes]
@@ -205,10 +205,10 @@ export class Feed {
 
   private heat(nowMs: number): string {
     const known = [...this.reports.values()].filter(({ atMs }) => nowMs - atMs < freshMs)
-    const busy = known.filter(({ figures }) => figures.heat !== '')
-    if (busy.length < 2) return busy[0]?.figures.heat ?? ''
+    const busy = known.filter(({ metrics }) => metrics.heat !== '')
+    if (busy.length < 2) return busy[0]?.metrics.heat ?? ''
     const rates = new Float32Array(slotCount)
-    for (const { figures } of busy) addHeat(figures.heat, rates)
+    for (const { metrics } of busy) addHeat(metrics.heat, rates)
     return packHeat(rates)
   }
 
@@ -254,7 +254,7 @@ export class Feed {
   }
 }
 
-function ownOf({ figures: { rows, stats, clockAheadMs, sizes }, cpu }: Report): PageNode['own'] {
+function ownOf({ metrics: { rows, stats, clockAheadMs, sizes }, cpu }: Report): PageNode['own'] {
   const [reads = 0, writes = 0] = rows.at(-1) ?? []
   return {
     operations: reads + writes,

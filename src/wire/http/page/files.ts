@@ -60,7 +60,7 @@ async function load(name: string): Promise<File | null> {
   }
 }
 
-async function fileAnswer(
+async function fileResponse(
   request: HttpRequest,
   name: string,
   more: Readonly<Record<string, string>>,
@@ -91,7 +91,7 @@ async function fileAnswer(
 }
 
 export async function pageResponse(request: HttpRequest): Promise<HttpResponse> {
-  const found = await fileAnswer(request, 'index.html', {
+  const found = await fileResponse(request, 'index.html', {
     'content-security-policy': pagePolicy,
     'referrer-policy': 'no-referrer',
     'cross-origin-opener-policy': 'same-origin',
@@ -99,9 +99,9 @@ export async function pageResponse(request: HttpRequest): Promise<HttpResponse> 
   return found ?? text('The web UI is not built: run "npm run build".\n', 503)
 }
 
-export async function assetAnswer(request: HttpRequest, name: string): Promise<HttpResponse> {
+export async function assetResponse(request: HttpRequest, name: string): Promise<HttpResponse> {
   const found = /^[\w-]+(\.[\w-]+)+$/.test(name)
-    ? await fileAnswer(request, name, { 'cache-control': 'private, max-age=31536000, immutable' })
+    ? await fileResponse(request, name, { 'cache-control': 'private, max-age=31536000, immutable' })
     : null
   return (
     found ??

@@ -4,7 +4,7 @@ import type { Service } from '../../../node/ports.ts'
 import type { ProtocolOptions } from '../../shared/options.ts'
 import type { Route } from '../service.ts'
 import { Feed } from './feed.ts'
-import { assetAnswer } from './files.ts'
+import { assetResponse } from './files.ts'
 import { streamPageRoutes } from './streams.ts'
 
 /** Prompts for credentials. No other route does so if anonymous callers have some rights. */
@@ -37,7 +37,7 @@ export function pageRoutes(options: ProtocolOptions, monitored: Service): readon
       path: '/page/files/:name',
       summary: 'Static files of the web UI',
       need: 'client',
-      serve: (request, [name]) => assetAnswer(request, name!),
+      serve: (request, [name]) => assetResponse(request, name!),
     },
     ...streamPageRoutes(options),
   ]
