@@ -167,7 +167,7 @@ export class Cluster {
     const link = new NodeLink(address, options)
     try {
       const attempt = await link.call(AdminClient, admin => admin.status, {}, askMsMax)
-      if (attempt.ok) return attempt.answer
+      if (attempt.ok) return attempt.response
       throw new Error(attempt.failure.text)
     } finally {
       link.close()

@@ -213,7 +213,7 @@ export class OwnCluster {
     const link = this.links.get(address) ?? new NodeLink(address, linkOptions)
     this.links.set(address, link)
     const attempt = await link.call(service, method, request, msMax)
-    if (attempt.ok) return attempt.answer
+    if (attempt.ok) return attempt.response
     // Drop the link, so that a call to a restarted node does not wait for the old connection's backoff.
     if (!attempt.failure.isFromNode && this.links.get(address) === link) {
       this.links.delete(address)

@@ -55,7 +55,7 @@ export class Detector {
   private lastTick: number
   private nextBeat: number
   /** The value of `awake` at each member's last sign of life. */
-  private readonly heard = new Map<string, number>()
+  private readonly lastContact = new Map<string, number>()
   /** The value of `now` when this node first saw each dead member as dead. */
   private readonly down = new Map<string, number>()
   private readonly failedCalls = new Map<string, number>()
@@ -85,7 +85,7 @@ export class Detector {
     const changes = this.view.register(member)
     if (changes.some(change => change.kind === 'added')) {
       this.forget(member.nodeId)
-      this.heard.set(member.nodeId, this.awake)
+      this.lastContact.set(member.nodeId, this.awake)
     }
     return changes
   }
@@ -132,7 +132,7 @@ export class Detector {
       if (merged.some(change => change.kind === 'ignored')) return
       // A message that is not stale shows that the sender is alive, even if its heartbeat was already relayed.
       const isUpdate = compareVersions(after, before) > 0 || (i === 0 && compareVersions(record, before) >= 0)
-      if (isUpdate) this.heard.set(record.nodeId, this.awake)
+      if (isUpdate) this.lastContact.set(record.nodeId, this.awake)
     })
     const extra = records[membersMax]
     if (extra !== undefined) changes.push({ kind: 'ignored', nodeId: extra.nodeId, why: 'too-many' })
@@ -157,24 +157,24 @@ export class Detector {
     const member = this.view.member(nodeId)
     if (member === undefined || isSuspected(member.state)) return false
     if (member === this.view.self) return true
-    return this.awake - this.heard.get(nodeId)! <= heartbeats * this.settings.heartbeatIntervalMs
+    return this.awake - this.lastContact.get(nodeId)! <= heartbeats * this.settings.heartbeatIntervalMs
   }
 
   /** How long a member has been silent while this node was running. 0 for this node. */
   silenceMs(nodeId: string): number {
-    const heard = this.heard.get(nodeId)
-    return heard === undefined ? 0 : this.awake - heard
+    const lastContact = this.lastContact.get(nodeId)
+    return lastContact === undefined ? 0 : this.awake - lastContact
   }
 
   /** Records the outcome of a call to a member. A success is a sign of life; failures are only counted. */
   noteCall(nodeId: string, succeeded: boolean): void {
-    if (!this.heard.has(nodeId)) return
+    if (!this.lastContact.has(nodeId)) return
     if (!succeeded) {
       this.failedCalls.set(nodeId, this.failedCallsOf(nodeId) + 1)
       return
     }
     this.failedCalls.delete(nodeId)
-    this.heard.set(nodeId, this.awake)
+    this.lastContact.set(nodeId, this.awake)
   }
 
   /** Calls to the member that failed since the last one that succeeded. */
@@ -188,14 +188,14 @@ export class Detector {
   }
 
   private grace(): void {
-    for (const nodeId of this.heard.keys()) this.heard.set(nodeId, this.awake)
+    for (const nodeId of this.lastContact.keys()) this.lastContact.set(nodeId, this.awake)
   }
 
   private checkSilence(now: number): Change[] {
     const changes: Change[] = []
     for (const { nodeId, state } of [...this.view.otherMembers()]) {
       if (state === 'left' || state === 'dead') continue
-      const silence = this.awake - this.heard.get(nodeId)!
+      const silence = this.awake - this.lastContact.get(nodeId)!
       if (silence >= this.settings.deadAfterMs) changes.push(...this.view.accuse(nodeId, 'dead'))
       else if (silence >= this.settings.suspectAfterMs && state !== 'suspect') {
         changes.push(...this.view.accuse(nodeId, 'suspect'))
@@ -237,7 +237,7 @@ export class Detector {
   }
 
   private forget(nodeId: string): void {
-    this.heard.delete(nodeId)
+    this.lastContact.delete(nodeId)
     this.down.delete(nodeId)
     this.failedCalls.delete(nodeId)
   }

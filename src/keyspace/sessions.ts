@@ -48,7 +48,7 @@ export interface SessionUse {
 
 export type SessionCheck =
   | { readonly kind: 'new' }
-  | { readonly kind: 'repeated'; readonly answer: Bytes }
+  | { readonly kind: 'repeated'; readonly result: Bytes }
   | { readonly kind: 'refused'; readonly error: RoundhouseError }
 
 /** How full a shard's tables are, from 0 to 1. For sessions it is the limit that is closest. */
@@ -70,7 +70,7 @@ interface SessionRow {
   lastUsedMs: number
   filedMs: number
   /** Ascending, all ≥ mark. */
-  kept: number[]
+  sequences: number[]
 }
 
 export class SessionTable {
@@ -113,12 +113,12 @@ export class SessionTable {
       return this.checkUnknown(use, id, logNowMs, level)
     const mark = Math.max(row.mark, use.ackedBelow)
     if (use.sequence < mark) return stale(use, mark)
-    if (row.kept[lowerBound(row.kept, use.sequence)] === use.sequence) {
-      const answer = this.rows.get(prefixes.session + id + numberKey(use.sequence))
-      if (answer !== undefined) return { kind: 'repeated', answer }
+    if (row.sequences[lowerBound(row.sequences, use.sequence)] === use.sequence) {
+      const result = this.rows.get(prefixes.session + id + numberKey(use.sequence))
+      if (result !== undefined) return { kind: 'repeated', result }
     }
     if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()
-    if (row.kept.length - lowerBound(row.kept, mark) >= limits.sessionSequencesMax)
+    if (row.sequences.length - lowerBound(row.sequences, mark) >= limits.sessionSequencesMax)
       return full('unacknowledged sequences of this session', limits.sessionSequencesMax)
     return isNew
   }
@@ -135,8 +135,8 @@ export class SessionTable {
       )
     // Receipts are consulted at every level, because a leader with stale metadata still records level 3 in its entries.
     const mayBeReceipted = mayHaveReceipt(use)
-    const answer = mayBeReceipted ? this.receipts.get(id, use.sequence) : undefined
-    if (answer !== undefined && use.sequence >= use.ackedBelow) return { kind: 'repeated', answer }
+    const result = mayBeReceipted ? this.receipts.get(id, use.sequence) : undefined
+    if (result !== undefined && use.sequence >= use.ackedBelow) return { kind: 'repeated', result }
     // A session of this age may have had a row that has expired.
     if (-aheadMs >= limits.sessionIdleMs - limits.sessionAheadMs)
       return refused(
@@ -171,23 +171,23 @@ export class SessionTable {
   }
 
   /** Records a write for which `check` returned `new`: stores the reply, advances the mark and drops the replies below it. */
-  keep(use: SessionUse, logNowMs: number, level: number, answer: Bytes): void {
+  keep(use: SessionUse, logNowMs: number, level: number, result: Bytes): void {
     const id = toLatin1(use.id)
     const known = this.load(id)
     if (known === undefined && level >= isolationLevel && isSingleUse(use)) {
-      this.receipts.add(id, use.sequence, answer)
+      this.receipts.add(id, use.sequence, result)
       return
     }
     const row = known ?? this.create(use, id, logNowMs, level)
     row.lastUsedMs = logNowMs
     row.mark = Math.max(row.mark, use.ackedBelow)
-    const below = lowerBound(row.kept, row.mark)
-    for (let i = 0; i < below; i++) this.rows.delete(prefixes.session + id + numberKey(row.kept[i]!))
-    if (below > 0) row.kept.splice(0, below)
-    const place = lowerBound(row.kept, use.sequence)
-    if (place === row.kept.length) row.kept.push(use.sequence)
-    else row.kept.splice(place, 0, use.sequence)
-    this.rows.put(prefixes.session + id + numberKey(use.sequence), answer)
+    const below = lowerBound(row.sequences, row.mark)
+    for (let i = 0; i < below; i++) this.rows.delete(prefixes.session + id + numberKey(row.sequences[i]!))
+    if (below > 0) row.sequences.splice(0, below)
+    const place = lowerBound(row.sequences, use.sequence)
+    if (place === row.sequences.length) row.sequences.push(use.sequence)
+    else row.sequences.splice(place, 0, use.sequence)
+    this.rows.put(prefixes.session + id + numberKey(use.sequence), result)
     this.store(id, row)
   }
 
@@ -199,12 +199,12 @@ export class SessionTable {
       mark: 0,
       lastUsedMs: 0,
       filedMs: logNowMs + limits.sessionIdleMs,
-      kept: [],
+      sequences: [],
     }
-    for (const [sequence, answer] of this.receipts.count === 0 ? [] : this.receipts.of(id)) {
+    for (const [sequence, result] of this.receipts.count === 0 ? [] : this.receipts.of(id)) {
       if (sequence < use.ackedBelow) continue
-      row.kept.push(sequence)
-      this.rows.put(prefixes.session + id + numberKey(sequence), answer)
+      row.sequences.push(sequence)
+      this.rows.put(prefixes.session + id + numberKey(sequence), result)
     }
     this.rows.put(dueKey(row.filedMs, 'session', id), emptyRow)
     writeCount(this.rows, systemRows.sessions, this.count + 1)
@@ -237,9 +237,9 @@ export class SessionTable {
       this.store(id, row)
       return 1
     }
-    const going = row.kept.splice(0, rowsMax)
+    const going = row.sequences.splice(0, rowsMax)
     for (const sequence of going) this.rows.delete(prefixes.session + id + numberKey(sequence))
-    if (row.kept.length > 0 || going.length === rowsMax) {
+    if (row.sequences.length > 0 || going.length === rowsMax) {
       this.store(id, row)
       return going.length
     }
@@ -260,13 +260,13 @@ export class SessionTable {
       mark: reader.varint(),
       lastUsedMs: reader.varint(),
       filedMs: reader.varint(),
-      kept: [],
+      sequences: [],
       flags: 0,
     }
     let sequence = 0
     for (let left = reader.varint(); left > 0; left--) {
       sequence += reader.varint()
-      row.kept.push(sequence)
+      row.sequences.push(sequence)
     }
     if (!reader.isAtEnd) row.flags = reader.varint()
     reader.end()
@@ -275,12 +275,12 @@ export class SessionTable {
   }
 
   private store(id: string, row: SessionRow): void {
-    const writer = new ByteWriter(32 + row.kept.length * 2)
+    const writer = new ByteWriter(32 + row.sequences.length * 2)
     writer.varint(row.mark)
     writer.varint(row.lastUsedMs)
     writer.varint(row.filedMs)
-    writer.varint(row.kept.length)
-    writer.differences(row.kept)
+    writer.varint(row.sequences.length)
+    writer.differences(row.sequences)
     // Without flags the row has the bytes that level 3 wrote.
     if (row.flags !== 0) writer.varint(row.flags)
     this.last = { bytes: writer.finish(this.arena), row }

@@ -346,7 +346,7 @@ export class Node implements Service, PeerService {
       this.movements.fit()
     })
     intervals.every(ShardCopies.idleCheckMs, () => this.copies.dropIdle())
-    intervals.every(MetricsSampler.pollMs, () => this.metrics.look())
+    intervals.every(MetricsSampler.pollMs, () => this.metrics.sample())
     if (this.host.group(metaGroup) === undefined || membership.clusterId === null) await membership.enter()
     controller.refresh()
     // A leader needs the other nodes' clocks before it timestamps its first entry.
@@ -542,6 +542,6 @@ export class Node implements Service, PeerService {
   }
 
   ask(from: Identity, method: string, body: string): Promise<string> {
-    return this.peerRequests.answer(from, method, body)
+    return this.peerRequests.respond(from, method, body)
   }
 }

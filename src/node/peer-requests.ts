@@ -128,7 +128,7 @@ export class PeerRequests {
       throw new RoundhouseError('WRONG_CLUSTER', { ours: clusterId ?? 'none yet', theirs })
   }
 
-  async answer(from: Identity, method: string, body: string): Promise<string> {
+  async respond(from: Identity, method: string, body: string): Promise<string> {
     if (!openMethods.has(method)) {
       // This node may be a member that lost its volume. The error is transient, so the caller tries another node.
       requireJoined(this.options.membership.clusterId)

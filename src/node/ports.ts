@@ -367,7 +367,7 @@ export interface ReadOptions {
 
 export interface ReadRecords {
   /** Stored records (keyspace/streams/record.ts) from the requested offset. Empty at the end of the partition. */
-  readonly kept: readonly Bytes[]
+  readonly stored: readonly Bytes[]
   /** The records' offsets, or null if they are consecutive from the requested offset. Compaction leaves gaps. */
   readonly offsets: readonly number[] | null
   /** The partition's offset range [start, end), as known to the responding replica. */

@@ -16,7 +16,7 @@ export class ClusterName {
   }
 
   /** Resolves the name. If the lookup fails, the promise rejects and the previous addresses stay in effect. */
-  async look(): Promise<readonly string[]> {
+  async refresh(): Promise<readonly string[]> {
     const found = (await this.lookup(this.name)).map(({ address }) => address)
     this.behind = new Set(found)
     return found

@@ -50,7 +50,7 @@ export const peerLimits = {
 export interface CallWeight {
   /** Stops counting the requests received so far, which have been released or are counted elsewhere. */
   handOver(): void
-  answered(bytes: number): void
+  responded(bytes: number): void
 }
 
 export interface PeerHandlersOptions {
@@ -182,7 +182,7 @@ export class PeerHandlers {
         })
         .then(response => {
           const bytes = encodeMessage(AskResponse, { body: response })
-          memory.answered(bytes.length)
+          memory.responded(bytes.length)
           callback(null, bytes)
         }, reject)
     } catch (error) {

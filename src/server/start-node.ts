@@ -111,9 +111,9 @@ async function start(settings: Settings, log: Logger, memory: Memory): Promise<R
   try {
     return await bind(settings, log, memory, directory, trust, opened, close)
   } catch (error) {
-    const refusal = isNoSpace(error) ? directory.noSpaceToStart(error as Error) : error
+    const rejection = isNoSpace(error) ? directory.noSpaceToStart(error as Error) : error
     await close()
-    throw refusal
+    throw rejection
   }
 }
 
@@ -139,7 +139,7 @@ async function bind(
   const clusterName =
     dns === undefined ? null : new ClusterName(dns.host, name => lookup(name, { all: true }))
   const addressesBehind = async (name: ClusterName) =>
-    (await name.look()).map(address => joinAddress(address, dns?.port ?? settings.port))
+    (await name.refresh()).map(address => joinAddress(address, dns?.port ?? settings.port))
   const tls = await openTls(settings, log, opened, clusterName)
   const haveCertificates = tls?.areCallersChecked === true
   const access = await openAccess({
@@ -350,7 +350,7 @@ async function bind(
     },
     ...(tls === null ? {} : { certificates: tls.server }),
     ...(access.control === null ? {} : { access: access.control }),
-    onRejected: refusal => log.warn('a request was rejected', { ...refusal }),
+    onRejected: rejection => log.warn('a request was rejected', { ...rejection }),
     onUnexpected: error => {
       log.error('a request failed with an unexpected error', { error })
       // Continuing after a broken invariant could lose data, so it stops the process here as it does elsewhere.
@@ -472,14 +472,14 @@ async function openTls(
 
 /** Resolves the name periodically. Addresses from the latest lookup may authenticate with a certificate for it. */
 async function keepResolving(name: ClusterName, log: Logger): Promise<() => void> {
-  const look = () =>
-    name.look().then(
+  const refresh = () =>
+    name.refresh().then(
       () => {},
       (error: Error) => log.debug('the cluster name could not be resolved', { error: error.message }),
     )
-  const timer = setInterval(() => void look(), clusterNameLookupMs).unref()
+  const timer = setInterval(() => void refresh(), clusterNameLookupMs).unref()
   await Promise.race([
-    look(),
+    refresh(),
     new Promise<void>(resolve => void systemClock.after(firstLookupMsMax, resolve)),
   ])
   return () => clearInterval(timer)

@@ -13,7 +13,7 @@ import type { JournalWriter } from './journal-writer.ts'
 import type { ReplicaRecovery } from './ports.ts'
 import { Replica } from './replica.ts'
 
-/** What a replica starts from: the state after `applied`, and Raft's term and vote. */
+/** The initial state of a replica: its state as of index `applied`, and Raft's term and vote. */
 export interface StartingPoint {
   readonly id: number
   readonly configuration: Configuration
@@ -41,8 +41,8 @@ interface ReplicasOptions {
 }
 
 /**
- * The replicas of this node. Only the meta shard can have one created or destroyed. A message never creates one,
- * because a destroyed replica that returned with an empty log could vote twice.
+ * The replicas of this node. They are created and destroyed only as the meta shard directs. A message never creates
+ * one, because a destroyed replica that returned with an empty log could vote twice.
  */
 export class Replicas {
   private readonly options: ReplicasOptions

@@ -277,7 +277,7 @@ const http2Frames: Family = {
   open: async random => {
     const { frames, whole } = conversations(random)
     const mutators = { frames: new Mutator(frames), whole: new Mutator(whole) }
-    const answerBytes = 500
+    const responseBytes = 500
     return {
       run: async each => {
         const closings: number[] = []
@@ -290,7 +290,7 @@ const http2Frames: Family = {
           if (kind === 1) call.stream.hold()
           else if (kind === 2) call.stream.reset(codes.internal)
           else {
-            const bytes = each.below(answerBytes)
+            const bytes = each.below(responseBytes)
             answered += bytes + 200
             call.stream.respond(okBlock)
             call.stream.write(Buffer.alloc(bytes))

@@ -29,7 +29,7 @@ class Shard {
     const use = { id, sequence, ackedBelow }
     const check = sessions.check(use, this.nowMs, level)
     if (check.kind === 'refused') return check.error.code
-    if (check.kind === 'repeated') return `repeated ${toLatin1(check.answer)}`
+    if (check.kind === 'repeated') return `repeated ${toLatin1(check.result)}`
     sessions.keep(use, this.nowMs, level, fromLatin1(`${++this.applied}`))
     return `applied ${this.applied}`
   }

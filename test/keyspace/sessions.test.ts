@@ -26,7 +26,7 @@ class Fixture {
     const write = { id: sessionId(createdMs, tail), sequence, ackedBelow }
     const check = this.table.check(write, this.nowMs, 3)
     if (check.kind === 'refused') return check.error.code
-    if (check.kind === 'repeated') return `repeated ${toLatin1(check.answer)}`
+    if (check.kind === 'repeated') return `repeated ${toLatin1(check.result)}`
     this.table.keep(write, this.nowMs, 3, fromLatin1(`${sequence}`))
     return 'new'
   }

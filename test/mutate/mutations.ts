@@ -605,8 +605,8 @@ export const mutations: readonly Mutation[] = [
     name: 'one-sequence-instead-of-window',
     why: 'A session remembers its last sequence only: a late copy of an earlier one is applied again.',
     file: 'src/keyspace/sessions.ts',
-    find: 'const below = lowerBound(row.kept, row.mark)',
-    replace: 'const below = lowerBound(row.kept, use.sequence)',
+    find: 'const below = lowerBound(row.sequences, row.mark)',
+    replace: 'const below = lowerBound(row.sequences, use.sequence)',
   },
   {
     name: 'stale-sequence-applied',
@@ -741,8 +741,8 @@ export const mutations: readonly Mutation[] = [
     name: 'later-write-acknowledges-earlier',
     why: 'A session forgets the answers to earlier writes when a later one arrives: they are applied again.',
     file: 'src/keyspace/sessions.ts',
-    find: 'const below = lowerBound(row.kept, row.mark)',
-    replace: 'const below = lowerBound(row.kept, use.sequence)',
+    find: 'const below = lowerBound(row.sequences, row.mark)',
+    replace: 'const below = lowerBound(row.sequences, use.sequence)',
   },
   {
     name: 'read-joins-earlier-round',
@@ -799,8 +799,8 @@ export const mutations: readonly Mutation[] = [
     name: 'session-row-unbounded',
     why: 'A client that acknowledges nothing makes its session keep every reply.',
     file: 'src/keyspace/sessions.ts',
-    find: 'if (row.kept.length - lowerBound(row.kept, mark) >= limits.sessionSequencesMax)',
-    replace: 'if (row.kept.length < 0)',
+    find: 'if (row.sequences.length - lowerBound(row.sequences, mark) >= limits.sessionSequencesMax)',
+    replace: 'if (row.sequences.length < 0)',
   },
   {
     name: 'session-table-unbounded',

@@ -12,10 +12,10 @@ describe('the name of a cluster', () => {
       return behind.map(address => ({ address }))
     })
     assert.equal(name.nameOf('10.0.0.1'), null)
-    assert.deepEqual(await name.look(), ['10.0.0.1', 'fd00::2'])
+    assert.deepEqual(await name.refresh(), ['10.0.0.1', 'fd00::2'])
     assert.equal(name.nameOf('fd00::2'), 'nodes.example')
     behind = ['10.0.0.3']
-    assert.deepEqual(await name.look(), ['10.0.0.3'])
+    assert.deepEqual(await name.refresh(), ['10.0.0.3'])
     assert.deepEqual([name.nameOf('10.0.0.1'), name.nameOf('10.0.0.3')], [null, 'nodes.example'])
   })
 

@@ -151,7 +151,7 @@ describe('a stream that keeps the last record of each key', () => {
     const place = await done(streams.find('prices', 0))
     const read = async () => {
       const options = { bytesMax: 10_000, isLinearizable: true, timeoutMs: 5_000 }
-      const { offsets, kept: records } = await done(streams.read(place, 0, options))
+      const { offsets, stored: records } = await done(streams.read(place, 0, options))
       return records.map((_, i) => offsets?.[i] ?? i)
     }
     await world.run(world.nowMs + 30_000)

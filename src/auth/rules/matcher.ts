@@ -1,5 +1,5 @@
 /**
- * Teaches a custom Casbin matcher two things that it cannot know, by extending each comparison of the requested object with
+ * Gives a custom Casbin matcher two facts that it lacks, by extending each comparison of the requested object with
  * a rule's object. The model's own effect still combines the rules, so a deny rule is never overridden by a second request.
  *
  * 1. Proglog's policies grant `produce` and `consume` on the object `*` and compare with `==`. Such a rule covers every stream.

@@ -156,16 +156,16 @@ function* elementsOf(
     return
   }
   const prefix = prefixes.field + header.generation
-  for (const [row, kept] of rows.range(prefix, endOf(prefix))) {
+  for (const [row, stored] of rows.range(prefix, endOf(prefix))) {
     const rowName = row.slice(prefix.length)
     if (header.type === 'set') {
-      const member = nameOf(rowName, kept)
+      const member = nameOf(rowName, stored)
       yield [jsonOf(member), member.length]
     } else if (header.type === 'zset') {
-      const member = nameOf(rowName, kept.subarray(8))
-      yield [[jsonOf(member), scoreText(decodeScore(kept))], member.length + 8]
+      const member = nameOf(rowName, stored.subarray(8))
+      yield [[jsonOf(member), scoreText(decodeScore(stored))], member.length + 8]
     } else {
-      const { name, value, expiresAtMs } = decodeField(kept)
+      const { name, value, expiresAtMs } = decodeField(stored)
       if (expiresAtMs !== null && expiresAtMs <= nowMs) continue
       const field = name ?? fromLatin1(rowName)
       const pair = [jsonOf(field), jsonOf(value)] as const
@@ -249,9 +249,9 @@ function* recordLines(
       recordReadBytes,
     )
     const from = next
-    for (const [i, kept] of records.entries()) {
+    for (const [i, stored] of records.entries()) {
       const offset = offsets === null ? from + i : offsets[i]!
-      yield recordLine(stream, partition, offset, decodeStored(kept))
+      yield recordLine(stream, partition, offset, decodeStored(stored))
       next = offset + 1
       count++
     }

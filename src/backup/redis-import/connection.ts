@@ -92,12 +92,12 @@ export class RedisConnection {
   /** Throws if the reply is an error. */
   async askOne(...command: RedisCommand): Promise<Exclude<RedisReply, ErrorReply>> {
     const [reply] = await this.ask([command])
-    if (reply instanceof ErrorReply) throw this.refusal(reply)
+    if (reply instanceof ErrorReply) throw this.rejection(reply)
     return reply as Exclude<RedisReply, ErrorReply>
   }
 
   /** Converts an error reply to the error that the import reports. */
-  refusal({ code, text }: ErrorReply): Error {
+  rejection({ code, text }: ErrorReply): Error {
     const at = this.address
     switch (code) {
       case 'NOAUTH':
@@ -140,7 +140,7 @@ export class RedisConnection {
       const isNeedless =
         reply instanceof ErrorReply && /no password is set|without any password configured/.test(reply.text)
       if (reply instanceof ErrorReply && !isNeedless)
-        throw this.refusal(
+        throw this.rejection(
           /invalid password/.test(reply.text) ? new ErrorReply(`WRONGPASS ${reply.text}`) : reply,
         )
     }
@@ -165,7 +165,7 @@ export class RedisConnection {
     const { pipeline } = this
     // An unsolicited error explains why the server is about to close the connection.
     if (pipeline === null) {
-      if (reply instanceof ErrorReply) this.fail(this.refusal(reply))
+      if (reply instanceof ErrorReply) this.fail(this.rejection(reply))
       return
     }
     pipeline.replies.push(reply)

@@ -194,8 +194,8 @@ async function ownersOf(seed: RedisEndpoint, signal: AbortSignal): Promise<reado
       const names = Array.from({ length: 64 }, (_, i) => `{${tagOfSlot((i * slotCount) / 64)}}`)
       const replies = await connection.ask(names.map(name => ['TYPE', name]))
       if (replies.some(reply => reply instanceof ErrorReply && reply.code === 'MOVED'))
-        throw connection.refusal(slots)
-    } else if (slots instanceof ErrorReply && slots.code !== 'ERR') throw connection.refusal(slots)
+        throw connection.rejection(slots)
+    } else if (slots instanceof ErrorReply && slots.code !== 'ERR') throw connection.rejection(slots)
     // Standalone servers reject the command with varying messages.
     if (!Array.isArray(slots) || slots.length === 0) return [{ place: seed, text: 'all' }]
     return (slots as [number, number, [Buffer | null, number]][]).map(([from, to, [host, port]]) => {
@@ -216,7 +216,7 @@ async function serverAt(place: RedisEndpoint, slots: string, signal: AbortSignal
       ['PEXPIRETIME', 'roundhouse'],
       ['HPEXPIRETIME', 'roundhouse', 'FIELDS', '1', 'roundhouse'],
     ])
-    if (info instanceof ErrorReply && info.code !== 'NOPERM') throw connection.refusal(info)
+    if (info instanceof ErrorReply && info.code !== 'NOPERM') throw connection.rejection(info)
     const text = info instanceof ErrorReply ? '' : String(info)
     if (/^redis_mode:sentinel/m.test(text))
       throw new RoundhouseError('IMPORT', {

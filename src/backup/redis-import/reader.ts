@@ -59,7 +59,7 @@ const types: Readonly<Record<LoadedType, TypeFacts>> = {
 }
 const isKnown = (type: string): type is LoadedType => Object.hasOwn(types, type)
 
-type Source = Pick<RedisConnection, 'ask' | 'refusal'>
+type Source = Pick<RedisConnection, 'ask' | 'rejection'>
 
 interface Found {
   readonly name: Buffer
@@ -285,7 +285,7 @@ export class RedisReader {
   private async ask(commands: readonly RedisCommand[]): Promise<readonly RedisReply[]> {
     const replies = await this.connection.ask(commands)
     for (const reply of replies)
-      if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE') throw this.connection.refusal(reply)
+      if (reply instanceof ErrorReply && reply.code !== 'WRONGTYPE') throw this.connection.rejection(reply)
     return replies
   }
 }

@@ -44,7 +44,7 @@ const callBytesMax = 512 * 1024
 const heldBytesMax = 8 * 1024 * 1024
 /** The overhead counted for each key. */
 const keyBytes = 512
-/** Keys from this many slots share a batch, because an entry with many keys costs a shard little more than one with few. */
+/** Keys from this many slots share a batch, because the cost of an entry depends little on its number of keys. */
 const slotsTogether = 256
 /** The lifetime of a staged key, after which the remains of an interrupted attempt expire. */
 const stagedMs = 24 * 3_600_000

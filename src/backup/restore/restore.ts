@@ -73,14 +73,14 @@ export async function restore(
   const wanted = new Wanted(options)
   const streams = manifest.streams.filter(({ name }) => wanted.streamName(name) !== null)
   for (const name of options.streams)
-    if (!streams.some(each => each.name === name)) throw refusal(directory, `it has no stream ${name}`)
+    if (!streams.some(each => each.name === name)) throw rejection(directory, `it has no stream ${name}`)
 
   const backup = `${manifest.cluster_id} ${manifest.started}`
   const choice = digestOf(JSON.stringify([options.prefixes, options.streams, options.as]))
   const earlier = parseNote(await target.readNote())
   const isResumed = earlier?.backup === backup && earlier.choice === choice
   if (earlier !== null && !isResumed && !overwrite)
-    throw refusal(
+    throw rejection(
       directory,
       `a restore of another backup (${earlier.backup}) is unfinished on this cluster; --overwrite starts this one instead`,
     )
@@ -211,23 +211,23 @@ async function requireNoConflicts(
   if (wanted.isAll) {
     const keys = await target.keyCount()
     if (keys > 0 || there.size > 0)
-      throw refusal(
+      throw rejection(
         directory,
         `not restored because the cluster has ${keys} keys and ${there.size} streams; ${advice}, and --prefix or --stream restores a part`,
       )
     if (await target.hasGeoObjects())
-      throw refusal(directory, `not restored because the cluster has geo objects; ${advice}`)
+      throw rejection(directory, `not restored because the cluster has geo objects; ${advice}`)
   }
   for (const { name } of streams)
     if (there.has(wanted.streamName(name)!))
-      throw refusal(
+      throw rejection(
         directory,
         `not restored because the stream ${wanted.streamName(name)} exists; ${advice}, and --as restores under another name`,
       )
   if (prefixes.length === 0) return
   for (const prefix of wanted.newPrefixes)
     if (await target.hasKeysWith(prefix))
-      throw refusal(
+      throw rejection(
         directory,
         `not restored because keys with the prefix ${JSON.stringify(prefix)} exist; ${advice}, and --as restores under another prefix`,
       )
@@ -321,4 +321,4 @@ function shardsIn(text: string): Set<number> {
 
 const digestOf = (text: string) => createHash('sha256').update(text).digest('hex').slice(0, 16)
 
-const refusal = (directory: string, why: string) => new RoundhouseError('BACKUP', { directory, why })
+const rejection = (directory: string, why: string) => new RoundhouseError('BACKUP', { directory, why })

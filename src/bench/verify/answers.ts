@@ -16,20 +16,20 @@ export async function recordedRead(
   kind: SeriesKind,
   caller: Caller,
   deadline: Deadline,
-): Promise<{ answer: CallOutcome; value: Value | undefined }> {
+): Promise<{ result: CallOutcome; value: Value | undefined }> {
   const call = recorder.invoke(process, 'get', key)
-  const answer =
+  const result =
     kind === 'list'
       ? await caller.read('LRANGE', key, ['0', '-1'], deadline)
       : await caller.read('GET', key, [], deadline)
-  if (answer.kind !== 'reply') {
-    call.fail(answer.code)
-    return { answer, value: undefined }
+  if (result.kind !== 'reply') {
+    call.fail(result.code)
+    return { result, value: undefined }
   }
-  const text = kind === 'list' ? listTextOf(answer.response) : textOf(answer.response)
+  const text = kind === 'list' ? listTextOf(result.response) : textOf(result.response)
   const value = shortOf(text)
   call.ok(value)
-  return { answer, value }
+  return { result, value }
 }
 
 /** Shortens a padded value to its prefix and a marker that shows whether the padding is intact. */
@@ -56,8 +56,8 @@ export function listTextOf({ response }: CommandResponse): string | null {
   return elements.length === 0 ? null : elements.join('')
 }
 
-export function outcomeOf(answer: CallOutcome): Outcome {
-  return answer.kind === 'reply' ? 'ok' : answer.kind
+export function outcomeOf(result: CallOutcome): Outcome {
+  return result.kind === 'reply' ? 'ok' : result.kind
 }
 
 /** Records a failed or unknown write. `call` is null for a write that is not part of the history. */

@@ -89,14 +89,14 @@ export class Caller {
       sequence: BigInt(this.sequence),
       ackedBelow: BigInt(this.sequence),
     })
-    const answer = await this.call(request, true, deadline)
+    const result = await this.call(request, true, deadline)
     // Half the time, keep the session of an abandoned write. `ackedBelow` then passes that write, which must not be
     // applied afterward.
-    if (answer.kind === 'unknown' && this.options.random.next() < 0.5) {
+    if (result.kind === 'unknown' && this.options.random.next() < 0.5) {
       this.session = this.newSession()
       this.sequence = 0
     }
-    return answer
+    return result
   }
 
   private async call(request: CommandRequest, isWrite: boolean, deadline: Deadline): Promise<CallOutcome> {

@@ -58,20 +58,20 @@ export class Watcher {
     const isWriter = this.number < writersAtOnce
     if (!isWriter) {
       const deadline = { totalMs: 0, attemptMs: watchMs }
-      const { answer } = await recordedRead(recorder, name, series.key, 'register', caller, deadline)
-      workload.ledger.count('get', outcomeOf(answer))
-      return answer
+      const { result } = await recordedRead(recorder, name, series.key, 'register', caller, deadline)
+      workload.ledger.count('get', outcomeOf(result))
+      return result
     }
     this.made += 1
     const value = `${name}.${this.made}`
     const call = recorder.invoke(name, 'set', series.key, [value])
-    const answer = await caller.write('SET', series.key, [value], { totalMs: tryMsMax })
-    workload.ledger.count('set', outcomeOf(answer))
-    if (answer.kind === 'reply') {
+    const result = await caller.write('SET', series.key, [value], { totalMs: tryMsMax })
+    workload.ledger.count('set', outcomeOf(result))
+    if (result.kind === 'reply') {
       call.ok()
       workload.acknowledged(series.key)
-    } else noteFailure(call, answer)
-    return answer
+    } else noteFailure(call, result)
+    return result
   }
 }
 
@@ -96,13 +96,13 @@ export class WorkloadClient {
     const isOnce = drawn === 'put' || drawn === 'expire'
     const kind = isOnce && this.workload.ledger.once.length >= onceMax ? 'set' : drawn
     const retriedBefore = this.caller.retried
-    const answer = await this.run(kind)
+    const result = await this.run(kind)
     const { ledger } = this.workload
-    ledger.count(kind, outcomeOf(answer))
+    ledger.count(kind, outcomeOf(result))
     ledger.retried += this.caller.retried - retriedBefore
-    if (answer.kind === 'refused' && !isExpectedRejection(answer.code))
-      ledger.fault(`${kind} by ${this.name} was rejected: ${answer.text}`)
-    return answer
+    if (result.kind === 'refused' && !isExpectedRejection(result.code))
+      ledger.fault(`${kind} by ${this.name} was rejected: ${result.text}`)
+    return result
   }
 
   private run(kind: Kind): Promise<CallOutcome> {
@@ -146,15 +146,15 @@ export class WorkloadClient {
     const recorded = isCas ? [args[2]!, args[0]!] : f === 'append' ? [`${args[0]},`] : args
     if (f === 'append') series.sent.add(args[0]!)
     const call = recorder.invoke(this.name, f === 'cas' && !isCas ? 'set' : f, key, recorded)
-    const answer = await this.caller.write(command, key, args, this.deadline())
-    if (answer.kind !== 'reply') {
-      if (answer.kind === 'unknown') series.unknown += 1
-      noteFailure(call, answer)
-      return answer
+    const result = await this.caller.write(command, key, args, this.deadline())
+    if (result.kind !== 'reply') {
+      if (result.kind === 'unknown') series.unknown += 1
+      noteFailure(call, result)
+      return result
     }
     this.workload.acknowledged(key)
     series.acknowledged += 1
-    const { response } = answer.response
+    const { response } = result.response
     const amount = response?.$case === 'count' ? response.value.toString() : null
     if (isCas) call.ok(String(response?.$case === 'success' && response.value))
     else if (f === 'incr' || f === 'del') call.ok(amount ?? `no count: ${response?.$case}`)
@@ -166,7 +166,7 @@ export class WorkloadClient {
       series.elements.add(amount)
     }
     if (f === 'set' || f === 'cas') this.workload.seen(key, args[0])
-    return answer
+    return result
   }
 
   /** Reads a series or one of this client's write-once keys. */
@@ -178,25 +178,25 @@ export class WorkloadClient {
     const kind = draw < 0.75 ? 'register' : draw < 0.88 ? 'counter' : 'list'
     const { key } = this.workload.series(kind)
     const { recorder } = this.workload.settings
-    const { answer, value } = await recordedRead(recorder, this.name, key, kind, this.caller, this.deadline())
+    const { result, value } = await recordedRead(recorder, this.name, key, kind, this.caller, this.deadline())
     if (kind === 'register' && value !== undefined) this.workload.seen(key, value)
-    return answer
+    return result
   }
 
   private async readOnce(once: Once): Promise<CallOutcome> {
     const { recorder, now } = this.workload.settings
     const startedMs = now()
-    const answer =
+    const result =
       once.expiry === null
-        ? (await recordedRead(recorder, this.name, once.key, 'register', this.caller, this.deadline())).answer
+        ? (await recordedRead(recorder, this.name, once.key, 'register', this.caller, this.deadline())).result
         : await this.caller.read('GET', once.key, [], this.deadline())
-    if (answer.kind !== 'reply') return answer
-    const isThere = answer.response.response !== undefined
-    const text = shortOf(textOf(answer.response))
+    if (result.kind !== 'reply') return result
+    const isThere = result.response.response !== undefined
+    const text = shortOf(textOf(result.response))
     this.workload.ledger.checkOnce(once, text, startedMs, now(), expiryMarginMs, this.name)
     // Keep reading some of the absent keys, to check that they do not come back.
     if (!isThere && this.own.length > 40) this.own.splice(this.own.indexOf(once), 1)
-    return answer
+    return result
   }
 
   /** Writes a write-once key. It never expires if `lifeMs` is null. */
@@ -213,15 +213,15 @@ export class WorkloadClient {
     const call = lifeMs === null ? recorder.invoke(this.name, 'set', key, [digestOf(value)]) : null
     const expiry = lifeMs === null ? [] : ['PX', String(lifeMs)]
     if (lifeMs !== null) once.expiry = { earliestMs: sentMs + lifeMs, latestMs: Number.POSITIVE_INFINITY }
-    const answer = await this.caller.write('SET', key, [value, ...expiry], this.deadline())
-    once.written = outcomeOf(answer)
-    if (answer.kind === 'reply') {
+    const result = await this.caller.write('SET', key, [value, ...expiry], this.deadline())
+    once.written = outcomeOf(result)
+    if (result.kind === 'reply') {
       call?.ok()
       this.workload.acknowledged(key)
       if (lifeMs !== null) once.expiry = { earliestMs: sentMs + lifeMs, latestMs: now() + lifeMs }
       if (this.own.length < 200) this.own.push(once)
-    } else noteFailure(call, answer)
-    return answer
+    } else noteFailure(call, result)
+    return result
   }
 
   /** Permanently deletes one of this client's write-once keys. */
@@ -232,14 +232,14 @@ export class WorkloadClient {
     if (once === undefined) return await this.read()
     const call = recorder.invoke(this.name, 'del', once.key)
     once.removed = 'unknown'
-    const answer = await this.caller.write('DEL', once.key, [], this.deadline())
-    once.removed = answer.kind === 'refused' ? null : outcomeOf(answer)
-    if (answer.kind === 'reply') {
-      const { response } = answer.response
+    const result = await this.caller.write('DEL', once.key, [], this.deadline())
+    once.removed = result.kind === 'refused' ? null : outcomeOf(result)
+    if (result.kind === 'reply') {
+      const { response } = result.response
       call.ok(response?.$case === 'count' ? response.value.toString() : `no count: ${response?.$case}`)
       this.workload.acknowledged(once.key)
-    } else noteFailure(call, answer)
-    return answer
+    } else noteFailure(call, result)
+    return result
   }
 
   private newValue(): string {

@@ -52,9 +52,9 @@ export async function readEverything(
         if (isLeft) return
         const { key, kind } = series
         const name = `final.${id}.${lane}`
-        const { answer, value } = await recordedRead(recorder, name, key, kind, caller(), deadline())
-        if (answer.kind !== 'reply') {
-          failed(key, answer.text)
+        const { result, value } = await recordedRead(recorder, name, key, kind, caller(), deadline())
+        if (result.kind !== 'reply') {
+          failed(key, result.text)
           return
         }
         respondedMs = now()
@@ -65,16 +65,16 @@ export async function readEverything(
         if (isLeft) return
         const name = `final.${id}.${lane}`
         const startedMs = now()
-        const answer =
+        const result =
           once.expiry === null
-            ? (await recordedRead(recorder, name, once.key, 'register', caller(), deadline())).answer
+            ? (await recordedRead(recorder, name, once.key, 'register', caller(), deadline())).result
             : await caller().read('GET', once.key, [], deadline())
-        if (answer.kind !== 'reply') {
-          failed(once.key, answer.text)
+        if (result.kind !== 'reply') {
+          failed(once.key, result.text)
           return
         }
         respondedMs = now()
-        ledger.checkOnce(once, shortOf(textOf(answer.response)), startedMs, now(), marginMs, id)
+        ledger.checkOnce(once, shortOf(textOf(result.response)), startedMs, now(), marginMs, id)
       })
   }
   let next = 0

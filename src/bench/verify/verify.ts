@@ -156,8 +156,8 @@ async function clear(workload: Workload, meter: Meter): Promise<number> {
     while (next < keys.length) {
       const [first, ...rest] = keys.slice(next, next + clearKeys)
       next += 1 + rest.length
-      const answer = await workload.caller().write('DEL', first!, rest, { totalMs: tryMsMax })
-      if (answer.kind !== 'reply') left += 1 + rest.length
+      const result = await workload.caller().write('DEL', first!, rest, { totalMs: tryMsMax })
+      if (result.kind !== 'reply') left += 1 + rest.length
       done += 1 + rest.length
       meter.tick('clean-up', done / keys.length, done)
     }

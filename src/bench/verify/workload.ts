@@ -166,8 +166,8 @@ export class Workload {
       const key = `${prefix}probe:${number}`
       if (shardOf(key, shardCount) !== shard) continue
       this.probed.add(key)
-      const answer = await this.caller().write('SET', key, [String(number)], { totalMs: 0 })
-      if (answer.kind === 'reply') this.acknowledged(key)
+      const result = await this.caller().write('SET', key, [String(number)], { totalMs: 0 })
+      if (result.kind === 'reply') this.acknowledged(key)
       return
     }
   }
@@ -202,10 +202,10 @@ export class Workload {
     while (!this.isStopping && !this.isFull) {
       this.calls += 1
       const startedMs = now()
-      const answer = await client.step()
-      if (answer.kind === 'reply') this.longestCallMs = Math.max(this.longestCallMs, now() - startedMs)
+      const result = await client.step()
+      if (result.kind === 'reply') this.longestCallMs = Math.max(this.longestCallMs, now() - startedMs)
       if (rate === null) {
-        if (answer.kind !== 'reply') await after(restMs)
+        if (result.kind !== 'reply') await after(restMs)
         continue
       }
       // Poisson arrivals, minus the duration of the call.

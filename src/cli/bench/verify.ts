@@ -111,7 +111,7 @@ class Calls implements VerifyCluster {
     const link = this.links.get(address) ?? this.nodes.linkTo(address)
     this.links.set(address, link)
     const attempt = await link.call(ClusterNodeClient, node => node.runCommand, request, timeoutMs)
-    if (attempt.ok) return attempt.answer
+    if (attempt.ok) return attempt.response
     throw errorOf(attempt.failure)
   }
 

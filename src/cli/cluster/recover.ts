@@ -138,8 +138,8 @@ async function confirmed(nodeId: string, shell: Shell): Promise<boolean> {
     throw new UsageError(['cannot ask for confirmation without a terminal; use --yes'])
   const prompt = createInterface({ input: process.stdin, output: process.stdout })
   try {
-    const answer = await prompt.question(`Type ${nodeId} to continue: `, { signal: shell.signal })
-    return answer.trim() === nodeId
+    const response = await prompt.question(`Type ${nodeId} to continue: `, { signal: shell.signal })
+    return response.trim() === nodeId
   } finally {
     prompt.close()
   }

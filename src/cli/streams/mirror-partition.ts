@@ -109,7 +109,7 @@ export class PartitionMirror {
         // The copy ends at an unexpected offset: a response was lost, or another mirror or producer wrote to it.
         if (isError(error, 'OFFSET_OUT_OF_RANGE') || isRange(error)) isTrusted = false
         else if (error instanceof RemoteError && error.code === 'STREAM_REMADE')
-          throw this.refusal(recreatedText)
+          throw this.rejection(recreatedText)
         else if (!isTransient(error)) throw error
         // With --once an unavailable source ends the mirror; without it the mirror waits for its return.
         if (this.progress.copied > before) lastSuccessMs = Date.now()
@@ -120,12 +120,12 @@ export class PartitionMirror {
     }
   }
 
-  private refusal(why: string): RoundhouseError {
+  private rejection(why: string): RoundhouseError {
     return new RoundhouseError('MIRROR', { partition: this.name, why })
   }
 
   private notACopy(why: string): RoundhouseError {
-    return this.refusal(
+    return this.rejection(
       `this partition is not a copy of the source, because ${why}; only mirrors may write to it`,
     )
   }
@@ -135,7 +135,7 @@ export class PartitionMirror {
   ): Promise<{ readonly start: number; readonly end: number }> {
     const partitions = await this.ranges[side].all()
     const found = partitions.find(each => each.partition === this.options.partition)
-    if (found === undefined) throw this.refusal(`there is no such partition at ${this[side].address}`)
+    if (found === undefined) throw this.rejection(`there is no such partition at ${this[side].address}`)
     if (found.error !== '') throw new RoundhouseError('NOT_READY', { why: found.error })
     return { start: Number(found.startOffset), end: Number(found.endOffset) }
   }
@@ -155,7 +155,7 @@ export class PartitionMirror {
     const theirs = await this.one(this.source, last).catch((error: unknown) => {
       // A plain log does not report its range, so retries would fail silently forever.
       if (isPlainLog && isRange(error))
-        throw this.refusal(
+        throw this.rejection(
           `the source does not have record ${last}, the last one here; it has deleted the record or is a different log`,
         )
       throw error
@@ -184,7 +184,7 @@ export class PartitionMirror {
     const isEmpty = copy.start === copy.end
     // A copy that has never had a record can start anywhere.
     if (!(isEmpty && copy.end === 0) && !skipGaps)
-      throw this.refusal(
+      throw this.rejection(
         `the source deleted records ${copy.end} to ${to - 1} before they were copied; --skip-gaps deletes the records here too and continues after the gap`,
       )
     if (!isEmpty)
@@ -254,7 +254,7 @@ export class PartitionMirror {
     let hasGaps = false
     for (const { offset } of records) {
       const isDue = isCompacted ? Number(offset) >= due : Number(offset) === due
-      if (!isDue) throw this.refusal(`the source sent record ${offset} instead of ${due}`)
+      if (!isDue) throw this.rejection(`the source sent record ${offset} instead of ${due}`)
       hasGaps ||= Number(offset) > due
       due = Number(offset) + 1
     }

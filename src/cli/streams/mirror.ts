@@ -117,7 +117,7 @@ class Mirror {
     const onAbort = () => this.stop.abort()
     this.shell.signal.addEventListener('abort', onAbort, { once: true })
     try {
-      await this.look()
+      await this.poll()
       if (this.parts.size === 0 && this.once)
         throw new RoundhouseError('NO_SUCH_STREAM', {
           stream: `${[this.input.options.streams ?? '*'].flat().join(', ')} (at the source)`,
@@ -144,14 +144,14 @@ class Mirror {
       await pause(pollMs, this.stop.signal)
       if (this.stop.signal.aborted) return
       try {
-        await this.look()
+        await this.poll()
       } catch (error) {
         if (!isTransient(error)) throw error
       }
     }
   }
 
-  private async look(): Promise<void> {
+  private async poll(): Promise<void> {
     const found = await this.streamsAtSource()
     const isPlainLog = found === null
     for (const stream of found ?? [plainLog]) {

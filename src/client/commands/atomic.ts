@@ -60,7 +60,7 @@ export function sendAtomic(
     const attempt = await link.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
     // An error in one operation fails all of them.
     const failed =
-      attempt.ok && attempt.answer.responses.find(({ error, code }) => error !== '' || code !== '')
+      attempt.ok && attempt.response.responses.find(({ error, code }) => error !== '' || code !== '')
     return failed ? { ok: false, failure: inBandFailure(failed) } : attempt
   })
 }

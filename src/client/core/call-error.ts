@@ -1,6 +1,6 @@
 /**
  * The error that a call rejects with. `outcome` says whether a write may have been applied, `code` is for programs to
- * branch on, and `message` is for people.
+ * branch on, and `message` is for display.
  */
 import type { ErrorCode } from '../../errors.ts'
 

@@ -180,9 +180,9 @@ export class ClusterNodes {
       const askedMs = performance.now()
       const found = await link.call(ShardsClient, shards => shards.map, {}, mapTimeoutMs)
       if (found.ok) {
-        link.heard()
-        this.owner.time.set(Number(found.answer.timeMs))
-        if (this.map.take(found.answer, askedAt)) break
+        link.noteContact()
+        this.owner.time.set(Number(found.response.timeMs))
+        if (this.map.take(found.response, askedAt)) break
       } else if (!found.failure.isFromNode) link.timedOut(askedMs)
       // The other nodes would deny the map too. The client learns the leaders from redirects instead.
       else if (found.failure.code === 'PERMISSION_DENIED' || !this.isRouting) break

@@ -82,9 +82,9 @@ export class Engine {
   execute(spec: CallSpec): Promise<EngineReply> {
     return new Promise((resolve, reject) => {
       const bytes = spec.args.reduce((sum, arg) => sum + arg.byteLength, 0)
-      const refusal = this.rejectionOf(spec, bytes)
-      if (refusal !== null) {
-        reject(refusal)
+      const rejection = this.rejectionOf(spec, bytes)
+      if (rejection !== null) {
+        reject(rejection)
         return
       }
       const call = newCall(spec, bytes, resolve, reject)
@@ -112,8 +112,8 @@ export class Engine {
    * Otherwise the caller must call `leave` when the work has settled.
    */
   enter(call: ActiveCall, { name, bytes, signal }: ActiveCallFacts): CallError | null {
-    const refusal = this.rejectionOf({ command: name, signal }, bytes)
-    if (refusal !== null) return refusal
+    const rejection = this.rejectionOf({ command: name, signal }, bytes)
+    if (rejection !== null) return rejection
     const { inFlightMax, queueMax } = this.options
     if (this.activeCalls.size >= inFlightMax + queueMax) {
       const text = `too many calls: ${this.activeCalls.size} are pending, which is the limit (maxInFlight and maxQueued)`
@@ -273,7 +273,7 @@ export class Engine {
     // A write that may be sent only once gets the whole timeout, because an election outlasts one attempt.
     const waitMs = isOnce(call) ? Number.POSITIVE_INFINITY : this.options.retry.attemptMs
     this.wait(call, Math.min(call.deadlineMs, call.askedMs + waitMs))
-    const settle: Listener = attempt => this.answered(call, number, link.address, attempt)
+    const settle: Listener = attempt => this.onResponse(call, number, link.address, attempt)
     if (link.isReady) this.send(call, link, settle)
     else {
       void link.ready().then(isReady => {
@@ -321,15 +321,15 @@ export class Engine {
     else call.lane = link.sendOrdered(call.place!, request, settle)
   }
 
-  private answered(call: Call, number: number, address: string, attempt: Attempt<CommandResponse>): void {
-    if (attempt.ok || attempt.failure.isFromNode) this.nodes.known(address)?.heard()
+  private onResponse(call: Call, number: number, address: string, attempt: Attempt<CommandResponse>): void {
+    if (attempt.ok || attempt.failure.isFromNode) this.nodes.known(address)?.noteContact()
     if (call.isSettled) return
     if (attempt.ok) {
       // The reply to an abandoned attempt is valid too, because all attempts have the same sequence number.
       if (call.mustForward && call.place !== null) this.nodes.refreshSoon()
       if (call.isToLeader) call.line?.trust()
       this.settle(call, true)
-      call.resolve({ response: attempt.answer, address })
+      call.resolve({ response: attempt.response, address })
       return
     }
     if (number === call.generation) this.failed(call, address, attempt.failure)

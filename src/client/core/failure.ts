@@ -27,7 +27,7 @@ export interface Failure {
 
 /** The result of one attempt. */
 export type Attempt<Response> =
-  | { readonly ok: true; readonly answer: Response }
+  | { readonly ok: true; readonly response: Response }
   | { readonly ok: false; readonly failure: Failure }
 
 /** Creates a failure that no node reported. It is retried unless `facts` say otherwise. */
@@ -53,7 +53,7 @@ export function brokenOff(address: string, why: string): Failure {
 }
 
 export function inBandFailure({ code, error, leader }: CommandResponse): Failure {
-  return refusal(code, error, leader)
+  return rejection(code, error, leader)
 }
 
 /** The status that Proglog returns for an offset out of range. It is not a standard gRPC status. */
@@ -61,7 +61,7 @@ const plainLogOutOfRange: number = 404
 
 export function statusFailure(error: ServiceError, address: string): Failure {
   const info = errorInfoOf(error.metadata)
-  if (info !== null) return refusal(info.reason, error.details, info.leader)
+  if (info !== null) return rejection(info.reason, error.details, info.leader)
   switch (error.code) {
     case status.UNIMPLEMENTED:
       return final(
@@ -91,7 +91,7 @@ function final(code: CallErrorCode, text: string): Failure {
   return failureOf(code, text, { retry: 'never', isFromNode: true })
 }
 
-function refusal(code: string, text: string, leader: string): Failure {
+function rejection(code: string, text: string, leader: string): Failure {
   const failure = { code, text, leader, isFromStateMachine: false, isFromNode: true } as const
   // INTERNAL is a fault in the node at an unknown point of the call.
   if (!isErrorCode(code))

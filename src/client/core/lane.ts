@@ -32,7 +32,7 @@ export class Lane {
     this.stream = stream
     this.address = address
     this.onEnd = onEnd
-    stream.on('data', (response: CommandResponse) => this.answered(response))
+    stream.on('data', (response: CommandResponse) => this.onResponse(response))
     stream.on('error', (error: ServiceError) => this.end(statusFailure(error, address)))
     stream.on('end', () => this.end(brokenOff(address, 'the node ended the stream')))
   }
@@ -64,10 +64,10 @@ export class Lane {
     this.end(brokenOff(this.address, 'the client closed the stream'))
   }
 
-  private answered(response: CommandResponse): void {
+  private onResponse(response: CommandResponse): void {
     this.lastContactMs = performance.now()
     this.waiting.shift()?.(
-      response.code === '' ? { ok: true, answer: response } : { ok: false, failure: inBandFailure(response) },
+      response.code === '' ? { ok: true, response } : { ok: false, failure: inBandFailure(response) },
     )
     if (this.isRetired && this.inFlight === 0) this.cancel()
   }

@@ -86,7 +86,7 @@ export class NodeLink {
   }
 
   /** Records a response: the node is alive, even if some calls are slow. */
-  heard(): void {
+  noteContact(): void {
     this.lastContactMs = performance.now()
     this.silentSinceMs = Number.POSITIVE_INFINITY
     this.suspectMs = suspectMs.min
@@ -119,8 +119,8 @@ export class NodeLink {
     signal: AbortSignal,
   ): Promise<Attempt<CommandResponse>> {
     const attempt = await this.call(ClusterNodeClient, node => node.runCommand, request, timeoutMs, signal)
-    return attempt.ok && attempt.answer.code !== ''
-      ? { ok: false, failure: inBandFailure(attempt.answer) }
+    return attempt.ok && attempt.response.code !== ''
+      ? { ok: false, failure: inBandFailure(attempt.response) }
       : attempt
   }
 
@@ -142,10 +142,12 @@ export class NodeLink {
       }
       const options = { deadline: Date.now() + timeoutMs }
       wire.openCalls++
-      const call = method(stub).call(stub, request, new Metadata(), options, (error, answer) => {
+      const call = method(stub).call(stub, request, new Metadata(), options, (error, response) => {
         wire.ended()
         signal?.removeEventListener('abort', onAbort)
-        resolve(error === null ? { ok: true, answer } : { ok: false, failure: statusFailure(error, address) })
+        resolve(
+          error === null ? { ok: true, response } : { ok: false, failure: statusFailure(error, address) },
+        )
       })
       signal?.addEventListener('abort', onAbort, { once: true })
     })

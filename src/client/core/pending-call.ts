@@ -32,7 +32,7 @@ export interface PendingCall<Response> {
 
 /** The result of a call, for callers that build their own errors. */
 export type Outcome<Response> =
-  | { readonly ok: true; readonly answer: Response }
+  | { readonly ok: true; readonly response: Response }
   | { readonly ok: false; readonly tried: AttemptResult }
 
 /** Rejects only if `send` throws. An aborted call ends soon after the abort, with whatever is known by then. */
@@ -62,11 +62,11 @@ export async function deliver<Response>(
       const waitMs = isRepeatable ? Math.min(attemptMs, leftMs) : leftMs
       const attempt = await send(link, Math.max(1, waitMs), signal)
       if (attempt.ok) {
-        link.heard()
+        link.noteContact()
         return attempt
       }
       failure = attempt.failure
-      if (failure.isFromNode) link.heard()
+      if (failure.isFromNode) link.noteContact()
       else {
         link.timedOut(askedMs)
         link.suspect()
@@ -110,15 +110,15 @@ export async function ask<Response>(
       end.abort()
     },
   }
-  const refusal = engine.enter(call, { name, bytes, signal })
-  if (refusal !== null) throw refusal
+  const rejection = engine.enter(call, { name, bytes, signal })
+  if (rejection !== null) throw rejection
   const unlisten = signal === null ? null : aborts.listen(signal, () => end.abort())
   try {
     const outcome = await deliver(engine, {
       ...{ ...facts, key, isRepeatable, signal: end.signal, send },
       deadlineMs: performance.now() + timeoutMs,
     })
-    if (outcome.ok) return outcome.answer
+    if (outcome.ok) return outcome.response
     const { tried } = outcome
     const ending = { access, isSent: false, ...tried }
     // A final error is reported even if the call was aborted meanwhile.

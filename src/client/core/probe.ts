@@ -29,7 +29,7 @@ export interface Trouble {
 export async function probe(address: string, tls: Certificates | null): Promise<Trouble> {
   const { host, port } = splitAddress(address)
   const found = { address, isName: false, tls: null }
-  const refusal = await new Promise<NodeJS.ErrnoException | null>(resolve => {
+  const rejection = await new Promise<NodeJS.ErrnoException | null>(resolve => {
     const socket = connect({ host, port })
     const end = (why: NodeJS.ErrnoException | null) => {
       clearTimeout(timer)
@@ -40,9 +40,9 @@ export async function probe(address: string, tls: Certificates | null): Promise<
     socket.once('connect', () => end(null))
     socket.once('error', end)
   })
-  if (refusal !== null) {
-    const isName = refusal.syscall === 'getaddrinfo'
-    return { ...found, isName, text: words[refusal.code ?? ''] ?? refusal.message }
+  if (rejection !== null) {
+    const isName = rejection.syscall === 'getaddrinfo'
+    return { ...found, isName, text: words[rejection.code ?? ''] ?? rejection.message }
   }
   const trouble = await tlsProblem(host, port, tls)
   if (trouble === null) return { ...found, text: 'the server on this port does not speak gRPC' }

@@ -26,7 +26,7 @@ export type UnaryMethod<Request, Response> = (
   request: Request,
   metadata: Metadata,
   options: Partial<CallOptions>,
-  callback: (error: ServiceError | null, answer: Response) => void,
+  callback: (error: ServiceError | null, response: Response) => void,
 ) => ClientUnaryCall
 export type StreamMethod<Request, Response> = (request: Request) => ClientReadableStream<Response>
 

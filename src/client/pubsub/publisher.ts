@@ -79,8 +79,8 @@ class Publisher {
         },
         destroy: () => queued.settle(cutOff({ ...progress(), command: name })),
       }
-      const refusal = engine.enter(queued, { name, bytes, signal })
-      if (refusal !== null) throw refusal
+      const rejection = engine.enter(queued, { name, bytes, signal })
+      if (rejection !== null) throw rejection
       if (signal !== null)
         unlisten = aborts.listen(signal, () => queued.settle(aborted(name, signal, progress())))
       this.enqueue(channel, queued)
@@ -121,7 +121,7 @@ class Publisher {
       send: unary(PubSubClient, each => each.publish, { channel, messages: batch.map(each => each.message) }),
     })
     for (const [i, queued] of batch.entries())
-      queued.settle(outcome.ok ? (outcome.answer.receivers[i] ?? 0) : givenUp(outcome.tried))
+      queued.settle(outcome.ok ? (outcome.response.receivers[i] ?? 0) : givenUp(outcome.tried))
   }
 }
 

@@ -350,10 +350,10 @@ export class Consumer<Data> implements AsyncIterable<StreamRecord<Data>> {
     if (member === null || this.closed !== null || this.pending === 'out') return
     try {
       await this.autoCommit(member)
-      const answer = await member.beat()
+      const response = await member.beat()
       const isChanged =
-        answer.generation !== member.generation || answer.assigned.some(each => !this.readers.has(each))
-      if (answer.generation !== 0 && isChanged) this.pending = answer
+        response.generation !== member.generation || response.assigned.some(each => !this.readers.has(each))
+      if (response.generation !== 0 && isChanged) this.pending = response
     } catch (error) {
       if (isOut(error)) this.pending = 'out'
       // Reading continues during a transient failure. If it lasts too long, the group removes this member.

@@ -61,9 +61,9 @@ export class Producer {
     return new Promise((resolve, reject) => {
       const bytes = options.records.reduce((sum, record) => sum + bytesOf(record), 0)
       const call = new ProduceCall(options, resolve, reject)
-      const refusal = this.engine.enter(call, { name, bytes, signal: options.signal })
-      if (refusal !== null) {
-        reject(refusal)
+      const rejection = this.engine.enter(call, { name, bytes, signal: options.signal })
+      if (rejection !== null) {
+        reject(rejection)
         return
       }
       call.onSettled = () => this.engine.leave(call, bytes)
@@ -212,7 +212,7 @@ class PartitionLine {
   private async run(): Promise<void> {
     for (let batch = this.next(); batch.length > 0; batch = this.next()) {
       const outcome = await this.send(batch)
-      if (outcome.ok) this.answered(batch, outcome.answer)
+      if (outcome.ok) this.onResponse(batch, outcome.response)
       else if (batch.length > 1 && isRejection(outcome.tried))
         for (const unit of batch) await this.alone(unit)
       else this.failed(batch, outcome.tried)
@@ -224,7 +224,7 @@ class PartitionLine {
   private async alone(unit: Unit): Promise<void> {
     if (unit.call.isSettled) return
     const outcome = await this.send([unit])
-    if (outcome.ok) this.answered([unit], outcome.answer)
+    if (outcome.ok) this.onResponse([unit], outcome.response)
     else this.failed([unit], outcome.tried)
   }
 
@@ -308,7 +308,7 @@ class PartitionLine {
     }
   }
 
-  private answered(batch: readonly Unit[], { partition, offset }: ProduceResponse): void {
+  private onResponse(batch: readonly Unit[], { partition, offset }: ProduceResponse): void {
     let next = Number(offset)
     for (const unit of batch) {
       unit.call.appended(unit, partition, next)

@@ -168,7 +168,7 @@ export class StateMachine {
       case 'refused':
         return { kind: 'refused', error: check.error, operation: 0, revision, isDuplicate: false }
       case 'repeated':
-        return { ...decodeResult(check.answer), isDuplicate: true }
+        return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
         const applied = this.run(revision, commands, operations, isIndependent)
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.

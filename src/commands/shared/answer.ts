@@ -27,20 +27,20 @@ export type EntryResult = { readonly revision: number } & (
  * word an error differently. Changing the facts needs a feature level, like any change to rows. Errors are stored
  * because the client has received them: a late copy of the request must not be applied afterward.
  */
-export function encodeResult(answer: EntryResult, bytesMax: number = limits.sessionReplyBytesMax): Bytes {
+export function encodeResult(result: EntryResult, bytesMax: number = limits.sessionReplyBytesMax): Bytes {
   const writer = new ByteWriter(32)
-  writer.varint(answer.revision)
-  if (answer.kind === 'refused') {
+  writer.varint(result.revision)
+  if (result.kind === 'refused') {
     writer.byte(1)
-    writer.varint(answer.operation)
-    writer.sized(fromUtf8(answer.error.code))
-    writer.sized(fromUtf8(JSON.stringify(answer.error.facts)))
+    writer.varint(result.operation)
+    writer.sized(fromUtf8(result.error.code))
+    writer.sized(fromUtf8(JSON.stringify(result.error.facts)))
     return writer.finish()
   }
   writer.byte(0)
-  writer.varint(answer.replies.length)
+  writer.varint(result.replies.length)
   let isKept = true
-  for (const reply of answer.replies) {
+  for (const reply of result.replies) {
     writeReply(writer, reply)
     isKept = writer.written <= bytesMax
     // The remaining replies would be discarded, so they are not encoded.
@@ -48,9 +48,9 @@ export function encodeResult(answer: EntryResult, bytesMax: number = limits.sess
   }
   if (isKept) return writer.finish()
   const applied = new ByteWriter(16)
-  applied.varint(answer.revision)
+  applied.varint(result.revision)
   applied.byte(2)
-  applied.varint(answer.replies.length)
+  applied.varint(result.replies.length)
   return applied.finish()
 }
 

@@ -50,11 +50,11 @@ export class CompactedRows {
   }
 
   /** Adds a record after all existing ones, and removes the previous record with the same key. */
-  add(offset: number, kept: Bytes): void {
+  add(offset: number, stored: Bytes): void {
     const { rows, generation } = this
-    const at = positions.of(kept)
+    const at = positions.of(stored)
     if (at.key >= 0) {
-      const row = this.keyRow(kept, at)
+      const row = this.keyRow(stored, at)
       const earlier = rows.get(row)
       if (earlier !== undefined) this.takeAway(readNumber(earlier, 0))
       const place = new Uint8Array(8)
@@ -63,9 +63,9 @@ export class CompactedRows {
       if (at.value === at.valueEnd)
         rows.put(prefixes.fieldDue + generation + numberKey(at.timestampMs) + numberKey(offset), emptyRow)
     }
-    rows.put(this.recordRow(offset), kept)
+    rows.put(this.recordRow(offset), stored)
     this.records++
-    this.bytes += kept.length
+    this.bytes += stored.length
   }
 
   /**
@@ -91,11 +91,11 @@ export class CompactedRows {
   read(from: number, countMax: number, bytesMax: number): FoundRecords {
     const found: FoundRecords = { offsets: [], records: [] }
     let bytes = 0
-    for (const [row, kept] of this.rows.range(this.recordRow(from), this.end)) {
-      bytes += kept.length
+    for (const [row, stored] of this.rows.range(this.recordRow(from), this.end)) {
+      bytes += stored.length
       if (found.records.length >= countMax || (found.records.length > 0 && bytes > bytesMax)) break
       found.offsets.push(this.offsetOf(row))
-      found.records.push(kept)
+      found.records.push(stored)
     }
     return found
   }
@@ -104,7 +104,7 @@ export class CompactedRows {
   seek(timestampMs: number, from: number, to: number): number | null {
     const next = (offset: number) => this.rows.range(this.recordRow(offset), this.end)
     const found = firstWhere(from, to, offset => {
-      for (const [, kept] of next(offset)) return timestampOf(kept) >= timestampMs
+      for (const [, stored] of next(offset)) return timestampOf(stored) >= timestampMs
       return true
     })
     for (const [row] of next(found)) return this.offsetOf(row)
@@ -115,9 +115,9 @@ export class CompactedRows {
   startWithout(bytes: number, from: number, to: number, rowsMax: number): number {
     let left = bytes
     let rows = 0
-    for (const [row, kept] of this.rows.range(this.recordRow(from), this.end)) {
+    for (const [row, stored] of this.rows.range(this.recordRow(from), this.end)) {
       if (left <= 0 || rows++ >= rowsMax) return this.offsetOf(row)
-      left -= kept.length
+      left -= stored.length
     }
     return to
   }
@@ -147,26 +147,26 @@ export class CompactedRows {
   }
 
   private remove(offset: number): void {
-    const kept = this.takeAway(offset)
-    const at = positions.of(kept)
-    if (at.key >= 0) this.rows.delete(this.keyRow(kept, at))
+    const stored = this.takeAway(offset)
+    const at = positions.of(stored)
+    if (at.key >= 0) this.rows.delete(this.keyRow(stored, at))
   }
 
   private takeAway(offset: number): Bytes {
     const row = this.recordRow(offset)
-    const kept = this.rows.get(row)!
+    const stored = this.rows.get(row)!
     this.rows.delete(row)
     this.records--
-    this.bytes -= kept.length
-    return kept
+    this.bytes -= stored.length
+    return stored
   }
 
   private recordRow(offset: number): string {
     return prefixes.element + this.generation + numberKey(offset)
   }
 
-  private keyRow(kept: Bytes, { key, keyEnd }: RecordPositions): string {
-    return prefixes.field + this.generation + rowNameOfBytes(kept.subarray(key, keyEnd))
+  private keyRow(stored: Bytes, { key, keyEnd }: RecordPositions): string {
+    return prefixes.field + this.generation + rowNameOfBytes(stored.subarray(key, keyEnd))
   }
 
   private offsetOf(row: string): number {
@@ -180,9 +180,9 @@ const positions = new RecordPositions()
 /** Returns the latest record of each key and all records without a key, in offset order. */
 export function lastOfKeys(first: number, records: readonly Bytes[]): FoundRecords {
   const last = new Map<string, number>()
-  const names = records.map(kept => {
-    const at = positions.of(kept)
-    return at.key < 0 ? null : rowNameOfBytes(kept.subarray(at.key, at.keyEnd))
+  const names = records.map(stored => {
+    const at = positions.of(stored)
+    return at.key < 0 ? null : rowNameOfBytes(stored.subarray(at.key, at.keyEnd))
   })
   for (const [i, name] of names.entries()) if (name !== null) last.set(name, i)
   const found: FoundRecords = { offsets: [], records: [] }

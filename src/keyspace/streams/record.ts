@@ -18,7 +18,7 @@ import { varintBytes, writeVarint } from '../../lib/varint.ts'
  *  kept    stamp · record
  * ```
  *
- * `kept` is the stored form, which the segment log holds and reads return. The offset is implied by the position in the
+ * `stored` is the stored form, which the segment log holds and reads return. The offset is implied by the position in the
  * log.
  */
 export interface RecordBody {
@@ -136,10 +136,10 @@ export function recordStamp(timestampMs: number, term: number): Bytes {
 }
 
 export function keepRecord(record: Bytes, stamp: Bytes): Bytes {
-  const kept = new Uint8Array(stamp.length + record.length)
-  kept.set(stamp)
-  kept.set(record, stamp.length)
-  return kept
+  const stored = new Uint8Array(stamp.length + record.length)
+  stored.set(stamp)
+  stored.set(record, stamp.length)
+  return stored
 }
 
 /** Throws CORRUPT as `decodeRecord` does. */
@@ -170,8 +170,8 @@ export class RecordPositions {
   valueEnd = 0
 
   /** Parses a stored record. The result is valid until the next call. Throws CORRUPT. */
-  of(kept: Bytes): this {
-    return parsed(kept, reader => {
+  of(stored: Bytes): this {
+    return parsed(stored, reader => {
       this.timestampMs = reader.varint()
       this.term = reader.varint()
       this.crc = reader.at
@@ -187,15 +187,15 @@ export class RecordPositions {
       this.headers = reader.at
       for (let left = 2 * this.headerCount; left > 0; left--) reader.skip(reader.varint())
       this.value = reader.at
-      this.valueEnd = kept.length
+      this.valueEnd = stored.length
       return this
     })
   }
 }
 
 /** Reads only the timestamp of a stored record. */
-export function timestampOf(kept: Bytes): number {
-  return parsed(kept, reader => reader.varint())
+export function timestampOf(stored: Bytes): number {
+  return parsed(stored, reader => reader.varint())
 }
 
 /** Reads the checksum of the record that starts at `at`. */

@@ -60,7 +60,7 @@ interface Reading {
 export class ClusterClock {
   static readonly tickMs = 1_000
   private readonly options: ClusterClockOptions
-  private readonly heard = new Map<string, Reading>()
+  private readonly readings = new Map<string, Reading>()
   /** The cluster time when the monotonic clock reads 0, or null if it is not known yet. */
   private origin: number | null = null
   /** Until this moment, the time rests on only a few wall clocks, and each additional one may correct it. */
@@ -86,11 +86,11 @@ export class ClusterClock {
     const isResuming = nowMs < this.steersFromMs || nowMs - this.tickedAtMs > clockLimits.stepMs
     if (node === this.options.nodeId || (isResuming && this.origin !== null)) return
     const cluster = clusterMs > 0 ? clusterMs - nowMs : null
-    this.heard.set(node, { wall: wallMs - nowMs, cluster, atMs: nowMs })
+    this.readings.set(node, { wall: wallMs - nowMs, cluster, atMs: nowMs })
   }
 
   forget(node: string): void {
-    this.heard.delete(node)
+    this.readings.delete(node)
   }
 
   /**
@@ -99,13 +99,13 @@ export class ClusterClock {
    */
   nowMs(voters: readonly string[]): number {
     if (this.origin === null) {
-      const known = voters.filter(node => node === this.options.nodeId || this.heard.has(node)).length
+      const known = voters.filter(node => node === this.options.nodeId || this.readings.has(node)).length
       if (known * 2 <= voters.length) return Number.NaN
       // This node may be a majority on its own, but another running member may know the time better.
       const nowMs = this.options.clock.now()
       this.firstNeededAtMs ??= nowMs
       const isEarly = nowMs < this.firstNeededAtMs + clockLimits.settleMs
-      if (isEarly && this.heard.size === 0 && this.options.hasOthers()) return Number.NaN
+      if (isEarly && this.readings.size === 0 && this.options.hasOthers()) return Number.NaN
       this.initialize()
     }
     return this.options.clock.now() + this.origin!
@@ -123,7 +123,7 @@ export class ClusterClock {
 
   /** How far a node's wall clock is ahead of the cluster time, or 0 if either is unknown. */
   offMs(node: string): number {
-    const wall = node === this.options.nodeId ? this.ownWall : this.heard.get(node)?.wall
+    const wall = node === this.options.nodeId ? this.ownWall : this.readings.get(node)?.wall
     return wall === undefined || this.origin === null ? 0 : wall - this.origin
   }
 
@@ -138,7 +138,7 @@ export class ClusterClock {
     else {
       this.origin = this.fromWallClocks(nowMs)
       this.settledAtMs = nowMs + clockLimits.settleMs
-      this.settledCount = this.heard.size
+      this.settledCount = this.readings.size
     }
   }
 
@@ -165,9 +165,9 @@ export class ClusterClock {
     if (running.length > 0) {
       this.origin = this.preferOwn(median(running, running[0]!))
       this.settledAtMs = nowMs
-    } else if (this.heard.size > this.settledCount) {
+    } else if (this.readings.size > this.settledCount) {
       this.origin = this.fromWallClocks(nowMs)
-      this.settledCount = this.heard.size
+      this.settledCount = this.readings.size
     }
   }
 
@@ -199,7 +199,7 @@ export class ClusterClock {
   }
 
   /**
-   * Estimates the time from wall clocks alone. A clock that is behind a timestamp in the log is wrong. Of two middle
+   * Estimates the time from wall clocks alone. A clock that is behind a timestamp in the log is wrong. Given two middle
    * values, the earlier one is used, so that nothing expires too soon.
    */
   private fromWallClocks(nowMs: number): number {
@@ -214,7 +214,7 @@ export class ClusterClock {
   }
 
   private fresh(nowMs: number): Reading[] {
-    return [...this.heard.values()].filter(({ atMs }) => nowMs - atMs < clockLimits.freshMs)
+    return [...this.readings.values()].filter(({ atMs }) => nowMs - atMs < clockLimits.freshMs)
   }
 
   /** The cluster time according to each node that knows it. */
@@ -238,7 +238,7 @@ export class ClusterClock {
   }
 }
 
-/** The median. Of two middle values, it returns the one closer to `known`. */
+/** Returns the median. Given two middle values, it returns the one closer to `known`. */
 function median(values: number[], known: number): number {
   values.sort((a, b) => a - b)
   const low = values[(values.length - 1) >> 1]!

@@ -65,7 +65,7 @@ export class MetricsSampler implements MetricsService {
   }
 
   /** Takes a sample. Called once per second. */
-  look(): void {
+  sample(): void {
     const second = Math.floor(this.options.timeMs() / 1_000)
     if (second <= 0 || second === this.second) return
     const totals = this.count()

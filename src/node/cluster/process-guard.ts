@@ -1,6 +1,6 @@
 /**
  * Admits one process per data directory. The directory lock cannot see a copy on another machine, and a copy that starts
- * at another address looks exactly like a node that has moved. Only one thing tells them apart: the other process responds.
+ * at another address looks exactly like a node that has moved. The only difference is that the other process responds.
  *
  * A process therefore stays out of gossip until a peer has shown it the address that the cluster has for this node, and it
  * has found no other process there. Peers keep sending Raft messages to the original meanwhile. If both processes were
@@ -138,7 +138,7 @@ export class ProcessGuard {
   }
 }
 
-/** Of two admitted processes, the one that started later has taken over the Raft traffic and has the newer data. */
+/** If two processes were admitted, the one that started later has taken over the Raft traffic and has the newer data. */
 function outranks(a: ProcessInfo, b: ProcessInfo): boolean {
   return (Number(a.isAdmitted) - Number(b.isAdmitted) || a.startCount - b.startCount || a.id - b.id) > 0
 }

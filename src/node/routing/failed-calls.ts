@@ -24,7 +24,7 @@ export function isRejectedEarly(error: Error): boolean {
 }
 
 /** Errors after which nothing was appended, so a retry is safe. */
-const refusals = [
+const rejectionCodes = [
   ...(['NOT_LEADER', 'NO_LEADER', 'HOP_LIMIT', 'UNREACHABLE'] as const),
   ...(['NOT_READY', 'SHUTTING_DOWN', 'QUARANTINED'] as const),
 ]
@@ -32,5 +32,5 @@ const refusals = [
 /** True if the router may send the call again. OVERLOADED is not included: it is passed on, so that clients back off. */
 export function mayResend(error: Error, isRepeatable: boolean): boolean {
   const mayBeDone = hasCode(error, 'OUTCOME_UNKNOWN', 'DEADLINE', 'STORAGE_FAILED')
-  return hasCode(error, ...refusals) || (mayBeDone && isRepeatable)
+  return hasCode(error, ...rejectionCodes) || (mayBeDone && isRepeatable)
 }

@@ -31,7 +31,7 @@ export const batchLimits = {
   writesMax: 256,
   argumentBytesMax: 1024 * 1024,
   /** No more outcomes are added to a response beyond this size. */
-  answerBytes: 4 * 1024 * 1024,
+  responseBytes: 4 * 1024 * 1024,
 } as const
 
 export function mayBeBatched({ command, call }: LocatedCall): boolean {
@@ -96,7 +96,8 @@ export function decodeBatch({ args, timeoutMs }: Pick<Call, 'args' | 'timeoutMs'
 
 export function encodeOutcomes(outcomes: readonly Outcome[]): CallResult {
   const writer = new ByteWriter()
-  for (const outcome of outcomes) if (writer.written <= batchLimits.answerBytes) writeOutcome(writer, outcome)
+  for (const outcome of outcomes)
+    if (writer.written <= batchLimits.responseBytes) writeOutcome(writer, outcome)
   return { reply: { kind: 'value', value: writer.finish() }, revision: 0, lagMs: 0 }
 }
 

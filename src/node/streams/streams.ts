@@ -425,7 +425,7 @@ export class Streams implements StreamService {
     const [start = 0, end = 0] = toUtf8(reply.cursor).split(' ').map(Number)
     const offsets =
       reply.items[0]?.key === undefined ? null : reply.items.map(({ key }) => Number(toUtf8(key!)))
-    return { kept: reply.items.map(item => item.value!), offsets, start, end, lagMs }
+    return { stored: reply.items.map(item => item.value!), offsets, start, end, lagMs }
   }
 
   async seek(place: PartitionLocation, timestampMs: number): Promise<number> {
@@ -446,7 +446,7 @@ export class Streams implements StreamService {
 
   /** Serves the long poll of a node that has no replica of the partition. */
   serveWait(request: WaitRequest): Promise<{ readonly end: number }> {
-    return this.tails.answer(request)
+    return this.tails.handle(request)
   }
 
   /** Throws NO_SUCH_STREAM if the stream was deleted, even if a new stream has its name. */

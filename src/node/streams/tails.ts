@@ -133,7 +133,7 @@ export class StreamTails {
   }
 
   /** Serves another node's long poll. Returns the end of the local replica, at the latest after the requested timeout. */
-  async answer(request: WaitRequest): Promise<{ readonly end: number }> {
+  async handle(request: WaitRequest): Promise<{ readonly end: number }> {
     const { shard, offset } = request
     if (this.options.host.readable(shard) === null)
       throw new RoundhouseError('NOT_READY', { why: `this node has no replica of shard ${shard}` })

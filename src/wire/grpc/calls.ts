@@ -256,7 +256,7 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     }
     this.request = this.method.deserialize(this.message)
     this.message = null
-    this.method.serve(this, (refusal, message) => this.answer(refusal, message))
+    this.method.serve(this, (rejection, message) => this.answer(rejection, message))
   }
 
   taken(): void {
@@ -269,16 +269,16 @@ class CommandCall implements UnaryArrival<unknown>, StreamReceiver {
     this.whenCancelled = null
   }
 
-  private answer(refusal: GrpcStatus | null, message?: Bytes): void {
+  private answer(rejection: GrpcStatus | null, message?: Bytes): void {
     const { stream } = this
     if (stream.isOver || stream.hasResponded) return
-    if (refusal === null) {
+    if (rejection === null) {
       stream.respond(responseHeaders)
       writeMessage(stream, message!)
       stream.finish(okTrailers)
       return
     }
-    if (refusal.code === status.PERMISSION_DENIED) this.onDenied(refusal.details)
-    stream.respond(statusAlone(refusal), true)
+    if (rejection.code === status.PERMISSION_DENIED) this.onDenied(rejection.details)
+    stream.respond(statusAlone(rejection), true)
   }
 }

@@ -130,11 +130,11 @@ export class ClusterNodeHandlers {
         })
       })
     }
-    // A waiting pop reserves no room for its response, or a few of them would block the push that they wait for.
+    // A waiting pop reserves no memory for its response, or a few of them would block the push that they wait for.
     if (isBlockingPop(message.command.toUpperCase())) run()
     else
-      memory.admit(this.timeoutMs(arrival.deadlineMs), run, refusal =>
-        fail(answer, memory, refusal, onUnexpected),
+      memory.admit(this.timeoutMs(arrival.deadlineMs), run, rejection =>
+        fail(answer, memory, rejection, onUnexpected),
       )
   }
 
@@ -154,7 +154,7 @@ export class ClusterNodeHandlers {
         const call = { ...requested, read: 'linearizable', forward: true, hops: 0, shard: null } as const
         return writeAtomic(await service.execute({ ...call, timeoutMs }))
       })
-    memory.admit(timeoutMs, run, refusal => fail(callback, memory, refusal, onUnexpected))
+    memory.admit(timeoutMs, run, rejection => fail(callback, memory, rejection, onUnexpected))
   }
 
   private streamCommand(stream: CommandStream): void {

@@ -50,9 +50,9 @@ export class Consumer {
         if (this.sent === 0 && (position.kind === 'earliest' || position.kind === 'committed')) continue
         throw next.error
       }
-      const kept = next.found.kept.slice(0, recordsMax - this.sent)
-      await this.send(kept, next.offsetOf, { ...next.found, streamId: place.id })
-      this.sent += kept.length
+      const stored = next.found.stored.slice(0, recordsMax - this.sent)
+      await this.send(stored, next.offsetOf, { ...next.found, streamId: place.id })
+      this.sent += stored.length
       if (this.sent >= recordsMax) break
     }
     if (this.hasEnded) return
@@ -72,16 +72,16 @@ export class Consumer {
   }
 
   private async send(
-    kept: readonly Bytes[],
+    stored: readonly Bytes[],
     offsetOf: (i: number) => number,
     partition: PartitionState,
   ): Promise<void> {
     if (this.options.isBatched) {
-      await this.writer.write(encodeBatchResponse(kept, offsetOf, partition))
+      await this.writer.write(encodeBatchResponse(stored, offsetOf, partition))
       return
     }
-    for (let i = 0; i < kept.length && !this.hasEnded; i++) {
-      const room = this.writer.write(encodeRecordResponse(kept[i]!, offsetOf(i), partition))
+    for (let i = 0; i < stored.length && !this.hasEnded; i++) {
+      const room = this.writer.write(encodeRecordResponse(stored[i]!, offsetOf(i), partition))
       if (room !== null) await room
     }
   }

@@ -131,17 +131,17 @@ export function encodeProduced({ partition, offset, count }: Produced): Buffer {
 }
 
 /** Encodes a ConsumeResponse with one record in `record`. */
-export function encodeRecordResponse(kept: Bytes, offset: number, partition: PartitionState): Buffer {
-  return encodeResponse([kept], () => offset, 18, partition)
+export function encodeRecordResponse(stored: Bytes, offset: number, partition: PartitionState): Buffer {
+  return encodeResponse([stored], () => offset, 18, partition)
 }
 
 /** Encodes a ConsumeResponse with all records in `records`. */
 export function encodeBatchResponse(
-  kept: readonly Bytes[],
+  stored: readonly Bytes[],
   offsetOf: (i: number) => number,
   partition: PartitionState,
 ): Buffer {
-  return encodeResponse(kept, offsetOf, 130, partition)
+  return encodeResponse(stored, offsetOf, 130, partition)
 }
 
 /**
@@ -150,24 +150,24 @@ export function encodeBatchResponse(
  * checksum. Throws CORRUPT for a malformed record.
  */
 function encodeResponse(
-  kept: readonly Bytes[],
+  stored: readonly Bytes[],
   offsetOf: (i: number) => number,
   recordTag: number,
   { start, end, lagMs, streamId }: PartitionState,
 ): Buffer {
-  const lengths = new Array<number>(kept.length)
+  const lengths = new Array<number>(stored.length)
   let bytes =
     varintField(136, start) + varintField(144, end) + varintField(152, lagMs) + varintField(160, streamId)
-  for (let i = 0; i < kept.length; i++) {
-    const length = recordLength(places.of(kept[i]!), kept[i]!, offsetOf(i))
+  for (let i = 0; i < stored.length; i++) {
+    const length = recordLength(places.of(stored[i]!), stored[i]!, offsetOf(i))
     lengths[i] = length
     bytes += varintBytes(recordTag) + varintBytes(length) + length
   }
   const out = new Cursor(bytes)
-  for (let i = 0; i < kept.length; i++) {
+  for (let i = 0; i < stored.length; i++) {
     out.varint(recordTag)
     out.varint(lengths[i]!)
-    writeRecord(out, places.of(kept[i]!), kept[i]!, offsetOf(i))
+    writeRecord(out, places.of(stored[i]!), stored[i]!, offsetOf(i))
   }
   out.field(136, start)
   out.field(144, end)
@@ -176,7 +176,7 @@ function encodeResponse(
   return out.buffer
 }
 
-function recordLength(at: RecordPositions, kept: Bytes, offset: number): number {
+function recordLength(at: RecordPositions, stored: Bytes, offset: number): number {
   let bytes =
     varintField(tag.offset, offset) +
     varintField(tag.term, at.term) +
@@ -186,27 +186,27 @@ function recordLength(at: RecordPositions, kept: Bytes, offset: number): number 
     4
   if (at.valueEnd > at.value) bytes += sizedField(tag.value, at.valueEnd - at.value)
   if (at.key >= 0) bytes += sizedField(tag.key, at.keyEnd - at.key)
-  eachHeader(at, kept, (name, value, valueEnd) => {
+  eachHeader(at, stored, (name, value, valueEnd) => {
     bytes += sizedField(tag.headers, headerBytes(name.length, valueEnd - value))
   })
   return bytes
 }
 
-function writeRecord(out: Cursor, at: RecordPositions, kept: Bytes, offset: number): void {
-  if (at.valueEnd > at.value) out.part(tag.value, kept, at.value, at.valueEnd)
+function writeRecord(out: Cursor, at: RecordPositions, stored: Bytes, offset: number): void {
+  if (at.valueEnd > at.value) out.part(tag.value, stored, at.value, at.valueEnd)
   out.field(tag.offset, offset)
   out.field(tag.term, at.term)
   out.field(tag.type, at.type)
-  if (at.key >= 0) out.part(tag.key, kept, at.key, at.keyEnd)
-  eachHeader(at, kept, (name, value, valueEnd) => {
+  if (at.key >= 0) out.part(tag.key, stored, at.key, at.keyEnd)
+  eachHeader(at, stored, (name, value, valueEnd) => {
     out.varint(tag.headers)
     out.varint(headerBytes(name.length, valueEnd - value))
     out.part(tag.headerName, name, 0, name.length)
-    out.part(tag.headerValue, kept, value, valueEnd)
+    out.part(tag.headerValue, stored, value, valueEnd)
   })
   out.field(tag.timestamp, at.timestampMs)
   out.varint(tag.crc)
-  out.raw(kept, at.crc, at.crc + 4)
+  out.raw(stored, at.crc, at.crc + 4)
 }
 
 type VisitHeader = (name: Bytes, value: number, valueEnd: number) => void
@@ -214,9 +214,9 @@ type VisitHeader = (name: Bytes, value: number, valueEnd: number) => void
 /** Reused, because records are read one at a time. */
 const places = new RecordPositions()
 
-function eachHeader(at: RecordPositions, kept: Bytes, visit: VisitHeader): void {
+function eachHeader(at: RecordPositions, stored: Bytes, visit: VisitHeader): void {
   if (at.headerCount === 0) return
-  const reader = new ByteReader(kept, at.headers)
+  const reader = new ByteReader(stored, at.headers)
   for (let left = at.headerCount; left > 0; left--) {
     // Invalid UTF-8 is replaced, because protobuf readers would reject the whole message.
     const name = fromUtf8(toUtf8(reader.sized()))

@@ -61,7 +61,7 @@ export const logLimits = {
 const windowLimits = {
   requestsMax: grpcLimits.windowRequestsMax,
   bytesMax: grpcLimits.windowBytesMax,
-  answerBytes: 64,
+  responseBytes: 64,
 }
 
 type Unary<Message> = Call<Arrived<Message>>
@@ -128,7 +128,7 @@ export class LogHandlers {
         return
       }
       const run = () => respond(callback, memory, onUnexpected, () => answer(message, call))
-      memory.admit(this.timeoutMs(call), run, refusal => fail(callback, memory, refusal, onUnexpected))
+      memory.admit(this.timeoutMs(call), run, rejection => fail(callback, memory, rejection, onUnexpected))
     }
   }
 
@@ -179,8 +179,8 @@ export class LogHandlers {
             abort.abort()
             return refuse(number, failure)
           })
-      } catch (refusal) {
-        return refuse(number, refusal)
+      } catch (rejection) {
+        return refuse(number, rejection)
       }
     })
     this.producers.add(window)
@@ -204,18 +204,18 @@ export class LogHandlers {
     const options = { bytesMax, timeoutMs: this.timeoutMs(call), signal: signalOf(call) }
     const { linearizable: isLinearizable } = message
     let found = await streams.read(place, from, { ...options, isLinearizable })
-    if (found.kept.length === 0 && !isLinearizable)
+    if (found.stored.length === 0 && !isLinearizable)
       found = await streams.read(place, from, { ...options, isLinearizable: true })
-    const { kept, start, end } = found
-    if (kept.length === 0) {
+    const { stored, start, end } = found
+    if (stored.length === 0) {
       const what = `${place.stream}/${place.partition}`
       throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what, offset: from, start, end })
     }
     const around = { ...found, streamId: place.id }
     const offsetOf = (i: number) => offsetAt(found, from, i)
-    if (!message.batches) return encodeRecordResponse(kept[0]!, offsetOf(0), around)
+    if (!message.batches) return encodeRecordResponse(stored[0]!, offsetOf(0), around)
     const max = toSafeInteger(message.maxRecords, 'max_records')
-    return encodeBatchResponse(max === 0 ? kept : kept.slice(0, max), offsetOf, around)
+    return encodeBatchResponse(max === 0 ? stored : stored.slice(0, max), offsetOf, around)
   }
 
   private async consumeStream(call: ConsumeStream): Promise<void> {

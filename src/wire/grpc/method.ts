@@ -83,7 +83,7 @@ export function fail(
 ): void {
   if (!isExpected(error)) onUnexpected(error)
   const status = statusOf(error)
-  memory.answered(status.details.length)
+  memory.responded(status.details.length)
   callback(status)
 }
 
@@ -96,7 +96,7 @@ export function respond(
 ): void {
   const send = (bytes: Buffer) => {
     memory.ended()
-    memory.answered(bytes.length)
+    memory.responded(bytes.length)
     callback(null, bytes)
   }
   const refuse = (error: unknown) => {
@@ -104,15 +104,15 @@ export function respond(
     fail(callback, memory, error, onUnexpected)
   }
   memory.begun()
-  let answered: Promise<Buffer> | Buffer
+  let responded: Promise<Buffer> | Buffer
   try {
-    answered = answer()
+    responded = answer()
   } catch (error) {
     refuse(error)
     return
   }
-  if (answered instanceof Promise) answered.then(send, refuse)
-  else send(answered)
+  if (responded instanceof Promise) responded.then(send, refuse)
+  else send(responded)
 }
 
 /** Creates handlers from functions that return the encoded response. `service` is the node as the caller may use it. */

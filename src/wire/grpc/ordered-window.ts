@@ -1,5 +1,5 @@
 /**
- * The requests in flight on a streaming call. They start in order, run concurrently, and are answered in order. Their
+ * The requests in flight on a streaming call. They start in order, run concurrently, and respond in order. Their
  * number and size are limited until their responses have been sent. At a limit, reading pauses and HTTP/2 flow control
  * slows the client down. The bytes also count toward the connection's limit.
  *
@@ -17,7 +17,7 @@ export interface WindowLimits {
   readonly requestsMax: number
   readonly bytesMax: number
   /** The expected size of the first responses. Defaults to `firstResponseBytes`. */
-  readonly answerBytes?: number
+  readonly responseBytes?: number
 }
 
 export interface Sized {
@@ -66,7 +66,7 @@ export class OrderedWindow<Request extends Sized> {
     this.limits = limits
     this.memory = memory
     this.answer = answer
-    this.expectedBytes = limits.answerBytes ?? firstResponseBytes
+    this.expectedBytes = limits.responseBytes ?? firstResponseBytes
     stream.on('data', (request: Request) => this.accept(request))
     stream.once('end', () => this.finish())
   }
@@ -99,9 +99,9 @@ export class OrderedWindow<Request extends Sized> {
     this.memory.handOver()
     this.memory.add(requestBytes)
     this.memory.begun()
-    const answered = this.answer(request)
-    if (answered instanceof Promise) void answered.then(response => this.fill(slot, response))
-    else this.fill(slot, answered)
+    const responded = this.answer(request)
+    if (responded instanceof Promise) void responded.then(response => this.fill(slot, response))
+    else this.fill(slot, responded)
     if (!this.isPaused && !this.hasCapacity()) {
       this.isPaused = true
       this.stream.pause()

@@ -98,7 +98,7 @@ export class PeerCalls {
         const { id, outcome, memory } = answers[next++]!
         const before = message.bytes
         message.outcome(id, outcome)
-        memory.answered(message.bytes - before)
+        memory.responded(message.bytes - before)
         memories.push(memory)
       }
       stream.write(message.finish(), () => {

@@ -8,7 +8,7 @@
 import { isIP } from 'node:net'
 import { hostname } from 'node:os'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
-import { refusal } from './failure.ts'
+import { errorResponse } from './failure.ts'
 
 const ownName = hostname().toLowerCase()
 
@@ -23,7 +23,7 @@ export interface HostNames {
 export function rejectionOf(request: IncomingRequest, names: HostNames): HttpResponse | null {
   const host = request.header('host') ?? ''
   if (!isOurs(nameOf(host), names))
-    return refusal(
+    return errorResponse(
       421,
       'HOST_NOT_ALLOWED',
       `${host || 'an empty host'} is not a known host name of this cluster: allow it with --http-allowed-host`,
@@ -33,7 +33,7 @@ export function rejectionOf(request: IncomingRequest, names: HostNames): HttpRes
   const site = request.header('sec-fetch-site')
   const isForeign = origin !== undefined && hostOfOrigin(origin) !== host.toLowerCase()
   if (!isForeign && site !== 'cross-site' && site !== 'same-site') return null
-  return refusal(403, 'FOREIGN_ORIGIN', `pages of ${origin ?? 'other sites'} may not call this cluster`)
+  return errorResponse(403, 'FOREIGN_ORIGIN', `pages of ${origin ?? 'other sites'} may not call this cluster`)
 }
 
 /** True for a navigation to the web UI, which changes nothing. */

@@ -28,7 +28,7 @@ export function commandRoute(run: Run): Route {
     async serve(request) {
       const { command, read } = parse(await request.body(bodyBytesMax))
       const [name, ...args] = wordsOf(command)
-      if (name === undefined) throw refusal('command')
+      if (name === undefined) throw invalidArgument('command')
       const result = await run(request, Buffer.from(name).toString(), args, read)
       // Convert through the gRPC message, so that both protocols return the same result.
       return json(replyJson(CommandResponse.decode(encodeResponse(result, 0n))))
@@ -41,7 +41,7 @@ function parse(body: Buffer): { readonly command: unknown; readonly read: 'linea
   try {
     given = JSON.parse(body.toString())
   } catch {
-    throw refusal('body')
+    throw invalidArgument('body')
   }
   const { command, read = 'linearizable' } = given ?? {}
   if (read !== 'linearizable' && read !== 'stale')
@@ -60,14 +60,14 @@ function wordsOf(command: unknown): Bytes[] {
       })
     throw error
   }
-  if (!Array.isArray(command)) throw refusal('command')
+  if (!Array.isArray(command)) throw invalidArgument('command')
   return command.map(word => {
     const bytes = bytesOfJson(typeof word === 'number' ? String(word) : word)
-    if (bytes === null) throw refusal('command')
+    if (bytes === null) throw invalidArgument('command')
     return bytes
   })
 }
 
-function refusal(what: string): RoundhouseError {
+function invalidArgument(what: string): RoundhouseError {
   return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
 }

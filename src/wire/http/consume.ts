@@ -85,9 +85,9 @@ async function page(
     while (lines.length < max && bytesLeft > 0) {
       const bytesMax = Math.min(consumeLimits.readBytes, bytesLeft)
       const found = await streams.read(place, at, { bytesMax, isLinearizable: true, timeoutMs, signal })
-      if (found.kept.length === 0) break
+      if (found.stored.length === 0) break
       const from = at
-      for (const [i, each] of found.kept.slice(0, max - lines.length).entries()) {
+      for (const [i, each] of found.stored.slice(0, max - lines.length).entries()) {
         const offset = offsetAt(found, from, i)
         lines.push(`${JSON.stringify(jsonOfStored(place, offset, each))}\n`)
         at = offset + 1
@@ -118,8 +118,8 @@ async function sendRecords(
       await events.send([{ name: 'compacted', data: { partition, from: next.from, start: next.start } }])
     } else {
       const { found, offsetOf } = next
-      cursor.set(partition, offsetOf(found.kept.length - 1) + 1)
-      await events.send(found.kept.map((each, i) => ({ data: jsonOfStored(place, offsetOf(i), each) })))
+      cursor.set(partition, offsetOf(found.stored.length - 1) + 1)
+      await events.send(found.stored.map((each, i) => ({ data: jsonOfStored(place, offsetOf(i), each) })))
     }
   }
 }
@@ -127,9 +127,9 @@ async function sendRecords(
 export function jsonOfStored(
   { partition }: PartitionLocation,
   offset: number,
-  kept: Bytes,
+  stored: Bytes,
 ): Record<string, unknown> {
-  const { headers, ...record } = decodeStored(kept)
+  const { headers, ...record } = decodeStored(stored)
   return recordJson({
     ...{ ...record, partition, offset },
     headers: headers.map(({ name, value }) => [name, value] as const),

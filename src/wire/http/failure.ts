@@ -46,7 +46,7 @@ export function failure(error: unknown, more: object = {}): HttpResponse {
 }
 
 /** Builds the response for an HTTP-level error that has no RoundhouseError. */
-export function refusal(
+export function errorResponse(
   status: number,
   code: string,
   message: string,

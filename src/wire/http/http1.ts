@@ -202,7 +202,7 @@ class Http1Exchange implements IncomingRequest {
     if (this.session.isDraining || !this.message.complete) response.shouldKeepAlive = false
     if (follow !== undefined) {
       this.isFollowed = true
-      this.memory.answered(0)
+      this.memory.responded(0)
       response.writeHead(status, headers)
       response.flushHeaders()
       const out = outletOf(this.signal, this.memory, (bytes, onTaken) => response.write(bytes, onTaken))
@@ -212,7 +212,7 @@ class Http1Exchange implements IncomingRequest {
     }
     const bytes = body?.length ?? 0
     this.hasResponded = true
-    this.memory.answered(bytes)
+    this.memory.responded(bytes)
     response.writeHead(status, { ...headers, 'content-length': bytes })
     // A short body passed as a string is sent in one write with the headers.
     if (bytes > 0 && bytes <= shortBodyBytes) response.end(toLatin1(body!), 'latin1')

@@ -121,7 +121,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     const { stream, memory } = this
     const list = [':status', String(status), ...Object.entries(headers).flat()]
     if (follow !== undefined) {
-      memory.answered(0)
+      memory.responded(0)
       stream.respond(encodeHeaders(list))
       this.followed.add(this.abandonment)
       const out = outletOf(this.signal, memory, (bytes, onTaken) => stream.write(bytes, onTaken))
@@ -130,7 +130,7 @@ class Http2Exchange implements IncomingRequest, StreamReceiver {
     }
     const bytes = body?.length ?? 0
     this.hasResponded = true
-    memory.answered(bytes)
+    memory.responded(bytes)
     const hasBody = bytes > 0 && this.method !== 'HEAD'
     if (status !== 204 && status !== 304) list.push('content-length', String(bytes))
     stream.respond(encodeHeaders(list), !hasBody)

@@ -6,7 +6,7 @@ import { largeLimits } from '../../keyspace/limits.ts'
 import { type Bytes, fromLatin1, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import type { CallResult } from '../../node/ports.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
-import { refusal } from './failure.ts'
+import { errorResponse } from './failure.ts'
 import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'
 import { idempotency, type Run } from './run.ts'
 import { bytesOfPart, type Route } from './service.ts'
@@ -178,4 +178,4 @@ function isOn(query: URLSearchParams, name: string): boolean {
   return value !== null && !/^(0|false|no)$/i.test(value)
 }
 
-const noSuchKey = (): HttpResponse => refusal(404, 'NO_SUCH_KEY', 'there is no such key')
+const noSuchKey = (): HttpResponse => errorResponse(404, 'NO_SUCH_KEY', 'there is no such key')

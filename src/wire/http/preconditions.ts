@@ -4,7 +4,7 @@
  */
 import { RoundhouseError } from '../../errors.ts'
 import type { HttpResponse, IncomingRequest } from './exchange.ts'
-import { refusal } from './failure.ts'
+import { errorResponse } from './failure.ts'
 
 /** `*`, or the opaque parts of the listed tags that can match. */
 export type Tags = '*' | readonly string[]
@@ -68,5 +68,5 @@ export function conditionalRead(conditions: Preconditions, answer: HttpResponse)
 }
 
 export function preconditionFailed(): HttpResponse {
-  return refusal(412, 'CONDITION_NOT_MET', 'the condition is not met: nothing was changed')
+  return errorResponse(412, 'CONDITION_NOT_MET', 'the condition is not met: nothing was changed')
 }

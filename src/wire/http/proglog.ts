@@ -39,7 +39,7 @@ export function proglogRoutes(
           readonly record?: { readonly value?: unknown } | null
         }
         const value = typeof record?.value === 'string' ? bytesOfBase64(record.value) : null
-        if (value === null) throw refusal('record', '{"record": {"value": "<base64>"}}')
+        if (value === null) throw invalidArgument('record', '{"record": {"value": "<base64>"}}')
         const { offset } = await streams.produce({
           ...{ stream: defaultStream, partition: 0, session: sessionOf(request), timeoutMs },
           records: [{ value, key: null, headers: [], type: 0 }],
@@ -63,7 +63,7 @@ export function proglogRoutes(
         }
         const { offset } = parse(body) as { readonly offset?: unknown }
         if (typeof offset !== 'number' || !Number.isSafeInteger(offset) || offset < 0)
-          throw refusal('offset', '{"offset": 0}')
+          throw invalidArgument('offset', '{"offset": 0}')
         const place = await streams.find(defaultStream, 0)
         const { signal } = request
         const found = await streams.read(place, offset, {
@@ -72,13 +72,13 @@ export function proglogRoutes(
           timeoutMs,
           signal,
         })
-        const [kept] = found.kept
-        if (kept === undefined) {
+        const [stored] = found.stored
+        if (stored === undefined) {
           const { start, end } = found
           throw new RoundhouseError('OFFSET_OUT_OF_RANGE', { what: `${defaultStream}/0`, offset, start, end })
         }
         const record = {
-          value: Buffer.from(decodeStored(kept).value).toString('base64'),
+          value: Buffer.from(decodeStored(stored).value).toString('base64'),
           offset: offsetAt(found, offset, 0),
         }
         return json({ record })
@@ -94,10 +94,10 @@ function parse(body: Buffer): object {
   } catch {
     given = null
   }
-  if (typeof given !== 'object' || given === null) throw refusal('body', 'a JSON object')
+  if (typeof given !== 'object' || given === null) throw invalidArgument('body', 'a JSON object')
   return given
 }
 
-function refusal(what: string, accepted: string): RoundhouseError {
+function invalidArgument(what: string, accepted: string): RoundhouseError {
   return new RoundhouseError('INVALID_ARGUMENT', { what, accepted })
 }

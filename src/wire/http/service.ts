@@ -6,7 +6,7 @@ import type { ProtocolOptions } from '../shared/options.ts'
 import { type HostNames, rejectionOf } from './browsers.ts'
 import { keepingEventSource } from './events.ts'
 import type { HttpRequest, HttpResponse, IncomingRequest, Outlet } from './exchange.ts'
-import { failure, refusal } from './failure.ts'
+import { errorResponse, failure } from './failure.ts'
 import {
   conditionalRead,
   failedCondition,
@@ -111,16 +111,20 @@ export class HttpService {
     )
     connection.admit(principal, need, `${method} ${found?.route.path ?? path}`)
     if (there.length === 0)
-      return refusal(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
+      return errorResponse(404, 'NO_SUCH_PATH', `unknown path ${path}; GET / lists the routes`)
     if (found === undefined) {
       const allow = there.map(({ route }) => route.method).join(', ')
-      return refusal(405, 'METHOD_NOT_ALLOWED', `${path} supports only ${allow}`, { allow })
+      return errorResponse(405, 'METHOD_NOT_ALLOWED', `${path} supports only ${allow}`, { allow })
     }
     // The connection may have closed while the password was checked.
-    if (connection.socket.destroyed) return refusal(400, 'CLOSED', 'the connection is closed')
+    if (connection.socket.destroyed) return errorResponse(400, 'CLOSED', 'the connection is closed')
     // Storing a part as if it were the whole would destroy the value (RFC 9110, section 14.5).
     if (method === 'PUT' && request.header('content-range') !== undefined)
-      return refusal(400, 'INVALID_ARGUMENT', 'PUT does not support Content-Range: send the whole value')
+      return errorResponse(
+        400,
+        'INVALID_ARGUMENT',
+        'PUT does not support Content-Range: send the whole value',
+      )
     const authorized = Object.assign(request, { principal })
     const conditions = found.route.checksPreconditions ? null : preconditionsOf(request)
     if (conditions === null) return found.route.serve(authorized, found.parts)

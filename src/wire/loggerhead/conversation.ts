@@ -52,7 +52,7 @@ export class Conversation implements PipelineProtocol<Request> {
     setMaxListeners(0, this.abort.signal)
     this.subscriptions = new Subscriptions(this.service.geoWatches, this.abort.signal, {
       push: lines => this.push(lines),
-      rejectionOf: error => this.refusal(error),
+      rejectionOf: error => this.rejection(error),
       end: () => this.pipeline.drain(),
     })
     this.pipeline = new Pipeline(connection, this, options.clock, eofWaitMs)
@@ -132,7 +132,7 @@ export class Conversation implements PipelineProtocol<Request> {
       const found = reply.kind === 'value' ? lineOf(namespace!, id!, reply.value) : []
       return Buffer.concat([...found, Buffer.from('1.0,done\n')])
     } catch (error) {
-      return this.refusal(error)
+      return this.rejection(error)
     }
   }
 
@@ -156,7 +156,7 @@ export class Conversation implements PipelineProtocol<Request> {
     }
   }
 
-  private refusal(error: unknown): Buffer {
+  private rejection(error: unknown): Buffer {
     if (!isExpected(error)) this.options.onUnexpected(error)
     return errorLine(factsOf(error).text)
   }
@@ -175,7 +175,7 @@ export class Conversation implements PipelineProtocol<Request> {
           return Buffer.from('1.0,done\n')
       }
     } catch (error) {
-      return this.refusal(error)
+      return this.rejection(error)
     }
   }
 
@@ -184,7 +184,7 @@ export class Conversation implements PipelineProtocol<Request> {
       await this.subscriptions.add(query, lines => this.pipeline.send(lines))
       return Buffer.from('1.0,subscribed\n')
     } catch (error) {
-      return this.refusal(error)
+      return this.rejection(error)
     }
   }
 

@@ -18,7 +18,7 @@ function scanOf(command: Scan['command'], args: readonly Bytes[]): Scan {
   return command === 'SCAN' ? { command } : { command, key: args[0]! }
 }
 
-/** Returns the arguments with the position in place of the cursor. Their number must have been checked. */
+/** Returns the arguments with the position in place of the cursor. The caller must have checked the argument count. */
 export async function withPosition(
   { principal, signal }: Conversation,
   name: Scan['command'],
@@ -70,7 +70,10 @@ export function shardsCovered(
   return shards
 }
 
-/** Moves a position at the start of a shard to the next shard of this node, because `shardsCovered` always includes it. */
+/**
+ * Advances a position that is at the start of a shard to this node's next shard, because `shardsCovered` always
+ * includes the position's shard.
+ */
 function skipOtherShards({ dispatcher }: Conversation, position: Bytes): Bytes {
   if (equalBytes(position, scanEnd)) return position
   const { shard, after } = readKeyCursor(position)

@@ -159,11 +159,11 @@ export class Transaction {
       const reply = await dispatcher.call(conversation, exec, atomicArgs(key!, [...guards, ...operations]))
       const replies = repliesOf(reply).slice(guards.length)
       for (const [i, { command, args, answer }] of found.entries()) {
-        const refusal = rejectionIn(replies[i]!)
+        const rejection = rejectionIn(replies[i]!)
         const value: RedisValue =
-          refusal === undefined
+          rejection === undefined
             ? answer(redisValue(command, args, replies[i]!))
-            : { kind: 'error', text: dispatcher.errorText(refusal) }
+            : { kind: 'error', text: dispatcher.errorText(rejection) }
         answers.set(sound[i]!, value)
       }
       return true

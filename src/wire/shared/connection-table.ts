@@ -1,10 +1,10 @@
 /**
  * The open sockets of a node: how many there may be, and how long each may take to send its first request.
  *
- * Clients share `connectionsMax` connections. When those are taken, further sockets are accepted into a small reserve, where
- * only other nodes, probes and administration are served. Who a socket belongs to is known only from its first request, so a
- * full reserve makes space by closing its oldest socket that does not belong to a node. Leaked connections can therefore
- * never keep a newcomer from being heard.
+ * Clients share `connectionsMax` connections. When those are taken, further sockets are accepted into a small reserve,
+ * where only other nodes, probes and administration are served. A socket's owner is known only from its first request,
+ * so a full reserve makes space by closing its oldest socket that does not belong to a node. Leaked connections
+ * therefore cannot block a new caller's first request.
  */
 import type { Server, Socket } from 'node:net'
 import type { Clock } from '../../lib/clock.ts'

@@ -48,7 +48,7 @@ export class Connection {
   /** The expected total size of the responses of running calls. */
   expectedBytes = 0
   /** The expected size of the next response. */
-  answerBytes = firstResponseBytes
+  responseBytes = firstResponseBytes
   /** Whether it carries Raft frames. Such a connection is closed last at shutdown. */
   isPeer = false
   /** Requests that are still running although their calls were canceled or timed out. */
@@ -179,7 +179,7 @@ export class CallMemory {
 
   /**
    * Runs `begin` once there is space for the response, or `refuse` if there is none within `timeoutMs`. Neither runs if
-   * the caller leaves first. After `begin`, the handler must call `answered`.
+   * the caller leaves first. After `begin`, the handler must call `responded`.
    */
   admit(timeoutMs: number, begin: () => void, refuse: (error: RoundhouseError) => void): void {
     const { connection } = this
@@ -189,7 +189,7 @@ export class CallMemory {
     }
     const run = () => {
       this.waiting = null
-      this.expectedBytes = connection.answerBytes
+      this.expectedBytes = connection.responseBytes
       connection.expectedBytes += this.expectedBytes
       begin()
     }
@@ -210,13 +210,13 @@ export class CallMemory {
   }
 
   /** Charges the response or error that is being sent. */
-  answered(bytes: number): void {
+  responded(bytes: number): void {
     const { connection } = this
     if (connection === null || this.isClosed) return
     this.unreadBytes += bytes
     connection.unreadBytes += bytes
     if (this.expectedBytes > 0) {
-      connection.answerBytes = Math.max(bytes, connection.answerBytes / 2)
+      connection.responseBytes = Math.max(bytes, connection.responseBytes / 2)
       connection.expectedBytes -= this.expectedBytes
       this.expectedBytes = 0
     }
@@ -364,11 +364,11 @@ export class Connections {
   }
 
   private hasCapacity(connection: Connection, ignoresThrottle = false): boolean {
-    const { unreadBytes, expectedBytes, answerBytes } = connection
+    const { unreadBytes, expectedBytes, responseBytes } = connection
     const held = unreadBytes + expectedBytes
     // One call may always run, however large the last response was.
     if (held === 0) return true
-    return held + answerBytes <= this.limits.unreadBytesMax && (ignoresThrottle || !connection.isThrottled)
+    return held + responseBytes <= this.limits.unreadBytesMax && (ignoresThrottle || !connection.isThrottled)
   }
 
   private largest(): Connection {

@@ -81,9 +81,9 @@ export async function* follow(
       if (!isTransient(error) || failingMs >= failingMsMax) throw error
       continue
     }
-    isLinearizable = found.kept.length === 0 && from < promisedEnd && !isLinearizable
-    if (found.kept.length > 0) {
-      next = offsetAt(found, from, found.kept.length - 1) + 1
+    isLinearizable = found.stored.length === 0 && from < promisedEnd && !isLinearizable
+    if (found.stored.length > 0) {
+      next = offsetAt(found, from, found.stored.length - 1) + 1
       yield { kind: 'records', found, offsetOf: i => offsetAt(found, from, i) }
     } else if (!isLinearizable) {
       const hasMore = idleMs !== 0 && (await streams.wait(place, from, idleMs ?? waitMsMax, signal))

@@ -92,7 +92,7 @@ export class Pipeline<Request> implements Session {
   private waitingBytes = 0
   /** Written to the socket and not yet taken by the operating system. */
   private unsentBytes = 0
-  /** `open`: requests start. `ending`: started ones are answered. `closed`: nothing happens any more. */
+  /** `open`: requests start. `ending`: only started requests get a response. `closed`: nothing runs. */
   private state: 'open' | 'ending' | 'closed' = 'open'
   private inputState: 'open' | 'ended' | 'parsed' = 'open'
   private isAdvancing = false

@@ -21,7 +21,7 @@ async function read(
   const source = {
     ask: async (commands: readonly (readonly (Buffer | string)[])[]) =>
       commands.map(command => live(command.map(String)) ?? answer(String(command[0]))),
-    refusal: ({ text }: ErrorReply) => new Error(text),
+    rejection: ({ text }: ErrorReply) => new Error(text),
   }
   const parts: KeyPart[] = []
   const events: string[] = []

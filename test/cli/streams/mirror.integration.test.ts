@@ -56,8 +56,8 @@ describe('mirror', () => {
     const place = await h.service.streams.find(stream, partition)
     const { start, end } = await h.service.streams.rangeOf(place)
     const options = { bytesMax: 1 << 20, isLinearizable: true, timeoutMs: 1_000 }
-    const { kept } = await h.service.streams.read(place, start, options)
-    return { start, end, records: kept.map(each => ({ ...decodeStored(each), term: 0 })) }
+    const { stored } = await h.service.streams.read(place, start, options)
+    return { start, end, records: stored.map(each => ({ ...decodeStored(each), term: 0 })) }
   }
   const values = async (h: Harness, stream: string) =>
     (await held(h, stream)).records.map(({ value }) => toUtf8(value))

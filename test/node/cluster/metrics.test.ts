@@ -38,9 +38,9 @@ function start() {
   }
   const second = (seconds = 1) => {
     world.timeMs += seconds * 1_000
-    metrics.look()
+    metrics.sample()
   }
-  metrics.look()
+  metrics.sample()
   return { metrics, router, call, second, asked, world }
 }
 
@@ -81,7 +81,7 @@ describe('a node’s figures', () => {
     const { metrics, second, world } = start()
     second()
     world.timeMs -= 60_000
-    metrics.look()
+    metrics.sample()
     assert.deepEqual((await metrics.of('n1', 0)).rows, [])
   })
 

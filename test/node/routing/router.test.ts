@@ -860,7 +860,7 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
   })
 
   it('are asked for again where their replies did not fit into the answer', async () => {
-    const { send, sent } = pair(value => answered(value.repeat(batchLimits.answerBytes)))
+    const { send, sent } = pair(value => answered(value.repeat(batchLimits.responseBytes)))
     assert.deepEqual(
       (await send('ab')).map(reply => reply?.at(-1)),
       ['a', 'b'],

@@ -213,13 +213,13 @@ describe('waiting at the tail, without a replica here', () => {
   it('answers others as soon as its own replica has more, or says so when their time is up', async () => {
     const bench = new Bench()
     const question = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
-    await assert.rejects(bench.tails.answer(question), (error: RoundhouseError) => error.code === 'NOT_READY')
+    await assert.rejects(bench.tails.handle(question), (error: RoundhouseError) => error.code === 'NOT_READY')
     bench.ends.set(1, 5)
-    const answered = bench.tails.answer(question)
+    const answered = bench.tails.handle(question)
     await settle()
     bench.apply(1, 8)
     assert.deepEqual(await answered, { end: 8 })
-    const late = bench.tails.answer({ ...question, offset: 8 })
+    const late = bench.tails.handle({ ...question, offset: 8 })
     await settle()
     await bench.clock.pass(401)
     assert.deepEqual(await late, { end: 8 })

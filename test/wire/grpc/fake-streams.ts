@@ -21,7 +21,7 @@ import { encodeBatch } from '../../../src/node/streams/batch.ts'
 
 interface FakeStream {
   record: StreamRecord
-  readonly partitions: { start: number; kept: Bytes[] }[]
+  readonly partitions: { start: number; stored: Bytes[] }[]
 }
 
 export class FakeStreams implements StreamService {
@@ -50,7 +50,7 @@ export class FakeStreams implements StreamService {
     if (known !== undefined) throw new RoundhouseError('STREAM_EXISTS', { stream: name })
     const id = this.nextId++
     const record = { name, id, partitions, retentionMs, retentionBytes, createdMs: this.nowMs, nonce: id }
-    const empty = Array.from({ length: partitions }, () => ({ start: 0, kept: [] }))
+    const empty = Array.from({ length: partitions }, () => ({ start: 0, stored: [] }))
     this.streams.set(name, { record, partitions: empty })
     return record
   }
@@ -75,16 +75,16 @@ export class FakeStreams implements StreamService {
     const { record, partitions } = this.of(name)
     return {
       stream: record,
-      partitions: partitions.map(({ start, kept }, partition) => ({
+      partitions: partitions.map(({ start, stored }, partition) => ({
         partition,
         shard: partition,
         leader: 'n1',
         replicas: ['n1', 'n2'],
         start,
-        end: kept.length,
-        timestampMs: kept.length === 0 ? 0 : timestampOf(kept.at(-1)!),
-        records: kept.length - start,
-        bytes: kept.reduce((sum, each) => sum + each.byteLength, 0),
+        end: stored.length,
+        timestampMs: stored.length === 0 ? 0 : timestampOf(stored.at(-1)!),
+        records: stored.length - start,
+        bytes: stored.reduce((sum, each) => sum + each.byteLength, 0),
         error: null,
       })),
     }
@@ -92,7 +92,7 @@ export class FakeStreams implements StreamService {
 
   async truncate(name: string, partition: number, before: number): Promise<number> {
     const found = this.partition(await this.find(name, partition))
-    const [start, end] = [found.start, found.kept.length]
+    const [start, end] = [found.start, found.stored.length]
     if (before > end) throw outOfRange(name, partition, before, start, end)
     found.start = Math.max(start, before)
     return found.start
@@ -106,17 +106,17 @@ export class FakeStreams implements StreamService {
   ): Promise<number> {
     const encoded = encodeBatch(records)
     const found = this.partition(await this.find(name, partition))
-    const [start, end] = [found.start, found.kept.length]
+    const [start, end] = [found.start, found.stored.length]
     if (offset !== end && (offset < end || start !== end))
       throw outOfRange(name, partition, offset, start, end)
     if (offset > end) {
       found.start = offset
-      while (found.kept.length < offset) found.kept.push(fromUtf8('never read'))
+      while (found.stored.length < offset) found.stored.push(fromUtf8('never read'))
     }
     for (const [i, record] of encoded.entries())
-      found.kept.push(keepRecord(record, recordStamp(records[i]!.timestampMs, 3)))
+      found.stored.push(keepRecord(record, recordStamp(records[i]!.timestampMs, 3)))
     this.wake()
-    return found.kept.length
+    return found.stored.length
   }
 
   async produce(batch: Batch): Promise<Produced> {
@@ -129,8 +129,8 @@ export class FakeStreams implements StreamService {
     if (known !== undefined) return known
     const partition = batch.partition ?? 0
     const found = this.partition(await this.find(batch.stream, partition))
-    const offset = found.kept.length
-    for (const record of encoded) found.kept.push(keepRecord(record, recordStamp(this.nowMs++, 3)))
+    const offset = found.stored.length
+    for (const record of encoded) found.stored.push(keepRecord(record, recordStamp(this.nowMs++, 3)))
     this.wake()
     const produced = { partition, offset, count: batch.records.length }
     if (session !== null) this.answered.set(once, produced)
@@ -167,35 +167,35 @@ export class FakeStreams implements StreamService {
 
   async read(place: PartitionLocation, from: number, options: ReadOptions): Promise<ReadRecords> {
     this.reads.push({ from, options })
-    const { start, kept } = this.partition(place)
-    if (from < start || from > kept.length)
-      throw outOfRange(place.stream, place.partition, from, start, kept.length)
+    const { start, stored } = this.partition(place)
+    if (from < start || from > stored.length)
+      throw outOfRange(place.stream, place.partition, from, start, stored.length)
     const found: Bytes[] = []
     let bytes = 0
-    for (const each of kept.slice(from)) {
+    for (const each of stored.slice(from)) {
       bytes += each.byteLength
       if (found.length > 0 && bytes > options.bytesMax) break
       found.push(each)
     }
-    return { kept: found, offsets: null, start, end: kept.length, lagMs: this.lagMs }
+    return { stored: found, offsets: null, start, end: stored.length, lagMs: this.lagMs }
   }
 
   async seek(place: PartitionLocation, timestampMs: number): Promise<number> {
-    const { start, kept } = this.partition(place)
-    const found = kept.findIndex((each, offset) => offset >= start && timestampOf(each) >= timestampMs)
-    return found === -1 ? kept.length : found
+    const { start, stored } = this.partition(place)
+    const found = stored.findIndex((each, offset) => offset >= start && timestampOf(each) >= timestampMs)
+    return found === -1 ? stored.length : found
   }
 
   async rangeOf(place: PartitionLocation): Promise<{ start: number; end: number }> {
-    const { start, kept } = this.partition(place)
-    return { start, end: kept.length }
+    const { start, stored } = this.partition(place)
+    return { start, end: stored.length }
   }
 
   wait(place: PartitionLocation, offset: number, _timeoutMs: number, signal: AbortSignal): Promise<boolean> {
     this.waiting++
     return new Promise(resolve => {
       const look = () => {
-        const isMore = !this.streams.has(place.stream) || this.partition(place).kept.length > offset
+        const isMore = !this.streams.has(place.stream) || this.partition(place).stored.length > offset
         if (!isMore && !signal.aborted) return
         this.waiters.delete(look)
         signal.removeEventListener('abort', look)

@@ -52,7 +52,7 @@ describe('records on the wire of log.v1', () => {
         around,
         (given, timestampMs, term, at) => {
           const encoded = given.map(each => encodeRecord({ ...each, key: each.key ?? null }))
-          const kept = encoded.map(each => keepRecord(each, recordStamp(timestampMs, term)))
+          const stored = encoded.map(each => keepRecord(each, recordStamp(timestampMs, term)))
           const expected = given.map((each, i) => ({
             ...each,
             offset: BigInt(1_000 + i),
@@ -66,11 +66,11 @@ describe('records on the wire of log.v1', () => {
           }
           const read = decodeMessage(
             ConsumeResponse,
-            encodeBatchResponse(kept, i => 1_000 + i, at),
+            encodeBatchResponse(stored, i => 1_000 + i, at),
           )
           assert.deepEqual(read, { ...head, record: undefined, records: expected })
-          if (kept.length === 0) return
-          const one = decodeMessage(ConsumeResponse, encodeRecordResponse(kept[0]!, 1_000, at))
+          if (stored.length === 0) return
+          const one = decodeMessage(ConsumeResponse, encodeRecordResponse(stored[0]!, 1_000, at))
           assert.deepEqual(one, { ...head, record: expected[0], records: [] })
         },
       ),

@@ -9,7 +9,7 @@ import { promisify } from 'node:util'
 import { gzip } from 'node:zlib'
 import type { HttpRequest, HttpResponse } from '../exchange.ts'
 import { text } from '../exchange.ts'
-import { refusal } from '../failure.ts'
+import { errorResponse } from '../failure.ts'
 
 const types: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
@@ -105,6 +105,6 @@ export async function assetResponse(request: HttpRequest, name: string): Promise
     : null
   return (
     found ??
-    refusal(404, 'NO_SUCH_PATH', 'no such file; reload the web UI, which may be from another release')
+    errorResponse(404, 'NO_SUCH_PATH', 'no such file; reload the web UI, which may be from another release')
   )
 }
