@@ -1,7 +1,7 @@
 /**
- * One chaos run: a cluster of real processes, a recorded workload, faults by a seed's plan; then everything is healed, and
- * the run is judged: every answer by the linearizability checker, what was acknowledged by reading all of it through
- * every node, the replicas by `roundhouse verify`, the time it takes to be whole by a limit.
+ * One chaos run: a cluster of real processes, a recorded workload, and faults from a seeded plan. Afterward all faults
+ * are healed and the run is checked: every response with the linearizability checker, all acknowledged data by reading
+ * it through every node, the replicas with `roundhouse verify`, and the recovery time against a limit.
  */
 import { spawn } from 'node:child_process'
 import { createWriteStream, mkdirSync, writeFileSync } from 'node:fs'
@@ -24,10 +24,10 @@ export interface ChaosOptions {
   readonly nodes: number
   readonly shardCount: number
   readonly clients: number
-  /** Operations a second, of all clients. */
+  /** Operations per second, across all clients. */
   readonly rate: number
   readonly kinds: readonly FaultKind[]
-  /** Where history, script and logs go. */
+  /** The directory for the history, the script and the logs. */
   readonly directory: string
   readonly onProgress: (line: string) => void
 }
@@ -36,17 +36,17 @@ export interface ChaosResult {
   readonly seed: number
   readonly minutes: number
   readonly nodes: number
-  /** From the end of the faults until the verdict, s. */
+  /** The time from the end of the faults until the verdict, in seconds. */
   readonly judgedS: number
   readonly operations: Readonly<Record<Kind, Record<Outcome, number>>>
   readonly retried: number
   readonly troubles: Readonly<Record<string, number>>
   readonly faults: Readonly<Record<string, number>>
-  /** Longest time without an acknowledged write, ms. */
+  /** The longest time without an acknowledged write. */
   readonly unavailableMs: { readonly anywhere: number; readonly worstShard: number; readonly shard: number }
-  /** From the end of an episode until every shard wrote, ms. */
+  /** The time from the end of an episode until every shard accepted a write. */
   readonly recoveryMs: { readonly median: number; readonly max: number }
-  /** From the last heal until all replicas were in place, ms; null: never. */
+  /** The time from the last heal until all replicas were in place, or null if they never were. */
   readonly settledMs: number | null
   readonly verdicts: Verdicts
   readonly keysRead: number
@@ -54,16 +54,16 @@ export interface ChaosResult {
   readonly verdict: Judgement['verdict']
   readonly checkedOperations: number
   readonly replicasEqual: boolean
-  /** All that is wrong; empty: the run has passed. */
+  /** All failures. The run has passed if this is empty. */
   readonly mistakes: readonly string[]
 }
 
 const fast = ['--heartbeat-interval', '200ms']
-/** A small journal budget, so that who was away for long needs a snapshot. */
+/** The journal budget is small, so that a node that was down for long needs a snapshot. */
 const flags = [...fast, '--journal-budget', '64MiB', '--cleanup-interval', '2s', '--log-level', 'info']
 const tryMsMax = 15_000
 const keysAtOnce = 24
-/** More than an hour makes. */
+/** More calls than an hour produces. */
 const callsMax = 1_000_000
 const settleMsMax = 180_000
 const checkMsMax = 120_000
@@ -71,7 +71,7 @@ const replicationFactor = 3
 /** Exit status of a subcommand that may succeed later. */
 const tryAgain = 75
 const verifyTriesMax = 3
-/** More say nothing new. */
+/** Further errors add no information. */
 const recordMistakesMax = 20
 
 export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
@@ -100,7 +100,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
       mistakes.push(`${what}: ${(error as Error).message}`)
     }
   }
-  // However it ends: a run that is ended from outside is one to look at.
+  // Logs are written however the run ends, because one that is killed from outside needs investigating.
   const writeLogs = () => {
     for (const { id, process: its } of members.all) writeFileSync(join(directory, `${id}.log`), its.output)
   }
@@ -180,7 +180,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
     process.removeListener('SIGINT', stop)
     nemesis?.stop()
     records?.close()
-    // A run that broke off has its own reason to tell; clients that go on would hide it.
+    // An aborted run has its own error to report, which clients that keep running would hide.
     await workload?.stop().catch(() => {})
     writeLogs()
     process.removeListener('exit', writeLogs)
@@ -190,7 +190,7 @@ export async function runChaos(options: ChaosOptions): Promise<ChaosResult> {
   }
 }
 
-/** Throws unless all replicas of all shards are equal. "Try again" is an answer of a busy machine, and is taken at its word. */
+/** Throws unless all replicas of all shards are equal. It retries on "try again", which a busy machine causes. */
 async function verify(address: string): Promise<void> {
   const args = [programPath(), 'verify', '-o', 'json', '--node', address]
   for (let tries = 1; ; tries++) {

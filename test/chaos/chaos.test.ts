@@ -13,7 +13,7 @@ import { Network } from './network.ts'
 
 const withinMs = 10_000
 
-/** A network of node1, which answers what it is told, and the callers node2 and node3. */
+/** A network with node1, which echoes, and the callers node2 and node3. */
 async function echoing(
   test: (network: Network, dial: (from: string) => Socket, seen: Buffer[]) => Promise<void>,
 ) {
@@ -68,7 +68,7 @@ function heard(socket: Socket): { text: string; isClosed: boolean } {
 }
 
 describe('the network of a chaos run', () => {
-  it('keeps what is sent along a silent path, one direction alone, and delivers it when it is healed', async () => {
+  it('buffers data on a silent path, in one direction only, and delivers it when the path is healed', async () => {
     await echoing(async (network, dial, seen) => {
       const two = dial('node2')
       const three = dial('node3')
@@ -77,7 +77,7 @@ describe('the network of a chaos run', () => {
       network.change([['node1', 'node2']], { isSilent: true })
       two.write('a')
       three.write('b')
-      // What node2 says arrives; what it is answered does not; node3 is not touched.
+      // The data from node2 arrives, but the response does not. node3 is unaffected.
       await eventually('node1 hears both', withinMs, () => told(seen).length === 2)
       await eventually('node3 is answered', withinMs, () => atThree.text === 'b')
       assert.equal(atTwo.text, '')
@@ -86,7 +86,7 @@ describe('the network of a chaos run', () => {
     })
   })
 
-  it('resets the connections of a path that refuses, new ones too, and no others', async () => {
+  it('resets existing and new connections on a refusing path, and no others', async () => {
     await echoing(async (network, dial) => {
       const [two, three] = [dial('node2'), dial('node3')]
       const atTwo = heard(two)
@@ -102,7 +102,7 @@ describe('the network of a chaos run', () => {
     })
   })
 
-  it('keeps the order of delayed bytes and takes the time that was asked for', async () => {
+  it('delays bytes by the requested time and preserves their order', async () => {
     await echoing(async (network, dial, seen) => {
       const two = dial('node2')
       const atTwo = heard(two)
@@ -116,7 +116,7 @@ describe('the network of a chaos run', () => {
     })
   })
 
-  it('says again, over a connection of its own, what a caller had said', async () => {
+  it('replays a caller’s data over a new connection', async () => {
     await echoing(async (network, dial, seen) => {
       const two = dial('node2')
       const atTwo = heard(two)
@@ -130,7 +130,7 @@ describe('the network of a chaos run', () => {
 })
 
 describe('the plan of a chaos run', () => {
-  it('is the same for the same seed and has every kind of fault before long', () => {
+  it('is the same for the same seed and soon includes every kind of fault', () => {
     const episodes = (seed: number) => {
       const plan = new Plan(new Prng(seed))
       return Array.from({ length: 40 }, () => plan.next())
@@ -146,7 +146,7 @@ describe('flipped bits', () => {
   const directory = mkdtempSync(join(tmpdir(), 'flip-bits-'))
   after(() => rmSync(directory, { recursive: true }))
 
-  it('are where something is written, and as many as are told', () => {
+  it('are in written data, and as many as are reported', () => {
     const file = join(directory, 'journal', 'segment')
     const before = Buffer.alloc(40 * 4_096)
     before.fill(7, 9 * 4_096, 10 * 4_096)
@@ -162,7 +162,7 @@ describe('flipped bits', () => {
     assert.deepEqual(now, before)
   })
 
-  it('are in the files of records too, however deep these lie', () => {
+  it('are also in record files, however deeply nested', () => {
     const home = join(directory, 'streams', '7', '1', '3', '0-12')
     mkdirSync(home, { recursive: true })
     writeFileSync(join(home, '0.store'), Buffer.alloc(100, 1))

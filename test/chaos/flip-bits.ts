@@ -1,13 +1,12 @@
 /**
- * Turns over bits in the files of a stopped node, where something is written (a page of zeros is most likely one that
- * nobody will read).
+ * Flips bits in the files of a stopped node. It picks pages with data, because a page of zeros is unlikely to be read.
  */
 import { closeSync, existsSync, openSync, readdirSync, readSync, statSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Random } from '../../src/lib/prng.ts'
 
 const pageBytes = 4_096
-/** Read at a time while looking for what is written. */
+/** The number of pages read at a time while searching for data. */
 const chunkPages = 256
 const flipsMax = 4
 
@@ -23,15 +22,15 @@ interface Page {
   readonly bytes: number
 }
 
-/** Empty: nothing is written there. */
+/** Returns an empty list if the folder has no data. */
 export function flipBits(dataDir: string, folder: 'journal' | 'state' | 'streams', random: Random): Flip[] {
   const home = join(dataDir, folder)
-  // A node that has only just been started has none yet.
+  // A node that has just started does not have the folder yet.
   if (!existsSync(home)) return []
   const pages = readdirSync(home, { recursive: true, encoding: 'utf8' })
     .sort()
     .filter(name => statSync(join(home, name)).isFile())
-    // LMDB's lock is no data: it is made anew when the state is opened.
+    // LMDB's lock file holds no data. It is recreated when the state is opened.
     .filter(name => !name.endsWith('lock.mdb'))
     .flatMap(name => writtenPages(dataDir, join(folder, name)))
   if (pages.length === 0) return []

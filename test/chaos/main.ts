@@ -1,7 +1,7 @@
 /**
- * `npm run chaos -- --minutes 2 --nodes 5 [--seed 7] [--faults kill,freeze] [-o json]`: real processes, hurt in every way
- * that is known here, under a recorded workload; then the verdict. Ends with 0 when nothing is wrong, with 1 otherwise;
- * then history, script, logs and result are kept and named.
+ * `npm run chaos -- --minutes 2 --nodes 5 [--seed 7] [--faults kill,freeze] [-o json]` injects every supported fault
+ * into real processes under a recorded workload, and prints a verdict. It exits with status 0 if the run passes.
+ * Otherwise it exits with status 1, keeps the history, script, logs and result, and prints their location.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

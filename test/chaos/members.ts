@@ -1,7 +1,7 @@
 /**
  * The nodes of a chaos run: real processes that reach each other through proxies and their disks through
- * `disk-faults.mjs`, while clients reach them directly. Who runs, who is a member, whose disk was hurt, and which ends of
- * processes nobody asked for.
+ * `disk-faults.mjs`. Clients reach them directly. This file tracks which nodes run, which are members, whose disks were
+ * damaged, and which exits were unexpected.
  */
 import { closeSync, openSync, readSync, rmSync, writeFileSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -15,11 +15,11 @@ import { Network, type NodeProxy } from './network.ts'
 
 const preload = pathToFileURL(join(import.meta.dirname, 'disk-faults.mjs')).href
 const wheelBytes = 32
-/** A process that ended by itself is started again after so long, ms. */
+/** The delay before a process that exited on its own is restarted. */
 const restartMs = 500
-/** Between two looks at a cluster with a hurt disk, ms. */
+/** The interval between two checks of a cluster with a damaged disk. */
 const lookAgainMs = 1_000
-/** After so many that no fault explains they are left alone: the run has failed. */
+/** After this many unexplained exits the run has failed, and processes are no longer restarted. */
 const deathsMax = 10
 
 export type Wheel = 'stall' | 'failSync' | 'full' | 'slowMs' | 'failed'
@@ -31,10 +31,10 @@ export interface Member {
   readonly process: NodeProcess
   readonly proxy: NodeProxy
   readonly wheelPath: string
-  /** up: shall run. down: somebody ended it and will start it again. left: out of the cluster, for good. */
+  /** The desired state: `up` is running, `down` is stopped until a later restart, and `left` is permanently removed. */
   wish: 'up' | 'down' | 'left'
   isLeaving: boolean
-  /** What was damaged or lost, as long as its replicas may not be whole; null: nothing. */
+  /** What was damaged or lost, until the replicas are known to be repaired. Null if nothing was. */
   hurt: 'journal' | 'state' | 'streams' | 'all' | null
 }
 
@@ -42,7 +42,7 @@ export interface MembersOptions {
   readonly nodes: number
   readonly shardCount: number
   readonly flags: readonly string[]
-  /** Flags that take a port, a free one for each node. */
+  /** Flags that take a port. Each node gets a free one. */
   readonly portFlags?: readonly string[]
   readonly random: Random
   readonly tell: (what: string, facts?: object) => void
@@ -53,7 +53,7 @@ export class Members {
   readonly client: Client = new Client()
   readonly all: Member[] = []
   readonly network: Network
-  /** Processes that ended though nobody ended them, and no fault was meant to. */
+  /** The exits that were neither requested nor the intended effect of a fault. */
   readonly deaths: string[] = []
   private readonly options: MembersOptions
   private isClosing = false
@@ -75,12 +75,12 @@ export class Members {
     this.onDeath = () => {}
   }
 
-  /** Those that are, or will be, part of the cluster. */
+  /** The current and future members of the cluster. */
   get members(): Member[] {
     return this.all.filter(each => each.wish !== 'left')
   }
 
-  /** An address for clients: of a node that runs, where one does; clients can't see which are frozen or cut off. */
+  /** Returns the address of a running node, if any. Clients cannot see which nodes are frozen or partitioned. */
   readonly pick = (): string => {
     const { members } = this
     const running = members.filter(each => each.process.isRunning)
@@ -88,7 +88,7 @@ export class Members {
     return from[this.options.random.below(from.length)]!.process.address
   }
 
-  /** A new node joins: started, and no more. */
+  /** Starts a new node without waiting for it to join. */
   async add(): Promise<Member> {
     const number = this.all.length + 1
     const id = `node${number}`
@@ -136,7 +136,7 @@ export class Members {
     void member.process.ended.then(exit => this.ended(member, exit))
   }
 
-  /** kill -9, or a clean stop; it stays down until `up`. */
+  /** Kills or cleanly stops the node. It stays down until `up`. */
   async down(member: Member, how: 'kill' | 'stop'): Promise<Exit> {
     member.wish = 'down'
     this.thaw(member)
@@ -166,7 +166,7 @@ export class Members {
     return bytes[0]!
   }
 
-  /** Asks until the cluster has taken it up; `left` when its process has ended with 0. */
+  /** Requests the leave until the cluster accepts it. The member is `left` once its process exits with status 0. */
   async leave(member: Member, untilMs: number): Promise<void> {
     member.isLeaving = true
     while (Date.now() < untilMs && member.wish !== 'left') {
@@ -180,7 +180,7 @@ export class Members {
     }
   }
 
-  /** null: every member says that all is in place. */
+  /** Returns null if every member reports a settled cluster. */
   async trouble(): Promise<string | null> {
     const { members } = this
     const asleep = members.find(each => !each.process.isAwake)
@@ -202,7 +202,7 @@ export class Members {
     })
   }
 
-  /** Settled, and a state that was hurt has been read from its beginning to its end since. */
+  /** Waits until the cluster has settled and any damaged state has been fully scrubbed. */
   async whole(withinMs: number): Promise<void> {
     const hurt = this.members.filter(each => each.hurt !== null)
     await eventually('hurt disks are read again', withinMs, async () => {
@@ -214,7 +214,7 @@ export class Members {
       return true
     })
     await this.settled(withinMs)
-    // What a start finds broken is told to the others a moment later.
+    // Damage that a start finds is reported to the other nodes a moment later.
     if (hurt.length > 0) await new Promise(resolve => setTimeout(resolve, lookAgainMs))
     await this.settled(withinMs)
     for (const each of hurt) each.hurt = null
@@ -228,7 +228,7 @@ export class Members {
     removeDirectory(this.directory)
   }
 
-  /** Its directory is lost. Who has none asks the others for the cluster, the founder too. */
+  /** Deletes the node's directory. Without one, even the bootstrap node joins through the others. */
   removeData(member: Member): void {
     const seeds = this.members.filter(each => each !== member).map(each => each.proxy.address)
     const place = member.process.flags.findIndex(each => each === '--bootstrap' || each === '--seed')
@@ -264,13 +264,13 @@ function lastError({ process }: Member): string {
   return (lines.findLast(line => /"level":"error"|Error/.test(line)) ?? lines.at(-1) ?? '').slice(0, 500)
 }
 
-/** A node that runs outlives a full disk. One that starts needs some room, and says so. */
+/** A running node survives a full disk. A starting node needs some space and reports that. */
 function refusedStart(member: Member): string | null {
   const last = member.process.output.trimEnd().split('\n').at(-1) ?? ''
   return last.includes('"code":"DATA_DIR"') && last.includes('ENOSPC') ? 'a start on a full disk' : null
 }
 
-/** What is not in place yet; null when nothing is missing. */
+/** Describes what has not settled yet, or returns null. */
 function unsettled(status: StatusResponse, members: readonly Member[]): string | null {
   const alive = status.nodes.filter(node => node.state === 'alive').map(node => node.nodeId)
   const wanted = members.map(each => each.id)

@@ -1,14 +1,16 @@
 /**
- * What is done to the nodes, by a seeded plan. An episode is one to three faults that overlap; each heals by itself at its
- * end; then every shard must acknowledge a write within a bound before the next episode begins. So a majority may well be
- * gone for a while (clients see it, the recorded history stays true), but never for good.
+ * Injects faults according to a seeded plan. An episode has one to three overlapping faults, each of which heals at its
+ * end. Every shard must then acknowledge a write within a bound before the next episode starts. A majority may
+ * therefore be unavailable for a while, but never permanently. Clients see the outage, and the history must stay
+ * linearizable.
  *
- * The plan (kinds, lengths, draws) is the seed's alone; who is struck follows from the draws and from who is a member
- * then, and what it meets is a matter of time: a seed repeats a run's shape, not its every step.
+ * The seed alone determines the plan (kinds, durations, draws). The victims follow from the draws and the current
+ * membership, and the effect depends on timing. A seed therefore repeats the shape of a run, not every step.
  *
- * One rule keeps the run fair: what is promised holds while a majority of a shard's disks is unhurt. So bits of a
- * journal are flipped only in a node that was stopped cleanly (rot within 50 ms before a crash can't be told from a torn
- * write, as the README says), and a next disk is hurt only when all replicas of the last one are whole again.
+ * One rule keeps the run fair: the guarantees hold only while a majority of a shard's disks is undamaged. Journal bits
+ * are therefore flipped only on a node that was stopped cleanly (corruption within 50 ms before a crash is
+ * indistinguishable from a torn write, as the README says). Another disk is damaged only after all replicas of the
+ * previous one are repaired.
  */
 import { Prng, type Random } from '../../src/lib/prng.ts'
 import { flipBits } from './flip-bits.ts'
@@ -54,16 +56,16 @@ const weights: Readonly<Record<FaultKind, number>> = {
 
 export interface Fault {
   readonly kind: FaultKind
-  /** After the episode's beginning, ms. */
+  /** The time since the start of the episode. */
   readonly startMs: number
   readonly lengthMs: number
-  /** 0 … 1: who, how, how much. */
+  /** Numbers from 0 to 1 that select the victim, the variant and the severity. */
   readonly draws: readonly number[]
 }
 
 export interface Episode {
   readonly faults: readonly Fault[]
-  /** Quiet behind it, ms. */
+  /** The quiet time after the episode. */
   readonly restMs: number
 }
 
@@ -72,7 +74,7 @@ const lengthMs = { min: 1_000, max: 7_000 } as const
 const restMs = { min: 500, max: 2_500 } as const
 const drawsPerFault = 4
 
-/** Kinds come from a shuffled deck: each shows up about as often as it weighs, in short runs as well. */
+/** Draws fault kinds from a shuffled deck, so that each appears in proportion to its weight even in short runs. */
 export class Plan {
   private readonly random: Random
   private readonly kinds: readonly FaultKind[]
@@ -111,27 +113,30 @@ export class Plan {
 export interface NemesisOptions {
   readonly members: Members
   readonly plan: Plan
-  /** Members that the run began with: joins and leaves keep the number near it. */
+  /** The initial number of members. Joins and leaves keep the size near it. */
   readonly nodes: number
   readonly replicationFactor: number
   readonly tell: (what: string, facts?: object) => void
-  /** By shard, when it last acknowledged a write, and the same clock now. */
+  /** When each shard last acknowledged a write, and the current time on the same clock. */
   readonly acknowledgedMs: () => Readonly<Float64Array>
   readonly now: () => number
-  /** Writes to a shard, once. */
+  /** Writes to a shard once. */
   readonly probe: (shard: number) => Promise<void>
 }
 
-/** From the end of an episode until every shard has acknowledged a write. A node may have to be started, elected, caught up. */
+/**
+ * The limit from the end of an episode until every shard has acknowledged a write. It covers a start, an election and
+ * catching up.
+ */
 const recoverMsMax = 90_000
-/** A leave, or a disk made anew, under faults: only the end of the run waits for them. */
+/** The limit for a leave or a disk rebuild under faults. Only the end of the run waits for them. */
 const joinedMsMax = 120_000
 const checkMs = 50
 
 export class Nemesis {
   readonly counts = new Map<FaultKind, number>()
   readonly mistakes: string[] = []
-  /** From the end of each episode until all shards wrote again, ms. */
+  /** The time from the end of each episode until all shards accepted writes again. */
   readonly recoveriesMs: number[] = []
   private readonly options: NemesisOptions
   private readonly background = new Set<Promise<void>>()
@@ -143,7 +148,7 @@ export class Nemesis {
     this.options = options
   }
 
-  /** Episodes until `untilMs` (by `now`); all is healed when it resolves. */
+  /** Runs episodes until `untilMs` on the `now` clock. All faults are healed when it resolves. */
   async run(untilMs: number): Promise<void> {
     while (this.options.now() < untilMs && !this.isStopping && this.mistakes.length === 0) {
       const { faults, restMs: rest } = this.options.plan.next()
@@ -155,13 +160,13 @@ export class Nemesis {
     await this.heal()
   }
 
-  /** The run is over: what is under way is healed and ends. */
+  /** Ends the run and heals the faults in progress. */
   stop(): void {
     this.isStopping = true
     this.wakeUp()
   }
 
-  /** Waits for disks that are made anew and nodes that leave, but not for ever. */
+  /** Waits, with a timeout, for disk rebuilds and leaving nodes. */
   async finished(withinMs: number): Promise<void> {
     const untilMs = this.options.now() + withinMs
     while (this.background.size > 0 && this.options.now() < untilMs)
@@ -189,7 +194,7 @@ export class Nemesis {
     await heal()
   }
 
-  /** null: it can't be done now. The answer does it and gives back how it is healed. */
+  /** Returns null if the fault is not possible now. Otherwise the result injects it and returns how to heal it. */
   private begin({
     kind,
     draws,
@@ -205,7 +210,7 @@ export class Nemesis {
     const pairs = (from: readonly Member[], to: readonly Member[]) =>
       from.flatMap(one => to.map((other): readonly [string, string] => [one.id, other.id]))
     const note = (facts: object = {}) => this.tell(kind, { node: victim.id, ms: length, ...facts })
-    /** Paths are changed, and healed at the end. */
+    /** Changes paths and heals them at the end. */
     const onPaths = (
       its: readonly (readonly [string, string])[],
       change: Parameters<typeof network.change>[1],
@@ -213,7 +218,7 @@ export class Nemesis {
       network.change(its, change)
       return () => {
         network.heal(its)
-        // Either what was kept arrives late, or the connections are gone for good.
+        // Either the buffered data arrives late, or the connections are reset.
         if (change.isSilent && (draws[3] ?? 0) < 0.5) for (const [from, to] of its) network.reset(from, to)
       }
     }
@@ -350,8 +355,8 @@ export class Nemesis {
   }
 
   /**
-   * Stopped, some bits of its files turned over, started again; the replicas that suffered are made anew. Rows and records
-   * are all read again behind a kill -9, so that is how it ends there.
+   * Stops the node, flips bits in its files and restarts it, after which the damaged replicas are rebuilt. For rows and
+   * records the node is killed with -9, because that makes the next start read all of them.
    */
   private async flip(
     victim: Member,
@@ -377,7 +382,7 @@ export class Nemesis {
     }
   }
 
-  /** Everything it had is gone: it is given up, comes back empty under its name, and gets all from the others. */
+  /** The node loses all data. It is replaced, returns empty under its name, and gets everything from the others. */
   private async loseDisk(victim: Member): Promise<() => void> {
     const { members } = this.options
     this.busy.add(victim)
@@ -395,7 +400,7 @@ export class Nemesis {
               await members.client.replace(members.pick(), victim.id, victim.id)
               break
             } catch (error) {
-              // It must be known as dead first, and somebody must lead.
+              // The node must first be declared dead, and there must be a leader.
               const why = (error as Error).message
               if (why !== told) this.tell('replace is refused', { node: victim.id, why })
               told = why
@@ -415,7 +420,7 @@ export class Nemesis {
     }
   }
 
-  /** Looks from time to time; with faults going on it may not come about before the run's end. */
+  /** Polls for the repair, which ongoing faults may delay until the end of the run. */
   private async wholeAgain(): Promise<void> {
     const { members } = this.options
     let told = ''
@@ -437,7 +442,7 @@ export class Nemesis {
     this.background.add(tracked)
   }
 
-  /** What an episode may have left behind. */
+  /** Heals anything that an episode may have left behind. */
   private async heal(): Promise<void> {
     const { members } = this.options
     const ids = members.all.map(each => each.id)

@@ -1,43 +1,43 @@
 /**
- * The network between the nodes of a chaos run. Every node has a proxy, whose address it gives to its peers; who dials is
- * told by the address the connection comes from (127.0.1.N is node N), so each direction between each two nodes is a
- * `Path` of its own, whoever dialled:
+ * The network between the nodes of a chaos run. Every node has a proxy, whose address it advertises to its peers. The
+ * source address identifies the caller (127.0.1.N is node N), so each direction between two nodes is a separate `Path`,
+ * whichever node dialed:
  *
  *   node2 ──127.0.1.2──▶ [proxy of node1] ──▶ node1        bytes to the right: path 2→1, to the left: path 1→2
  *
- * TCP neither loses nor repeats bytes, so this doesn't either. A silent path keeps what is sent (and ends of connections as
- * well) as a cut cable does: when it is healed, the bytes come, late. What HTTP/2 allows to be repeated is a connection from
- * its beginning: `replay` sends what a caller had said to a node once more, over a connection of its own: every call,
- * vote, entry and forwarded command a second time, seconds or minutes late.
+ * Like TCP, this network neither loses nor duplicates bytes. A silent path buffers data and connection closes, as with
+ * an unplugged cable, and delivers them late when it is healed. HTTP/2 traffic can be duplicated only as a whole
+ * connection, so `replay` resends a caller's bytes over a new one. Every call, vote, entry and forwarded command then
+ * arrives a second time, seconds or minutes late.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import type { Random } from '../../src/lib/prng.ts'
 
 /** One direction between two nodes. */
 export interface Path {
-  /** Nothing arrives; it is kept. */
+  /** Whether data is buffered instead of delivered. */
   isSilent: boolean
-  /** Connections of either side are reset, as by a firewall. */
+  /** Whether connections from either side are reset, as by a firewall. */
   isRefusing: boolean
   delayMs: number
-  /** Up to so much more, drawn for each piece. */
+  /** The maximum extra delay, drawn for each chunk. */
   jitterMs: number
-  /** null: as fast as the machine. */
+  /** Null means unlimited. */
   bytesPerSecond: number | null
 }
 
 const clear: Path = { isSilent: false, isRefusing: false, delayMs: 0, jitterMs: 0, bytesPerSecond: null }
 
 export const networkLimits = {
-  /** On their way in one direction of one connection: beyond it the sender waits, as for a full window. */
+  /** The bytes in flight per direction of a connection. Beyond this the sender waits, as with a full window. */
   pumpBytesMax: 4 * 2 ** 20,
-  /** Of what a caller said, from the beginning of the connection, kept for a replay. */
+  /** How much of the start of a connection is recorded for a replay. */
   replayBytesMax: 2 ** 20,
-  /** A replayed connection is given so long to be read, ms. */
+  /** How long a replayed connection stays open to be read. */
   replayMs: 3_000,
-  /** Between two looks whether a started node listens, ms. */
+  /** The interval between checks whether a started node is listening. */
   probeMs: 40,
-  /** Kept for replays after the connection's end: so many connections a proxy. */
+  /** The number of closed connections that each proxy retains for replays. */
   endedMax: 16,
 } as const
 
@@ -51,7 +51,7 @@ export class Network {
     this.random = random
   }
 
-  /** `source`: the address from which the node dials. */
+  /** `source` is the address from which the node dials. */
   add(node: string, source: string, port: number, targetPort: number): NodeProxy {
     this.callers.set(source, node)
     const proxy = new NodeProxy(this, node, port, targetPort)
@@ -69,7 +69,7 @@ export class Network {
     return path
   }
 
-  /** Changes paths, and what is under way on them at once. */
+  /** Changes paths, with immediate effect on the data in flight. */
   change(pairs: Iterable<readonly [from: string, to: string]>, change: Partial<Path>): void {
     for (const [from, to] of pairs) {
       Object.assign(this.path(from, to), change)
@@ -81,18 +81,18 @@ export class Network {
     this.change(pairs, clear)
   }
 
-  /** Ends what connects the two with a reset. */
+  /** Resets the connections between the two nodes. */
   reset(one: string, other: string): number {
     return (this.proxies.get(one)?.reset(other) ?? 0) + (this.proxies.get(other)?.reset(one) ?? 0)
   }
 
-  /** Nothing goes over what connects the two now, for good, and nobody is told; new connections are well. */
+  /** Silently and permanently stalls the current connections between the two nodes. New connections work. */
   hang(one: string, other: string): void {
     this.proxies.get(one)?.hang(other)
     this.proxies.get(other)?.hang(one)
   }
 
-  /** What `from` has said to `to`, once more; the answer is how many connections were repeated. */
+  /** Resends what `from` has sent to `to`, and returns the number of replayed connections. */
   replay(from: string, to: string): number {
     return this.proxies.get(to)?.replay(from) ?? 0
   }
@@ -124,7 +124,7 @@ export class NodeProxy {
   private readonly ended: Connection[] = []
   private readonly replays = new Set<Socket>()
   private server: Server | null = null
-  /** Starts and ends of its process: what belongs to an earlier one is over. */
+  /** Counts the starts and exits of its process, so that work for an earlier one can be dropped. */
   private lives = 0
 
   constructor(network: Network, node: string, port: number, targetPort: number) {
@@ -138,7 +138,9 @@ export class NodeProxy {
     return `127.0.0.1:${this.port}`
   }
 
-  /** When its process was started: listens as soon as the node does, so that who dials earlier is refused by the kernel. */
+  /**
+   * Called when the process starts. Listens only once the node does, so that the kernel refuses earlier connections.
+   */
   open(): void {
     const life = ++this.lives
     const probe = () => {
@@ -153,7 +155,7 @@ export class NodeProxy {
     probe()
   }
 
-  /** When its process has ended: who dials now is refused by the kernel, as without a proxy. */
+  /** Called when the process has exited. The kernel then refuses connections, as it would without a proxy. */
   shut(): void {
     this.lives += 1
     this.server?.close()
@@ -259,7 +261,7 @@ type Item =
   | { readonly dueMs: number; readonly piece: Buffer }
   | { readonly dueMs: number; readonly piece: null }
 
-/** Bytes of one direction of one connection, in order; its end comes behind them. */
+/** Carries the bytes of one direction of a connection in order, followed by its close. */
 class Pump {
   private readonly source: Socket
   private readonly sink: Socket
@@ -273,7 +275,7 @@ class Pump {
   private isBlocked = false
   private isStopped = false
 
-  /** `broken`: the connection is to be reset at both ends. */
+  /** `broken` is called to reset the connection at both ends. */
   constructor(source: Socket, sink: Socket, path: Path, random: Random, broken: () => void) {
     this.source = source
     this.sink = sink
@@ -282,7 +284,7 @@ class Pump {
     this.broken = broken
     source.on('data', (piece: Buffer) => this.put(piece))
     source.once('end', () => this.put(null))
-    // A reset doesn't travel along a silent path either: it is an end, and late.
+    // A reset does not cross a silent path either. It arrives late, as a close.
     source.on('error', () => this.put(null))
     source.once('close', isError => {
       if (isError) this.put(null)

@@ -1,8 +1,8 @@
 /**
- * Records under the same faults: producers with sessions fill the partitions of a stream, some megabytes, so that there are
- * files for bits to flip in. What is acknowledged has a place for good; in the end every partition is read through every
- * node, from its first record to its last: nothing acknowledged is missing or elsewhere, nothing is there twice, nothing was
- * never produced.
+ * A stream workload under the same faults. Producers with sessions write a few megabytes to the partitions of a stream,
+ * so that there are files to corrupt. An acknowledged record keeps its offset forever. At the end, every partition is
+ * read in full through every node: no acknowledged record may be missing or moved, none may be duplicated, and none may
+ * appear that was never produced.
  */
 import { randomBytes } from 'node:crypto'
 import { credentials, type ServiceError, status } from '@grpc/grpc-js'
@@ -29,20 +29,20 @@ const batchMax = 8
 const valueBytes = { min: 100, max: 6_000 } as const
 const pauseMs = 60
 const attemptMsMax = 3_000
-/** After so long the outcome of a batch is given up as unknown. */
+/** After this time, the outcome of a batch is recorded as unknown. */
 const patienceMs = 20_000
 const retryMs = 100
 const readMsMax = 60_000
 
 export class RecordLoad {
-  /** What is wrong; empty: nothing is. */
+  /** All violations found. */
   readonly mistakes: string[] = []
   readonly counts = { produced: 0, unknown: 0, read: 0 }
   private readonly options: RecordLoadOptions
   private readonly clients = new Map<string, LogClient>()
-  /** By partition: what was acknowledged at an offset. */
+  /** The acknowledged value at each offset, by partition. */
   private readonly places = Array.from({ length: partitions }, () => new Map<number, string>())
-  /** All that may be there. */
+  /** All values that were sent, and so may be in the stream. */
   private readonly begun = new Set<string>()
   private made = 0
   private isStopping = false
@@ -52,7 +52,7 @@ export class RecordLoad {
     this.options = options
   }
 
-  /** Makes the stream, and begins. */
+  /** Creates the stream and starts producing. */
   async start(): Promise<void> {
     const streams = new StreamsClient(this.options.pick(), credentials.createInsecure())
     try {
@@ -109,7 +109,7 @@ export class RecordLoad {
     }
   }
 
-  /** A name that is its own, and something to fill files with. */
+  /** Returns a unique name with padding that fills the files. */
   private value(): string {
     const { random } = this.options
     const bytes = valueBytes.min + random.below(valueBytes.max - valueBytes.min)
@@ -126,7 +126,7 @@ export class RecordLoad {
     places.set(offset, id)
   }
 
-  /** The offset of its first record; null: it may be there or not. */
+  /** Returns the offset of the first record, or null if the outcome is unknown. */
   private async produce(request: ProduceRequest): Promise<number | null> {
     const untilMs = Date.now() + patienceMs
     while (Date.now() < untilMs) {
@@ -151,7 +151,7 @@ export class RecordLoad {
     return null
   }
 
-  /** Reads all of it through each of these nodes. */
+  /** Reads all records through each of these nodes. */
   async readEverything(
     addresses: readonly { readonly id: string; readonly address: string }[],
   ): Promise<void> {
@@ -203,7 +203,7 @@ export class RecordLoad {
   }
 }
 
-/** Another node, or the same one later, may answer otherwise. */
+/** Statuses that a retry, on this or another node, may not get again. */
 const passing: ReadonlySet<number> = new Set([
   status.UNAVAILABLE,
   status.DEADLINE_EXCEEDED,

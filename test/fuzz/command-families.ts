@@ -1,4 +1,4 @@
-/** Calls as Redis's clients make them, with arguments that no program would give. */
+/** Fuzzes Redis commands with arguments that no real program would send. */
 import { commands } from '../../src/commands/table.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { PureRedis } from '../commands/redis/door.ts'
@@ -40,7 +40,7 @@ const extremes = [
 
 function extreme(random: Prng): string {
   const chance = random.below(10)
-  // Registers that count to 16,384 only by luck.
+  // The registers add up to 16,384 only by chance.
   if (chance === 0)
     return `HYLL\x01${'\0'.repeat(11)}${String.fromCharCode(...random.bytes(random.below(40)))}`
   if (chance === 1) return 'x'.repeat(random.below(2_000))
@@ -48,7 +48,7 @@ function extreme(random: Prng): string {
   return extremes[random.below(extremes.length)]!
 }
 
-/** Sequences of calls on a keyspace of their own; so long that values of odd forms meet commands of other types. */
+/** Each sequence of calls has its own keyspace, and is long enough for odd values to meet commands of other types. */
 const callsAtOnce = 100
 
 const calls: Family = {

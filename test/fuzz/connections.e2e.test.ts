@@ -1,6 +1,7 @@
 /**
- * Connections that are up to no good, on a real node: too large, too slow, half closed, of another protocol, too many, and
- * never read. All the while somebody else reads and must be answered; at the end the node holds about what it held before.
+ * Misbehaving connections on a real node: too large, too slow, half closed, in another protocol, too many, and never
+ * read. Meanwhile another client reads and must get its responses. At the end, the node uses about the same resources
+ * as before.
  */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
@@ -15,15 +16,15 @@ import { Cluster, eventually } from '../lib/cluster-harness.ts'
 import { freePort, type NodeProcess, removeDirectory, temporaryDirectory } from '../lib/cluster-node.ts'
 import { programPath } from '../lib/cluster-program.ts'
 
-/** Connections that come and go. */
+/** The number of short-lived connections. */
 const connections = 10_000
 const sessions = 1_000
 const atOnce = 100
-/** What the second half of a flood may add to what the first one has left: less than 10 kB a connection. */
+/** The memory that the second half of a flood may add to the first: less than 10 kB per connection. */
 const leakBytesMax = 48 * 2 ** 20
-/** Resident more than before, at any time: the windows of a few clients who don't read, and a few large requests. */
+/** The maximum growth of resident memory: the windows of a few clients that do not read, and a few large requests. */
 const grownBytesMax = 256 * 2 ** 20
-/** V8's heap: on a large machine it would let garbage lie until there are gigabytes of it. What leaks ends the node. */
+/** Caps V8's heap, which on a large machine would collect gigabytes of garbage first. A leak then crashes the node. */
 const heapFlags = '--max-old-space-size=128 --max-semi-space-size=4'
 const alone = { nodes: 1, shardCount: 4, runtime: [], env: { NODE_OPTIONS: heapFlags } }
 const responseMsMax = 5_000
@@ -42,7 +43,7 @@ function residentBytes({ pid }: NodeProcess): number {
 
 const mib = (bytes: number) => `${(bytes / 2 ** 20).toFixed(0)} MiB`
 
-/** Somebody who has nothing to do with it: reads one key after another, and wants each answer. */
+/** An unrelated client that reads one key after another and expects every response. */
 class Bystander {
   readonly times: number[] = []
   failure: Error | null = null
@@ -72,7 +73,7 @@ class Bystander {
   }
 }
 
-/** Runs `trouble` beside a bystander; then the node has as many descriptors as before, and has logged no error. */
+/** Runs `trouble` alongside a bystander. Afterward the node must have leaked no descriptors and logged no error. */
 async function during(t: TestContext, cluster: Cluster, trouble: (node: NodeProcess) => Promise<void>) {
   const node = cluster.node(1)
   const descriptorsBefore = isLinux ? descriptors(node) : 0
@@ -95,13 +96,13 @@ async function during(t: TestContext, cluster: Cluster, trouble: (node: NodeProc
   assert.ok(most - before < grownBytesMax, `it grew from ${mib(before)} to ${mib(most)}`)
   await eventually('its descriptors are as many as before', 10_000, () => {
     const now = descriptors(node)
-    // A timer's or a compaction's file may be open just now.
+    // A timer or a compaction may have a file open at this moment.
     if (now > descriptorsBefore + 8) throw new Error(`${now}, there were ${descriptorsBefore}`)
     return true
   })
 }
 
-/** Whoever ends it, and however. */
+/** Whether the socket closes in time, from either side and for any reason. */
 function closed(socket: Socket, withinMs: number): Promise<boolean> {
   return new Promise(resolve => {
     const timer = setTimeout(() => {
@@ -123,7 +124,7 @@ const opened = (socket: Socket): Promise<Socket> =>
     socket.once('error', reject)
   })
 
-/** `count` of them, `atOnce` at a time. */
+/** Runs `work` `count` times, `atOnce` at a time. */
 async function many(count: number, work: () => Promise<void>): Promise<void> {
   let left = count
   const worker = async () => {
@@ -132,7 +133,7 @@ async function many(count: number, work: () => Promise<void>): Promise<void> {
   await Promise.all(Array.from({ length: atOnce }, worker))
 }
 
-// --- gRPC by hand: its client library is too well-behaved -----------------------------------------------------------
+// --- Raw gRPC, because the client library is too well behaved --------------------------------------------------------
 
 const methodOf = (name: string) => ({
   ':method': 'POST',
@@ -151,7 +152,7 @@ const requestOf = (command: string, key = '') =>
   framed(encodeMessage(CommandRequest, CommandRequest.fromPartial({ command, key })))
 
 function http2(node: NodeProcess): ClientHttp2Session {
-  // Mebibytes; the default would end large requests before the node has said anything.
+  // The unit is MiB. The default would abort large requests before the node responds.
   const session = connectHttp2(`http://${node.address}`, { maxSessionMemory: 64 })
   session.on('error', () => {})
   return session
@@ -163,7 +164,7 @@ function request(session: ClientHttp2Session, method: string): ClientHttp2Stream
   return stream
 }
 
-/** The stream's grpc-status; null when it was reset without one. */
+/** The stream's grpc-status, or null if it was reset without one. */
 function statusOf(stream: ClientHttp2Stream): Promise<number | null> {
   return new Promise(resolve => {
     let status: number | null = null
@@ -180,14 +181,14 @@ function statusOf(stream: ClientHttp2Stream): Promise<number | null> {
 const ok = 0
 const invalidArgument = 3
 
-/** Of one write: enough of them for several checkpoints and files. */
+/** The value of one write. Enough of them are written for several checkpoints and files. */
 const large = Buffer.alloc(64 * 1024)
 
-/** For a node that hangs: a busy machine takes a minute for all of it. */
+/** Catches a hung node. A busy machine needs a minute for the whole test. */
 const timed = { timeout: 240_000 }
 
 describe('a node', () => {
-  it('answers others while clients misbehave, and keeps nothing of them', timed, async t => {
+  it('serves other clients while some misbehave, and leaks nothing', timed, async t => {
     await Cluster.with(alone, async cluster => {
       const { client } = cluster
       const { address } = cluster.node(1)
@@ -217,11 +218,11 @@ describe('a node', () => {
         const farTooLarge = Buffer.alloc(grpcLimits.messageBytesMax + 1)
         assert.equal(await send(framed(arguments16MiB)), invalidArgument)
         assert.equal(await send(framed(tooLarge)), invalidArgument)
-        // Refused while it still comes.
+        // The request is rejected while it is still arriving.
         assert.equal(await send(framed(farTooLarge)), invalidArgument)
-        // Four gigabytes are promised, and a few bytes come.
+        // The prefix announces four gigabytes, but only a few bytes follow.
         assert.equal(await send(framed(Buffer.alloc(100), 2 ** 32 - 1)), invalidArgument)
-        // A message that is not there to its end is none.
+        // A truncated message is invalid.
         assert.notEqual(await send(framed(Buffer.alloc(10), 1_000)), ok)
       })
 
@@ -254,7 +255,7 @@ describe('a node', () => {
         const slow = await Promise.all(
           Array.from({ length: 50 }, () => opened(connect(node.port, '127.0.0.1'))),
         )
-        // On a connection like any other: the request is what comes so slowly.
+        // The connection is normal. Only the request is slow.
         const session = http2(node)
         const streams = Array.from({ length: 50 }, () => request(session, 'RunCommand'))
         const answers = streams.map(statusOf)
@@ -268,7 +269,7 @@ describe('a node', () => {
         drip()
         const timer = setInterval(drip, 1_000)
         try {
-          // The other side of theirs is closed before, or after, anything was said.
+          // These clients half-close, either before or after sending anything.
           const half = await Promise.all(
             Array.from({ length: 200 }, async (_, i) => {
               const socket = await opened(
@@ -288,7 +289,7 @@ describe('a node', () => {
         } finally {
           clearInterval(timer)
         }
-        // What came so slowly is answered once it is there.
+        // The slow requests get responses once they are complete.
         for (const stream of streams) stream.end(bytes.subarray(sent))
         assert.deepEqual(
           await Promise.all(answers),
@@ -303,7 +304,7 @@ describe('a node', () => {
           const session = http2(node)
           const stream = request(session, 'StreamCommand')
           stream.pause()
-          // 5 GB of answers, if anybody made them.
+          // The responses would total 5 GB if they were all produced.
           for (let i = 0; i < 2_500; i++) stream.write(requestOf('GET', 'large'))
           return session
         })
@@ -320,7 +321,7 @@ describe('a node', () => {
       await part('clients that call one by one and never read', async node => {
         const silent = Array.from({ length: 4 }, () => {
           const session = http2(node)
-          // 2 GB of answers, if anybody made them.
+          // The responses would total 2 GB if they were all produced.
           for (let i = 0; i < grpcLimits.concurrentStreamsMax; i++)
             request(session, 'RunCommand').end(requestOf('GET', 'large'))
           return session
@@ -336,7 +337,7 @@ describe('a node', () => {
       await part('requests that never end', async node => {
         const greedy = http2(node)
         const gone = new Promise<void>(resolve => greedy.once('close', resolve))
-        // 16 GB are promised; no more of them come than are taken.
+        // The prefixes announce 16 GB, but only as much is sent as the node accepts.
         const bytes = framed(Buffer.alloc(1024 * 1024), grpcLimits.requestBytesMax)
         for (let i = 0; i < grpcLimits.concurrentStreamsMax; i++) request(greedy, 'RunCommand').write(bytes)
         await gone
@@ -383,8 +384,8 @@ describe('a node', () => {
   })
 })
 
-describe('a node that may open few files', () => {
-  it('keeps half of them for itself, however many connect', timed, async t => {
+describe('a node with a low open file limit', () => {
+  it('reserves half of its descriptors for itself, however many clients connect', timed, async t => {
     const directory = temporaryDirectory()
     const port = await freePort()
     const own = ['--node-id', 'n1', '--host', '127.0.0.1', '--port', String(port), '--data-dir', directory]

@@ -1,4 +1,4 @@
-/** What is read back from a disk, or taken over from another node's. */
+/** Fuzzes data that is read from a disk or received from another node's disk. */
 
 import { isError, type RoundhouseError } from '../../src/errors.ts'
 import { type Bytes, equalBytes, fromUtf8 } from '../../src/lib/bytes.ts'
@@ -64,7 +64,7 @@ function nameOf(replica: number, entry: { index: number; term: number; kind: str
   return `${replica} ${entry.index} ${entry.term} ${entry.kind} ${Buffer.from(entry.data).toString('hex')}`
 }
 
-/** It opens, whatever it finds, and serves no entry that nobody wrote. */
+/** The journal always opens, and serves no entry that was not written. */
 const journal: Family = {
   name: 'journal',
   refuses: 'damage that is told',
@@ -100,7 +100,7 @@ const journal: Family = {
 const logDirectory = 'streams/1/0'
 /** More than an interval of the time index. */
 const segmentBytesMax = 7_000
-/** A record begins with its time, a byte. */
+/** The first byte of a record is its timestamp. */
 const timeOf = (data: Bytes) => data[0]!
 
 interface LogFiles {
@@ -144,7 +144,7 @@ function smallLog(random: Prng): LogFiles {
   return { files, records }
 }
 
-/** One of its files is bad: it opens or tells of data loss, serves no record that nobody appended there, and finds times. */
+/** With one corrupt file, the log opens or reports data loss, serves only appended records, and can seek by time. */
 const segmentLog: Family = {
   name: 'segment-log',
   refuses: 'data_loss, CORRUPT at a read',
@@ -221,7 +221,7 @@ const rows: Family = {
           for (const row of unpackRows(mutator.next(each), broken)) {
             if (row.deleted || row.checksum !== rowChecksum(row.key, row.value)) continue
             const name = `${row.key} ${Buffer.from(row.value).toString('hex')}`
-            // CRC-32 of nothing and of little: noise may hit it, a length of noise that long may not.
+            // Noise may match the CRC-32 of an empty or short row, but not that of a longer one.
             if (!known.has(name) && row.value.byteLength + row.key.length > 0)
               throw new Error(`a row passes for whole that nobody wrote: ${JSON.stringify(name)}`)
           }
@@ -304,7 +304,7 @@ function someManifest(random: Prng): SnapshotManifest {
   }
 }
 
-/** What MsgSnap carries: an offer that is followed names files that may exist, and every chunk to fetch lies in one. */
+/** The payload of MsgSnap. An accepted offer names only valid files, and every chunk to fetch lies within one. */
 const snapshotOffers: Family = {
   name: 'snapshot-offer',
   refuses: 'a line in the log',
@@ -380,7 +380,7 @@ const identities: Family = {
       run: each => {
         const parsed = parseIdentity(mutator.next(each))
         if (typeof parsed === 'string') return 'refused'
-        // Blanks and the order of keys are free.
+        // Whitespace and key order do not matter.
         const { format, clusterId, nodeId, storeId, startCount } = parsed
         if (JSON.stringify({ format, clusterId, nodeId, storeId, startCount }) !== JSON.stringify(facts))
           throw new Error(`another identity: ${JSON.stringify(parsed)}`)

@@ -13,7 +13,7 @@ import { textFamilies } from './text-families.ts'
 import { watchFamilies } from './watch-families.ts'
 import { wireFamilies } from './wire-families.ts'
 
-/** Every decoder of bytes that may be bad. */
+/** Every decoder of untrusted bytes. */
 export const families: readonly Family[] = [
   ...wireFamilies,
   ...forwardingFamilies,

@@ -1,7 +1,7 @@
 /**
- * One decoder and how it is tried: a great many bad inputs, and after each of them a value or the error that its
- * documentation promises. Anything else is a finding: another exception, more time than an input may take, memory that
- * was taken for a length that nobody checked, or memory that does not come back.
+ * A family is one decoder and a way to fuzz it. Each of many bad inputs must yield a value or a documented error.
+ * Anything else is a finding: another exception, an input that takes too long, an allocation for an unchecked length,
+ * or a memory leak.
  */
 import { performance } from 'node:perf_hooks'
 import { setFlagsFromString } from 'node:v8'
@@ -14,36 +14,38 @@ export type Outcome = 'taken' | 'refused'
 
 export interface Family {
   readonly name: string
-  /** What it may throw, in words, for the table. */
+  /** Describes the errors that it may throw, for the results table. */
   readonly refuses: string
-  /** Of the inputs that are asked for, this part: 1 for a decoder of microseconds, less for a whole recovery. */
+  /**
+   * The fraction of the requested inputs to run: 1 for a decoder that takes microseconds, less for a whole recovery.
+   */
   readonly share: number
-  /** An input meets what the ones before it left: it can't be tried alone. */
+  /** Whether an input depends on the state that earlier ones left, so that it cannot be run alone. */
   readonly isStateful?: boolean
-  /** A fault that is known and not mended yet: findings are expected, and the family is run where it is named. */
+  /** A known bug that is not fixed yet. Findings are expected, and the family runs only if it is named. */
   readonly awaits?: string
-  /** The trial of one input, drawn from `random`. It throws what is neither a value nor a documented error. */
+  /** Opens a trial, which draws its inputs from `random` and throws on anything but a value or a documented error. */
   open(random: Prng): Promise<Trial>
 }
 
 export interface Trial {
   /** Tries one input. */
   run(random: Prng): Outcome | Promise<Outcome>
-  /** Lets go of what it holds, and throws where the inputs together broke something. */
+  /** Releases resources, and throws if the inputs together broke an invariant. */
   close?(): void | Promise<void>
 }
 
 export const limits = {
   /**
-   * One input, by the best of three tries, the later ones by the processor's time: a busy machine and the collector are not
-   * the decoder's fault. What waits and computes nothing is the watchdog's to find.
+   * The limit for one input, as the best of three tries. Retries are measured in CPU time, because a busy machine and
+   * the garbage collector are not the decoder's fault. The watchdog catches inputs that block without computing.
    */
   inputMsMax: 250,
-  /** Growth of the process's largest size within a family. */
+  /** The growth of the process's peak size within a family. */
   peakBytesMax: 256 * 1024 * 1024,
-  /** Growth of what is held after a family, its trial still open. */
+  /** The growth of retained memory after a family, while its trial is still open. */
   heldBytesMax: 24 * 1024 * 1024,
-  /** Findings of one family that are told. */
+  /** The number of findings that are reported per family. */
   findingsMax: 5,
 } as const
 
@@ -56,7 +58,7 @@ export interface Figures {
   readonly slowestMs: number
   readonly peakBytes: number
   readonly heldBytes: number
-  /** Each names seed, family and number: `--seed S --family F --only N` tries it again. */
+  /** Each finding names its seed, family and number. `--seed S --family F --only N` reproduces it. */
   readonly findings: readonly string[]
 }
 
@@ -65,7 +67,7 @@ const collect = runInNewContext('gc') as () => void
 
 function heldBytes(): number {
   collect()
-  // Another thread frees the buffers that were found dead: the next collection waits for it.
+  // Another thread frees the dead buffers, and the next collection waits for it.
   collect()
   const { heapUsed, external } = process.memoryUsage()
   return heapUsed + external
@@ -73,7 +75,7 @@ function heldBytes(): number {
 
 const peakBytes = () => process.resourceUsage().maxRSS * 1024
 
-/** The generator of one input: its own, so that it can be tried alone. */
+/** Each input has its own generator, so that it can be run alone. */
 function randomOf(seed: number, family: string, number: number): Prng {
   let hash = seed >>> 0
   for (let i = 0; i < family.length; i++) hash = Math.imul(hash ^ family.charCodeAt(i), 0x01000193) >>> 0
@@ -83,7 +85,7 @@ function randomOf(seed: number, family: string, number: number): Prng {
 export interface RunOptions {
   readonly seed: number
   readonly inputs: number
-  /** Only this one. */
+  /** Runs only the input with this number. */
   readonly only?: number
   readonly heartbeat?: Heartbeat
 }
@@ -113,7 +115,7 @@ export async function runFamily(family: Family, options: RunOptions): Promise<Fi
           : `--seed ${seed} --family ${family.name} --only ${number}: ${what}`,
       )
   }
-  // What is compiled, cached and grown at the first inputs is not theirs, where more follow.
+  // If enough inputs follow, the first ones are not measured, because they pay for compilation and caches.
   const measuredFrom = from + 200 < to ? from + 200 : from
   let heldFrom = 0
   let peakFrom = 0
@@ -162,7 +164,7 @@ export async function runFamily(family: Family, options: RunOptions): Promise<Fi
   }
 }
 
-/** Runs a decoder that answers a value or throws one of `codes`. */
+/** Runs a decoder that returns a value or throws one of `codes`. */
 export function decodes(codes: readonly ErrorCode[], decode: () => unknown): Outcome {
   try {
     decode()
@@ -173,7 +175,7 @@ export function decodes(codes: readonly ErrorCode[], decode: () => unknown): Out
   }
 }
 
-/** `decodes` for what answers later. */
+/** Like `decodes`, for asynchronous work. */
 export async function settles(codes: readonly ErrorCode[], work: Promise<unknown>): Promise<Outcome> {
   try {
     await work

@@ -1,4 +1,4 @@
-/** Calls that nodes forward to each other many at a time, and their outcomes. */
+/** Fuzzes the batches of calls that nodes forward to each other, and their outcomes. */
 import assert from 'node:assert/strict'
 import { type Outcome, writeCall } from '../../src/commands/machine/packed-calls.ts'
 import { type ErrorCode, RoundhouseError } from '../../src/errors.ts'

@@ -1,4 +1,4 @@
-/** A quick part of `npm run fuzz`: the same seed each time, so that what fails here fails again. */
+/** A quick subset of `npm run fuzz`. The seed is fixed, so that failures are reproducible. */
 import assert from 'node:assert/strict'
 import { after, describe, it } from 'node:test'
 import { Prng } from '../../src/lib/prng.ts'
@@ -8,7 +8,7 @@ import { Mutator } from './mutate.ts'
 import { Heartbeat } from './watchdog.ts'
 
 const seed = 20_260_720
-/** For a decoder of microseconds; a whole recovery gets its share of them. */
+/** The count for a decoder that takes microseconds. A whole recovery gets only its share. */
 const inputs = 4_000
 
 describe('bad input', () => {
@@ -17,17 +17,17 @@ describe('bad input', () => {
 
   for (const family of families) {
     const known = family.awaits === undefined ? {} : { skip: family.awaits }
-    it(`of the kind ${family.name} is read or refused: ${family.refuses}`, known, async t => {
+    it(`of the kind ${family.name} is decoded or rejected: ${family.refuses}`, known, async t => {
       const figures = await runFamily(family, { seed, inputs, heartbeat })
       assert.deepEqual(figures.findings, [])
-      // Inputs that all stop at the first check would show nothing.
+      // Inputs that all fail the first check would prove nothing.
       assert.ok(figures.taken > 0 && figures.refused > 0, JSON.stringify(figures))
       t.diagnostic(`${figures.inputs} inputs, ${figures.refused} refused, ${figures.seconds.toFixed(1)} s`)
     })
   }
 })
 
-/** A few ms of what a program computes: who only asks for the time is most of it in the system, not in himself. */
+/** Burns a few milliseconds of user CPU time. A loop that only reads the clock would spend most of it in the kernel. */
 function computeMore(): void {
   for (let i = 0, hash = 0; i < 3_000_000; i++) hash = Math.imul(hash ^ i, 0x01000193)
 }
@@ -41,7 +41,7 @@ describe('the harness', () => {
   })
   const of = (run: (random: Prng) => 'taken' | 'refused') => runFamily(family(run), { seed, inputs: 2_000 })
 
-  it('finds an exception that is none of those that are documented, and tries it again by its number', async () => {
+  it('finds an undocumented exception and reproduces it by its number', async () => {
     const run = (random: Prng) =>
       decodes(['CORRUPT'], () => {
         if (random.below(500) === 0) throw new TypeError('not documented')
@@ -63,7 +63,7 @@ describe('the harness', () => {
     assert.deepEqual([left <= 0, findings.length], [true, 1])
   })
 
-  it('finds memory that is taken for one input, and memory that is kept', async () => {
+  it('finds excessive allocation for one input, and leaked memory', async () => {
     const kept: Uint8Array[] = []
     const { findings } = await of(random => {
       kept.push(new Uint8Array(32 * 1024))
@@ -74,7 +74,7 @@ describe('the harness', () => {
     assert.equal(findings.filter(each => /are held/.test(each)).length, 1)
   })
 
-  it('damages every byte of what it is given, sooner or later, and says the same again for the same seed', () => {
+  it('eventually mutates every byte of its input, and is deterministic for a seed', () => {
     const whole = new Uint8Array(40).map((_, i) => i + 100)
     const mutator = new Mutator([whole])
     const draw = () => {

@@ -1,4 +1,4 @@
-/** The gRPC handlers without a network: fake calls, and a node behind them that can be called. */
+/** The gRPC handlers without a network: fake calls, and a node that executes them. */
 import { EventEmitter } from 'node:events'
 import { trustedPrincipal } from '../../src/auth/principal.ts'
 import type { Command, Plan, Reply } from '../../src/commands/command.ts'
@@ -36,7 +36,7 @@ export function callOf(method: RawMethod, bytes: Uint8Array): EventEmitter {
   })
 }
 
-/** The bytes of the answer, null for a status that says what is wrong with the request. */
+/** Returns the bytes of the response, or null for a status that rejects the request. */
 export function unaryNow(handler: unknown, method: RawMethod, bytes: Uint8Array): Buffer | null {
   let result: Buffer | null | undefined
   ;(handler as UnaryHandler)(callOf(method, bytes), (error, answer) => {
@@ -73,7 +73,7 @@ export function gateOptions(node: Service): ProtocolOptions {
   }
 }
 
-/** As `unaryNow`, of one that answers later. What is no documented error of the node is thrown. */
+/** Like `unaryNow`, for an asynchronous handler. Throws any undocumented error. */
 export function unaryLater(handler: unknown, method: RawMethod, bytes: Uint8Array): Promise<Buffer | null> {
   return new Promise((resolve, reject) => {
     ;(handler as UnaryHandler)(callOf(method, bytes), (error, answer) => {
@@ -102,10 +102,10 @@ export const connections = new Connections(
   frozenClock,
   new RejectionReporter(frozenClock, () => {}),
 )
-/** Of calls that come without a connection. */
+/** The memory account for calls without a connection. */
 const uncounted = new CallMemory(connections, null)
 
-/** A node of one shard without Raft: what gets through the gate is prepared, made an entry, decoded and applied. */
+/** A single-shard node without Raft. Accepted calls are prepared, encoded as an entry, decoded and applied. */
 export class OneShard extends FakeService {
   private readonly random: Prng
   private readonly rows = new MemoryRows()
@@ -119,7 +119,7 @@ export class OneShard extends FakeService {
     this.onExecute = async call => this.apply(call)
   }
 
-  /** Of all that clients wrote: clock, counts and sessions move with a refused entry, too. */
+  /** A stamp of the client data only, because a rejected entry also changes the clock, counts and sessions. */
   get stamp(): number {
     let stamp = 0
     for (const [key, value] of this.rows.range('d', '\uffff'))
@@ -142,7 +142,7 @@ export class OneShard extends FakeService {
     return result(command.operations === undefined ? replies[0]! : atomicReply(replies))
   }
 
-  /** What one shard does of a command that goes from shard to shard. */
+  /** Runs this shard's part of a command that spans shards. */
   private runPart(command: Command, args: readonly Bytes[]): Reply {
     if (command.access === 'read') return this.read(command, args)
     return this.write([{ command: command.name, args }], null)[0]!
@@ -201,7 +201,7 @@ export class FakeStream extends EventEmitter {
   }
 }
 
-/** The node's side of roundhouse.v1.Peer, whatever calls hold. */
+/** The node's side of roundhouse.v1.Peer, for calls with arbitrary content. */
 export function peerHandlers(service: PeerService, statusOf: PeerHandlersOptions['statusOf']) {
   return handlersOn(
     new FakeService(),

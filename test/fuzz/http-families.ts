@@ -1,4 +1,4 @@
-/** Requests of HTTP as no client would make them, through all routes: each is answered, and none with a fault of the node. */
+/** Fuzzes all routes with malformed HTTP requests. Each must get a response, and none an internal error. */
 
 import { systemClock } from '../../src/lib/clock.ts'
 import type { Prng } from '../../src/lib/prng.ts'
@@ -138,7 +138,7 @@ const requests: Family = {
     let count = 0
     return {
       async run(random) {
-        // What is stored meanwhile is not to pile up.
+        // Resets the state, so that stored data does not pile up.
         if (++count % 500 === 0) answer = serve()
         return answer(random)
       },

@@ -1,4 +1,4 @@
-/** Connections of HTTP/2 by hand, and gRPC's calls over them: from anybody who reaches the port. */
+/** Fuzzes raw HTTP/2 connections and the gRPC calls on them, which any client that reaches the port can send. */
 import type { Duplex } from 'node:stream'
 import { CommandResponse, HeartbeatResponse } from '../../src/gen/clusterpb/cluster.ts'
 import type { Prng } from '../../src/lib/prng.ts'
@@ -45,7 +45,7 @@ import { inputsOfOneShard, requestBytes, requestCorpus } from './wire-families.t
 
 const initialWindow = 4
 
-/** Pieces of any size, mostly few. */
+/** Splits the bytes into chunks of any size, usually few. */
 function pieces(bytes: Buffer, random: Prng): Buffer[] {
   const found: Buffer[] = []
   for (let at = 0; at < bytes.byteLength; ) {
@@ -76,7 +76,7 @@ const grpcTimeouts = [
 const callsPerInput = 3
 const turnsMax = 2_000
 
-/** What came back of one call. */
+/** The response to one call. */
 interface Response {
   readonly status: number | null
   readonly messages: Buffer[]
@@ -84,7 +84,7 @@ interface Response {
 
 function answerOf(frames: readonly Frame[], stream: number): Response | null {
   const own = frames.filter(each => each.stream === stream)
-  // One that is answered before its request is over is reset after its end.
+  // A call whose response precedes the end of its request is reset after the response ends.
   const last = own.find(
     each => each.type === types.reset || (each.type === types.headers && (each.flags & endStream) !== 0),
   )
@@ -109,8 +109,8 @@ const decoders = {
 const methods = ['runCommand', 'streamCommand', 'streamCommand', 'heartbeat'] as const
 
 /**
- * Calls on a real connection: each has one end with a status, however its messages are framed, cut up or
- * broken off, and whatever windows its caller has; afterwards nothing is held for it.
+ * Calls on a real connection. Each ends once with a status, however its messages are framed, split or interrupted, and
+ * whatever the client's windows. No memory is held for it afterward.
  */
 const grpcCalls: Family = {
   name: 'grpc-call',
@@ -133,7 +133,7 @@ const grpcCalls: Family = {
           calls.addService(clusterNodeMethods, handlers.handlers())
         }
         const window = [65_535, 65_535, 0, 1, 100][each.below(5)]!
-        /** What is due an answer. */
+        /** The calls that are owed a response. */
         const open = new Map<number, (typeof methods)[number]>()
         let held!: Connection
         const caller: Caller = new Caller({
@@ -199,7 +199,7 @@ const grpcCalls: Family = {
   },
 }
 
-/** Frames of good conversations, and such conversations. */
+/** Valid frames, and valid connections made of them. */
 function conversations(random: Prng): { readonly frames: Buffer[]; readonly whole: Buffer[] } {
   const long = block('x-long', 'x'.repeat(2_000))
   const ids = [1, 3, 5, 7]
@@ -267,8 +267,8 @@ function conversations(random: Prng): { readonly frames: Buffer[]; readonly whol
 const knownCodes: ReadonlySet<number> = new Set(Object.values(codes))
 
 /**
- * A connection's bytes: it lives on, or says why it does not and ends; what it says is frames, no more of them than it was
- * made to say; and who serves a call hears of its end once.
+ * The bytes of a connection. The server keeps it open or closes it with a reason. It sends only well-formed frames, no
+ * more than the input calls for, and notifies each handler once of the end of its call.
  */
 const http2Frames: Family = {
   name: 'http2-frames',
@@ -303,9 +303,9 @@ const http2Frames: Family = {
             ? Buffer.from(mutators.whole.next(each))
             : Buffer.concat([
                 ...[preface, settingsFrame()],
-                // Mostly of calls that are there: what was not begun ends it all.
+                // Usually opens the calls first, because a frame for an idle stream ends the connection.
                 ...(each.below(4) === 0 ? [] : [1, 3, 5, 7].map(id => callFrame(id))),
-                // A few mostly: what its maker does wrong with a call ends it all, too.
+                // Usually sends few frames, because many client errors on a call also end the connection.
                 ...Array.from({ length: 1 + each.below(each.below(3) === 0 ? 40 : 6) }, () =>
                   each.below(32) === 0 ? mutators.frames.next(each) : frames[each.below(frames.length)]!,
                 ),
@@ -345,7 +345,7 @@ const http2Frames: Family = {
   },
 }
 
-/** A server's bytes to a client with three calls: each call ends once, and what is no answer ends the connection. */
+/** A server's bytes to a client with three calls. Each call ends once, and an invalid response ends the connection. */
 const http2Answers: Family = {
   name: 'http2-answers',
   refuses: 'GOAWAY with a code, or the error that a farewell names',
@@ -406,7 +406,7 @@ const http2Answers: Family = {
         const heard = framesOf(wire.written().subarray(preface.byteLength))
         if (heard.rest.byteLength > 0) throw new Error(`${heard.rest.byteLength} bytes that are no frame`)
         const said = heard.frames.at(-1)
-        // It may have ended by itself already, after a farewell and its last call.
+        // The connection may already have closed itself, after a GOAWAY and its last call.
         const isLeft = framesOf(bytes).frames.some(({ type }) => type === types.goAway)
         if (isRefused && !wire.destroyed && !((said?.type === types.goAway || isLeft) && wire.isEnded))
           throw new Error(`it ended with ${JSON.stringify(said)}: ${closings}`)

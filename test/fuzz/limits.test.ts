@@ -1,4 +1,4 @@
-/** Bytes that cost many times what they weigh: what is refused before memory is taken for it. */
+/** Input that would decode to many times its size must be rejected before memory is allocated for it. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Server, ServerCredentials } from '@grpc/grpc-js'
@@ -20,7 +20,7 @@ import { wholeOf } from '../peer/encoded.ts'
 import { FakePeerService } from '../wire/grpc/fake-service.ts'
 import { peerHandlers } from './gate.ts'
 
-/** `bytes` of nothing but empty elements of one repeated field. */
+/** Returns `bytes` bytes of empty elements of one repeated field. */
 function elements(field: number, bytes: number): Buffer {
   const all = Buffer.alloc(bytes)
   for (let at = 0; at + 1 < bytes; at += 2) all[at] = (field << 3) | 2
@@ -29,7 +29,7 @@ function elements(field: number, bytes: number): Buffer {
 
 const isInvalid = (error: unknown) => isError(error, 'INVALID_ARGUMENT')
 
-/** How much the process has ever needed, more than before. */
+/** How much `run` raises the peak memory of the process. */
 function growth(run: () => void): number {
   const before = process.resourceUsage().maxRSS
   run()
@@ -44,7 +44,7 @@ describe('a request of many small fields', () => {
     ['arguments of a stream', clusterNodeMethods.streamCommand, 3],
     ['members', clusterNodeMethods.heartbeat, 2],
   ] as const) {
-    it(`is refused before memory is taken for its ${name}`, () => {
+    it(`is rejected before memory is allocated for its ${name}`, () => {
       const bytes = elements(field, requestBytes)
       const grownMiB = growth(() => {
         const { message, error } = method.requestDeserialize(bytes)
@@ -55,7 +55,7 @@ describe('a request of many small fields', () => {
     })
   }
 
-  it('is read where it has as many arguments as a call may have', () => {
+  it('is accepted with the maximum number of arguments', () => {
     const args = Array.from({ length: callLimits.argumentsMax }, () => Buffer.from('abc'))
     const request = CommandRequest.fromPartial({ command: 'DEL', args, keyBytes: Buffer.from('k'), id: 7n })
     const { message } = clusterNodeMethods.runCommand.requestDeserialize(
@@ -64,7 +64,7 @@ describe('a request of many small fields', () => {
     assert.equal(message?.args.length, callLimits.argumentsMax)
   })
 
-  it('has its fields counted, whatever kinds they are of', () => {
+  it('has its fields counted, whatever their types', () => {
     const request = fc.record({
       command: fc.string(),
       args: fc.array(
@@ -79,7 +79,7 @@ describe('a request of many small fields', () => {
         const bytes = encodeMessage(CommandRequest, CommandRequest.fromPartial(fields))
         const { command, args, id, noForward } = fields
         const count = Number(command !== '') + args.length + Number(id !== 0n) + Number(noForward)
-        // Short messages are not looked at: they can't have many.
+        // Short messages are not scanned, because they cannot have many fields.
         const isLong = (max: number) => bytes.length > 2 * max
         assert.equal(hasMoreFields(bytes, count), false)
         if (count > 0) assert.equal(hasMoreFields(bytes, count - 1), isLong(count - 1))
@@ -88,8 +88,8 @@ describe('a request of many small fields', () => {
   })
 })
 
-describe('from a peer', () => {
-  it('a first frame that is no short handshake is refused unread', () => {
+describe('input from a peer', () => {
+  it('is rejected unread if the first frame is not a short handshake', () => {
     const bytes = elements(2, 1024 * 1024)
     assert.throws(() => readHandshake(bytes), isInvalid)
     const identity = { clusterId: 'c'.repeat(frameLimits.handshakeBytesMax), nodeId: 'n', storeId: 's' }
@@ -97,7 +97,7 @@ describe('from a peer', () => {
     assert.throws(() => readHandshake(long), isInvalid)
   })
 
-  it('a frame over a mebibyte holds one message', () => {
+  it('may have only one message in a frame over 1 MiB', () => {
     const message = (bytes: number) => ({
       group: 1,
       message: {
@@ -112,8 +112,8 @@ describe('from a peer', () => {
     assert.throws(() => decodeFrame(Buffer.concat([small, large])), isInvalid)
   })
 
-  it('a message of more entries than Raft ever sends is refused at the first too many', () => {
-    // Of the entries nothing but that they are there: the rest of the check comes after all are read.
+  it('is rejected at the first entry beyond what Raft ever sends in one message', () => {
+    // The entries are empty, because their contents are checked only after all of them are read.
     const entries = elements(13, 16 * 1024 * 1024)
     const length: number[] = []
     for (let rest = entries.length; rest > 0; rest = Math.floor(rest / 128))
@@ -123,7 +123,7 @@ describe('from a peer', () => {
     assert.ok(grownMiB < 128, `${grownMiB} MiB`)
   })
 
-  it('lists of replicas are short, whichever way they are written', () => {
+  it('may have only short replica lists, in either encoding', () => {
     const packed = Array.from({ length: 1_001 }, () => 1)
     const confStates = [
       Uint8Array.from([0x0a, 0xe9, 0x07, ...packed]),
@@ -140,7 +140,7 @@ describe('from a peer', () => {
     }
   })
 
-  it('a question is short', () => {
+  it('may have only short requests', () => {
     const service = new FakePeerService()
     const { ask } = peerHandlers(service, statusOf) as unknown as {
       ask: (call: object, callback: (error: { details: string } | null) => void) => void
@@ -158,7 +158,7 @@ describe('from a peer', () => {
     assert.match(told ?? '', /a request of at most 1048576 bytes/)
   })
 
-  it('an answer that is none leaves the outcome of what was asked unknown', async () => {
+  it('leaves the outcome of a request unknown if the response is malformed', async () => {
     const server = new Server()
     const raw = (bytes: Buffer) => bytes
     const shape = {
@@ -205,7 +205,7 @@ describe('from a peer', () => {
     }
   })
 
-  it('a chunk of a part that a snapshot does not have is refused as any that is not here', () => {
+  it('is rejected as a missing chunk if it requests a part that the snapshot does not have', () => {
     const configuration = new Uint8Array(0)
     const manifest = { id: 'f'.repeat(32), index: 1, term: 1, configuration, parts: [] }
     const snapshot = new FileSnapshot(manifest, '/nowhere', () => {})

@@ -1,4 +1,6 @@
-/** Lines of Loggerhead's programs: what one asks for passes the node's door, and all else is refused in its words. */
+/**
+ * Fuzzes Loggerhead lines. A parsed request passes the node's validation, and all else gets Loggerhead's error texts.
+ */
 import { parseCall } from '../../src/commands/table.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import { LineSplitter } from '../../src/wire/loggerhead/lines.ts'

@@ -1,6 +1,6 @@
 /**
- * `npm run fuzz -- --inputs 1000000`: bad input for every decoder, from one seed. Prints a line a family and closes with
- * `N inputs, F findings`; exits 1 where there is one. Each finding names what tries it again.
+ * `npm run fuzz -- --inputs 1000000` feeds bad input to every decoder, from one seed. It prints one line per family and
+ * then `N inputs, F findings`, and exits with status 1 if there is a finding. Each finding says how to reproduce it.
  */
 import { parseCommandLine, usage } from '../command-line.ts'
 import { families } from './families.ts'

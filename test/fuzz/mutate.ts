@@ -1,19 +1,19 @@
 /**
- * Bad input from good input: bytes that a real encoder wrote, damaged so that decoders get past their first checks. One
- * draw of a Prng decides each step, so a seed and a number name an input for ever.
+ * Derives bad input from the output of real encoders, so that it gets past the decoders' first checks. A Prng decides
+ * each step, so a seed and a number always identify the same input.
  *
- * Damage follows what decoders get wrong: bits flip, ends are cut off, ranges are doubled, left out and swapped, two
- * inputs are spliced, and numbers, above all lengths, go to their extremes in every width and order they are written in.
+ * The mutations target common decoder bugs. They flip bits, truncate, duplicate, drop and swap ranges, splice two
+ * inputs, and set numbers, especially lengths, to extreme values in every width and byte order.
  */
 import type { Bytes } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 
-/** Longer inputs are cut to this, so that doubling does not run away. */
+/** Longer inputs are truncated to this size, so that duplication stays bounded. */
 export const inputBytesMax = 64 * 1024
-/** Steps of damage on one input. */
+/** The maximum number of mutations of one input. */
 const stepsMax = 5
 
-/** Where limits, signs and widths end. */
+/** Boundary values of limits, signs and widths. */
 const integers = [
   0,
   1,
@@ -37,7 +37,7 @@ const integers = [
 ].map(BigInt)
 const wide = [...integers, 2n ** 63n - 1n, 2n ** 63n, 2n ** 64n - 1n]
 
-/** As protobuf and our own codecs write it; `padding` are zero groups that no writer adds. */
+/** Encodes a varint as protobuf and our codecs do. `padding` adds zero groups that no real writer would. */
 function varint(value: bigint, padding: number): Bytes {
   const bytes: number[] = []
   for (let rest = value; ; ) {
@@ -56,7 +56,7 @@ function varint(value: bigint, padding: number): Bytes {
   return Uint8Array.from(bytes)
 }
 
-/** An extreme number in one of the forms in which formats here write numbers. */
+/** An extreme number in one of the encodings that our formats use. */
 function extreme(random: Prng): Bytes {
   const value = wide[random.below(wide.length)]!
   const buffer = Buffer.alloc(8)
@@ -85,7 +85,7 @@ function extreme(random: Prng): Bytes {
   }
 }
 
-/** Of texts: what parsers of JSON, YAML, TOML, EDN and of settings trip over. */
+/** Tokens that trip up parsers of JSON, YAML, TOML, EDN and settings. */
 export const textTokens: readonly Bytes[] = [
   ...['null', 'true', '-1', '0', '1e999', '-0', '9007199254740993', '1.5', 'NaN', '{}', '[]', '[', '{', ']'],
   ...[
@@ -113,7 +113,7 @@ const tokens = [
 ]
 
 export interface MutatorOptions {
-  /** Inserts words of text formats as well. */
+  /** Whether to also insert tokens of text formats. */
   readonly isText?: boolean
   readonly inputBytesMax?: number
 }
@@ -123,14 +123,14 @@ export class Mutator {
   private readonly isText: boolean
   private readonly bytesMax: number
 
-  /** `corpus` is what real encoders wrote; at least one, the more kinds the better. */
+  /** `corpus` holds at least one output of a real encoder. More variety is better. */
   constructor(corpus: readonly Bytes[], options: MutatorOptions = {}) {
     this.corpus = corpus
     this.isText = options.isText === true
     this.bytesMax = options.inputBytesMax ?? inputBytesMax
   }
 
-  /** The next input, a copy: mostly damaged, one in 32 nothing but noise, one in 64 as it was written. */
+  /** Returns the next input as a copy. Most are mutated, one in 32 is pure noise, and one in 64 is unchanged. */
   next(random: Prng): Uint8Array {
     const kind = random.below(64)
     if (kind === 0) return Uint8Array.from(this.pick(random))
@@ -168,12 +168,12 @@ export class Mutator {
         return replaced(bytes, at, length - at, other.subarray(random.below(other.byteLength + 1)))
       }
       case 7: {
-        // Over what stands there: positions behind it stay where they were.
+        // Overwrites in place, so that later positions do not shift.
         const number = extreme(random)
         return replaced(bytes, at, number.byteLength, number)
       }
       case 8: {
-        // Instead of one byte: where that was a varint of one, the number behind its tag is another.
+        // Replaces one byte. If that was a one-byte varint, the field after its tag gets a new value.
         return replaced(bytes, at, 1, extreme(random))
       }
       case 9: {
@@ -192,7 +192,7 @@ export class Mutator {
     }
   }
 
-  /** Short ranges more often than long ones. */
+  /** Favors short ranges. */
   private range(max: number, random: Prng): number {
     return Math.min(max, random.below(1 + 2 ** random.below(10)))
   }
@@ -219,8 +219,8 @@ const oddValues: readonly unknown[] = [
 ]
 
 /**
- * A value that JSON can carry, with parts of it replaced, left out or doubled: what a peer of another release, or a
- * liar, sends where bytes alone would only break the JSON.
+ * Returns a JSON value with parts replaced, dropped or duplicated, as a faulty peer or another release might send it.
+ * Mutating the bytes would only break the JSON syntax.
  */
 export function damagedJson(value: unknown, random: Prng): unknown {
   if (random.below(12) === 0) return oddValues[random.below(oddValues.length)]

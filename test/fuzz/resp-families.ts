@@ -1,6 +1,6 @@
 /**
- * What Redis's clients send, broken: a command that the node's door takes, a refusal in Redis's words, or the end of it. And what a
- * Redis answers.
+ * Fuzzes RESP. Mutated client input must yield a command that the node accepts, a Redis error text, or a closed
+ * connection. Also fuzzes the replies of a Redis server.
  */
 import { NotRedis, ReplyParser } from '../../src/backup/redis-import/replies.ts'
 import { redisCommand } from '../../src/commands/redis/call.ts'

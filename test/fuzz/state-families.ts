@@ -1,4 +1,4 @@
-/** What the log, the sessions and the register hold, and what peers ask of the register. */
+/** Fuzzes the contents of the log, the sessions and the cluster metadata, and the metadata requests of peers. */
 
 import type { Reply } from '../../src/commands/command.ts'
 import { decodeEnvelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
@@ -55,7 +55,7 @@ function replies(random: Prng): Reply[] {
   ]
 }
 
-/** Of a session's row. The row has a checksum of its own, so bad bytes here are a fault of the one who wrote them. */
+/** The replies in a session's row. The row has its own checksum, so bad bytes here mean a bug in the writer. */
 const answers: Family = {
   name: 'answer',
   refuses: 'CORRUPT',
@@ -92,7 +92,7 @@ const configurations: Family = {
           case 2: {
             const odd = fromUtf8(JSON.stringify(damagedJson(forced, each)))
             return decodes(['CORRUPT'], () => {
-              // Whoever reads one goes on to these.
+              // Every reader of a configuration calls these next.
               const { members, confState, forced: by } = decodeConfiguration(odd)
               for (const { replica, node } of members) void (replica + node.length)
               for (const ids of [confState.voters, confState.learners]) void ids.length
@@ -119,7 +119,7 @@ const founder = { nodeId: 'node1', storeId: 'f'.repeat(32), ...address, metaRepl
 const joiner = { nodeId: 'node2', storeId: 'e'.repeat(32), ...address, level: supportedLevel }
 const voters = [{ replica: 2, node: 'node1' }]
 
-/** A good request of each command, one after another on a cluster that was just founded. */
+/** A valid request for each command, in an order that works on a new cluster. */
 const requests: readonly (readonly [command: string, request: unknown])[] = [
   ['META.FOUND', { clusterId: 'c1', settings, node: founder, firstReplica: 2 }],
   ['META.JOIN', { ...joiner, expected: { shardCount: 4 } }],
@@ -140,7 +140,7 @@ const isId = (value: unknown) => Number.isSafeInteger(value) && (value as number
 const areMembers = (value: unknown) =>
   Array.isArray(value) && value.every(each => isId(each?.replica) && typeof each?.node === 'string')
 
-/** What all who read the register take for granted. */
+/** Checks the invariants that all readers of the cluster metadata rely on. */
 function metadataDefect(metadata: ClusterMetadata): string | null {
   const { clusterId, nodes, shards, nextReplica, nextOperation, isPaused } = metadata
   if (clusterId !== 'c1' || JSON.stringify(metadata.settings) !== JSON.stringify(settings)) return 'cluster'
@@ -159,7 +159,7 @@ function metadataDefect(metadata: ClusterMetadata): string | null {
   return null
 }
 
-/** Damaged requests, applied as an entry of the meta shard would be: a refusal at worst, and a register that can be read. */
+/** Applies mutated requests as meta shard entries. At worst they are rejected, and the metadata stays readable. */
 const metaRequests: Family = {
   name: 'meta-command',
   refuses: 'a refusal, the same on every replica',
@@ -213,7 +213,7 @@ const bodies: readonly (readonly [method: string, body: unknown])[] = [
   ['nobody-knows', {}],
 ]
 
-/** Questions of peers to a real node, of all methods but those that a register takes (`meta-command`). */
+/** Peer requests to a real node, for all methods except `meta-command`. */
 const peerQuestions: Family = {
   name: 'peer-ask',
   refuses: 'one of our codes',
@@ -251,7 +251,7 @@ const peerQuestions: Family = {
         ).finally(() => {
           isSettled = true
         })
-        // What is under way when the next one comes is looked at all the same.
+        // The request may reject before it is awaited. Its outcome is still checked.
         asked.catch(() => {})
         await world.run(world.nowMs + 60_000, () => isSettled)
         const { ended } = cluster.machines[0]!

@@ -1,4 +1,4 @@
-/** Streams from end to end: their requests, what a node asks another about them, records, groups, and files of records. */
+/** Fuzzes streams end to end: client requests, peer requests, records, groups and record files. */
 
 import { parseCall } from '../../src/commands/table.ts'
 import { AtomicRequest, AtomicResponse } from '../../src/gen/clusterpb/cluster.ts'
@@ -65,7 +65,7 @@ import { decodes, type Family, type Outcome } from './family.ts'
 import { FakeStream, handlersOn, OneShard, type RawMethod, throwUnexpected, unaryLater } from './gate.ts'
 import { damagedJson, Mutator } from './mutate.ts'
 
-/** What the cases of a family hold grows with them; a new one every so often keeps that in bounds. */
+/** A node's state grows with each input, so it is replaced after this many. */
 const inputsOfOneNode = 2_000
 
 // --- Requests -------------------------------------------------------------------------------------------------------
@@ -91,7 +91,7 @@ function someRecord(random: Prng): WireRecord {
   }
 }
 
-/** As a careful producer sends it: with the checksum of what the node will store. */
+/** Adds the checksum of what the node will store, as a careful producer does. */
 function checked(record: WireRecord): WireRecord {
   const { value, headers, type } = record
   const [stored] = encodeBatch([{ value, headers, type, key: record.key ?? null }])
@@ -133,7 +133,7 @@ function someConsumption(random: Prng): ConsumeRequest {
 const batchesOf = (random: Prng): Buffer[] =>
   Array.from({ length: 100 }, () => encodeMessage(ProduceRequest, someBatch(random)))
 
-/** The reader by hand takes nothing that the generated one does not, and reads the same from it. */
+/** The handwritten reader accepts nothing that the generated one rejects, and decodes the same values. */
 const produceRequests: Family = {
   name: 'produce-request',
   refuses: 'INVALID_ARGUMENT',
@@ -163,7 +163,7 @@ const produceRequests: Family = {
         const isCut =
           known.length > produceLimits.recordsMax ||
           plain.records.some(({ headers }) => headers.length > produceLimits.headersMax)
-        // A single one and many are two fields, and here one list.
+        // The contract has separate fields for one record and for many. Our reader merges them into one list.
         if (plain.record !== undefined) return known.every(each => read.includes(each)) ? 'taken' : wrong()
         if (!isCut && read.join() !== known.join()) wrong()
         return 'taken'
@@ -179,7 +179,7 @@ function textOf(value: unknown): string {
   })
 }
 
-/** All calls of log.v1, on streams in memory: what was taken can be read, by the generated code. */
+/** All log.v1 calls on in-memory streams. The generated code must be able to read whatever was accepted. */
 const logCalls: Family = {
   name: 'log-call',
   refuses: 'a status with one of our codes',
@@ -235,7 +235,7 @@ const logCalls: Family = {
   },
 }
 
-/** A stream ends once: with OK, or with an error that has a status. */
+/** A stream ends once, with OK or with an error that has a status. */
 function watched(stream: FakeStream): { error: { code: unknown } | null } {
   const end: { error: { code: unknown } | null } = { error: null }
   stream.on('error', (error: Error & { code: unknown }) => {
@@ -271,7 +271,7 @@ async function consumed(handler: unknown, bytes: Uint8Array): Promise<Outcome> {
   const stream = Object.assign(new FakeStream(), { request })
   const end = watched(stream)
   void (handler as (stream: FakeStream) => void)(stream)
-  // Who waits at the tail for longer goes.
+  // A consumer that keeps waiting at the tail is canceled.
   for (let turns = 0; turns < 500 && stream.ends === 0 && end.error === null; turns++) await Promise.resolve()
   const isWaiting = stream.ends === 0 && end.error === null
   if (isWaiting) {
@@ -316,7 +316,7 @@ function someOperation(random: Prng): Wish {
   }
 }
 
-/** Commands and appends as one entry, on a node of one shard: all of it or nothing. */
+/** Commands and appends as one entry on a single-shard node. Either all are applied or none. */
 const atomicRequests: Family = {
   name: 'atomic-request',
   refuses: 'a status with one of our codes',
@@ -394,7 +394,7 @@ const streamRequests: readonly (readonly [name: keyof typeof streamsMethods, byt
   ['delete', encodeMessage(DeleteStreamRequest, { name: 'b' })],
 ]
 
-/** The catalogue, and records in it, on a real node of the simulator. */
+/** The catalog and its records, on a real node in the simulator. */
 const streamsCalls: Family = {
   name: 'streams-call',
   refuses: 'a status with one of our codes',
@@ -435,7 +435,7 @@ const streamsCalls: Family = {
   },
 }
 
-// --- What nodes ask each other --------------------------------------------------------------------------------------
+// --- Peer requests ---------------------------------------------------------------------------------------------------
 
 const waitRequests: Family = {
   name: 'stream-wait',
@@ -448,7 +448,7 @@ const waitRequests: Family = {
         const given = JSON.parse(
           JSON.stringify(each.below(32) === 0 ? good : damagedJson(good, each)) ?? 'null',
         )
-        // The node refuses what is no object before it looks who is to answer.
+        // The node rejects anything but an object before it dispatches the request.
         if (typeof given !== 'object' || given === null) return 'refused'
         return decodes(['INVALID_ARGUMENT'], () => {
           const { shard, id, partition, offset, timeoutMs } = parsePeerRequest(
@@ -471,8 +471,8 @@ function storedOf(random: Prng): Bytes {
 }
 
 /**
- * Records as they lie in logs and travel. Half of the damaged ones get the checksum of what they are now, as a liar would
- * send them; what is then taken can be given to a consumer.
+ * Records as they are stored and sent. Half of the mutated ones get a matching checksum, as from a dishonest sender.
+ * Whatever is accepted must be deliverable to a consumer.
  */
 const records: Family = {
   name: 'stream-record',
@@ -520,7 +520,7 @@ const records: Family = {
   },
 }
 
-/** A row has a checksum of its own: bad bytes in it are a fault of the one who wrote them, and end a replica, never a loop. */
+/** A row has its own checksum, so bad bytes mean a bug in the writer. They may stop a replica, but never hang it. */
 const groupRows: Family = {
   name: 'group-row',
   refuses: 'Malformed, or a broken invariant',
@@ -573,7 +573,7 @@ const groupRows: Family = {
   },
 }
 
-// --- Files of records -----------------------------------------------------------------------------------------------
+// --- Record files ----------------------------------------------------------------------------------------------------
 
 const generation = 'streams/7/1'
 const segmentBytesMax = 600
@@ -581,7 +581,7 @@ const homeOf = (disk: SimDisk) => ({
   ...{ disk, map: heapMapper(disk), random: new Prng(1), warm: new WarmSegments(2), segmentBytesMax },
 })
 
-/** The row of a partition to which `records` were appended, as a checkpoint has it. */
+/** The checkpointed row of a partition to which `records` were appended. */
 function rowOf(records: readonly Bytes[], revision: number): readonly [row: string, value: Bytes] {
   const rows = new MemoryRows()
   const keyspace = new Keyspace(rows)
@@ -593,8 +593,8 @@ function rowOf(records: readonly Bytes[], revision: number): readonly [row: stri
 }
 
 /**
- * Calls with packed records, as anybody may send them. What passes the door is applied, and what lies in the log afterwards
- * can be read, each record as it was sent.
+ * Calls with packed records, which any client may send. What passes validation is applied, and each record in the log
+ * then reads back as it was sent.
  */
 const packedCalls: Family = {
   name: 'stream-batch',
@@ -633,9 +633,10 @@ const packedCalls: Family = {
 }
 
 /**
- * A partition's files, one of them bad, under the row of a checkpoint: a start opens them or says that records are
- * missing, the scrub reads the same files, and neither takes a record that nobody wrote. Where the scrub finds nothing,
- * all that the row names can be read. Half of the rows name another range: they have checksums, so none that is no range.
+ * A partition's files, one of them corrupt, under a checkpointed row. A start opens them or reports missing records.
+ * The scrub reads the same files, and neither accepts a record that was not written. If the scrub finds nothing,
+ * everything that the row references is readable. Half of the rows have a different range, but always a valid one,
+ * because rows have checksums.
  */
 const recordFiles: Family = {
   name: 'record-files',
@@ -699,7 +700,7 @@ const recordFiles: Family = {
   },
 }
 
-/** The row with another beginning and end, which may lie behind all that was written. */
+/** The row with a different start and end, which may be past everything that was written. */
 function otherRange(row: Bytes, random: Prng): Uint8Array {
   const changed = Uint8Array.from(row)
   const view = new DataView(changed.buffer)
@@ -713,7 +714,10 @@ function scrubOutcome(disk: SimDisk, row: string, value: Bytes): Outcome {
   return decodes(['CORRUPT'], () => scrubRecords(disk, generation, row, value, () => value))
 }
 
-/** Names of a snapshot's parts come from another node: a file of records lies in its generation's directory, or nowhere. */
+/**
+ * Snapshot part names come from another node. A record file must resolve inside its generation's directory, or not at
+ * all.
+ */
 const recordParts: Family = {
   name: 'record-part',
   refuses: 'null: a part of another kind',

@@ -1,4 +1,4 @@
-/** What people write: settings, command lines, histories. */
+/** Fuzzes text input: settings, command lines and histories. */
 
 import { Readable } from 'node:stream'
 import { HistoryError } from '../../src/bench/linearizability/event.ts'
@@ -61,7 +61,7 @@ const toml = `node_id = "n1"\nport = 9_081\nseed = ["127.0.0.1:9082"]\nbootstrap
 const json = `{"node_id": "n1", "port": 9081, "seed": ["a:1"], "bootstrap": true}\n`
 const env = `NODE_ID=n1\nexport PORT="9081"\n# a note\nSEED_NODES='a:1,b:2'\nDATA_DIR=/tmp/x\n`
 
-/** Entries or mistakes, never a throw; then settings, or all that is wrong with them. */
+/** Parsing yields entries or errors and never throws. Validation then yields settings or all of their errors. */
 const settingsFiles: Family = {
   name: 'settings-file',
   refuses: 'mistakes with their lines, CONFIG',
@@ -87,7 +87,7 @@ const neverCalled = (): never => {
   throw new Error('a subcommand ran')
 }
 
-/** All subcommands as they describe themselves; none of them does anything here. */
+/** All subcommands with their real declarations, but without any effect. */
 function inertSubcommands(): Subcommand[] {
   const subcommands: readonly Subcommand[] = [
     ...[
@@ -138,7 +138,7 @@ function inertSubcommands(): Subcommand[] {
   return [...inert, helpSubcommand(() => inert)]
 }
 
-/** The subcommand with its arguments and options, or what is wrong with them. */
+/** Describes the subcommand with its arguments and options, or the error in them. */
 function meaningOf(found: FoundLine): string {
   if ('help' in found) return found.help
   const { subcommand, parsed } = found
@@ -150,7 +150,7 @@ function meaningOf(found: FoundLine): string {
   }
 }
 
-/** Random command lines: an exit status with a meaning, and for what is not understood the one for usage. */
+/** Random command lines. Each gets a documented exit status, and an invalid one gets the usage status. */
 const argv: Family = {
   name: 'argv',
   refuses: `exit status ${exitCodes.usage}`,
@@ -216,7 +216,7 @@ const argv: Family = {
     return {
       run: async (each): Promise<Outcome> => {
         const args = Array.from({ length: each.below(7) }, () => word(each))
-        // Half of them begin as they should.
+        // Half of them start with a valid subcommand.
         if (each.below(2) === 0) args.unshift(...subcommands[each.below(subcommands.length)]!.path)
         const plain = plainLine(args, subcommands)
         if (plain !== null && meaningOf(plain) !== meaningOf(yargsLine(args, subcommands, 80)))
@@ -265,7 +265,7 @@ const recordLines: Family = {
   },
 }
 
-/** Text as it is saved: the same lines in pieces and whole. */
+/** Saved text yields the same lines whether it is read whole or in chunks. */
 const savedText: Family = {
   name: 'saved-text',
   refuses: 'UnreadableText, LineTooLarge',

@@ -1,4 +1,4 @@
-/** Watches: what clients ask for, what nodes ask each other and answer, cursors as text. */
+/** Fuzzes watches: client requests, peer requests and responses, and cursors as text. */
 
 import { cursorText, parseCursor } from '../../src/api/watch-cursor.ts'
 import { CopyStreamRequest } from '../../src/gen/roundhouse/v1/streams.ts'
@@ -56,7 +56,7 @@ const questions: Family = {
           }
         }
         const given: unknown = JSON.parse(JSON.stringify(damagedJson(question, each)) ?? 'null')
-        // The node refuses what is no object before it looks who is to answer.
+        // The node rejects anything but an object before it dispatches the request.
         if (typeof given !== 'object' || given === null) return 'refused'
         return decodes(['INVALID_ARGUMENT'], () => {
           const { shard, after, bytesMax, waitMs } = parsePeerRequest('WATCH.READ', JSON.stringify(given))
@@ -68,7 +68,7 @@ const questions: Family = {
   },
 }
 
-/** On a real node of the simulator: watches that are opened, looked at for a moment and left; copies of records. */
+/** Opens, briefly reads and closes watches on a real node in the simulator. Also fuzzes copies of records. */
 const calls: Family = {
   name: 'watch-call',
   refuses: 'a status with one of our codes',

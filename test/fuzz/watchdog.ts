@@ -1,13 +1,13 @@
 /**
- * Whoever runs decoders can't notice by himself that one of them never returns. A second thread does: it watches a counter,
- * and where that stands still it says which input was being tried and ends the process.
+ * The thread that runs decoders cannot notice that one never returns. A second thread watches a counter, and if it
+ * stops, prints the current input and ends the process.
  */
 import { Worker } from 'node:worker_threads'
 
-/** An input that takes longer hangs, ms. */
+/** An input that takes longer than this is considered hung. */
 const stallMsMax = 30_000
 
-/** Plain JavaScript: it runs in a thread that knows nothing of the loader. */
+/** This is plain JavaScript, because it runs in a thread without the TypeScript loader. */
 const watch = `
 const { workerData: { shared, stallMsMax } } = require('node:worker_threads')
 const { writeSync } = require('node:fs')
@@ -29,7 +29,7 @@ setInterval(() => {
 
 export class Heartbeat {
   private readonly shared = new SharedArrayBuffer(16 + 64)
-  /** beats, number of the input, length of the family's name, whether anybody is watched */
+  /** The heartbeat counter, the input number, the length of the family's name, and whether watching is on. */
   private readonly words = new Int32Array(this.shared, 0, 4)
   private readonly name = Buffer.from(this.shared, 16)
   private readonly worker: Worker

@@ -1,4 +1,4 @@
-/** What comes in over gRPC: from anybody who reaches the port, from peers, and from the peers that this node asked. */
+/** Fuzzes gRPC input: from any client that reaches the port, from peers, and in the responses of peers. */
 import { EventEmitter } from 'node:events'
 import { Metadata, type ServiceError, status } from '@grpc/grpc-js'
 import { decodeText, readReply as readClientReply } from '../../src/client/commands/reply.ts'
@@ -56,7 +56,7 @@ import { Mutator } from './mutate.ts'
 
 const text = (value: string): Buffer => Buffer.from(value)
 
-// --- Frames of peers ------------------------------------------------------------------------------------------------
+// --- Peer frames -----------------------------------------------------------------------------------------------------
 
 function messagesOf(random: Prng): PeerMessage[] {
   const entries = [1, 2, 3].map(i => ({
@@ -94,7 +94,7 @@ function frames(random: Prng): Buffer[] {
   return [messages, ...messages.map(each => [each])].flatMap(each => encodeFrames(each).frames.map(wholeOf))
 }
 
-/** Raft takes all this for granted of a message that it is given. */
+/** Checks what Raft assumes about every message that it is given. */
 function assertSound({ group, message: m }: PeerMessage): void {
   const numbers = [
     group,
@@ -147,7 +147,7 @@ const handshakes: Family = {
   },
 }
 
-/** A whole stream of a peer through the real handlers: a handshake, frames, one end and one only. */
+/** A whole peer stream through the real handlers: a handshake, frames and exactly one end. */
 const peerStreams: Family = {
   name: 'peer-stream',
   refuses: 'a status of the stream',
@@ -171,7 +171,7 @@ const peerStreams: Family = {
           ends++
           refusal = error
         })
-        // Mostly a good beginning: what follows is the interesting part.
+        // Usually starts with a valid handshake, because what follows is the interesting part.
         stream.emit('data', each.below(4) === 0 ? mutator.next(each) : corpus[0])
         for (let i = each.below(4); i > 0; i--) stream.emit('data', mutator.next(each))
         stream.emit('end')
@@ -184,7 +184,7 @@ const peerStreams: Family = {
   },
 }
 
-/** A node answers what it expects by code; anything else is a fault of its own, and here a finding. */
+/** A node maps expected errors by code. Anything else is a bug, and here a finding. */
 function expectedStatus(error: unknown) {
   if (!(error instanceof RoundhouseError) && !(error instanceof RemoteError)) throw error
   return statusOf(error)
@@ -242,7 +242,7 @@ function memberRecords(): MemberRecord[] {
   }))
 }
 
-/** Heartbeats as the gate takes them, merged into a real view, and that view as the next answer. */
+/** Decodes heartbeats as the server does, merges them into a real view, and encodes that view as the next response. */
 const heartbeats: Family = {
   name: 'heartbeat',
   refuses: 'INVALID_ARGUMENT',
@@ -273,7 +273,7 @@ const heartbeats: Family = {
         if (answer === null) return 'refused'
         const sent = decodeMessage(HeartbeatResponse, answer)
         const heard = readMembers(undefined, sent.peers)
-        // However much is said of them, members are those that were registered.
+        // Only registered nodes are members, whatever the heartbeats report.
         if (heard.length !== records.length || sent.peers.length !== records.length)
           throw new Error(`${sent.peers.length} members are sent, ${heard.length} of them readable`)
         return 'taken'
@@ -282,7 +282,7 @@ const heartbeats: Family = {
   },
 }
 
-// --- The gate: commands ---------------------------------------------------------------------------------------------
+// --- Commands --------------------------------------------------------------------------------------------------------
 
 const words = [
   ...[
@@ -372,7 +372,7 @@ function someRequest(random: Prng): CommandRequest {
   const max = Math.min(arity.max, arity.min + 5)
   const count = random.below(8) === 0 ? random.below(8) : arity.min + random.below(max - arity.min + 1)
   const args = Array.from({ length: count }, () => someArgument(random))
-  // Of a type mostly: the commands of a type and the key that holds one find each other.
+  // Usually picks a key of the command's type, so that the command finds a matching value.
   const own = { L: 'l', R: 'l', S: 's', Z: 'z', H: 'h' }[command[0]!]
   if (args.length > 0 && own !== undefined && random.below(3) > 0) args[0] = text(own)
   const session =
@@ -398,12 +398,12 @@ export function requestCorpus(random: Prng): Buffer[] {
   return [...requests, encodeMessage(CommandRequest, writeTransfer(transfer))]
 }
 
-/** Half of them damaged bytes, half well-formed requests with arguments that make no sense. */
+/** Half are mutated bytes, and half are well-formed requests with nonsensical arguments. */
 export function requestBytes(random: Prng, mutator: Mutator): Uint8Array {
   return random.below(2) === 0 ? mutator.next(random) : encodeMessage(CommandRequest, someRequest(random))
 }
 
-/** A node's state grows; a new one every so often keeps its size, and the time of a scan, in bounds. */
+/** A node's state grows, so it is replaced after this many inputs to bound its size and the time of a scan. */
 export const inputsOfOneShard = 5_000
 
 const unaryCommands: Family = {
@@ -432,7 +432,7 @@ const unaryCommands: Family = {
   },
 }
 
-/** A stream of requests, bad ones among them: as many answers, in their order, and then its end. */
+/** A stream of requests, some of them bad, gets one response per request, in order, and then ends. */
 const streamedCommands: Family = {
   name: 'stream-command',
   refuses: 'an error in band',
@@ -485,7 +485,7 @@ const streamedCommands: Family = {
   },
 }
 
-// --- What peers answer ----------------------------------------------------------------------------------------------
+// --- Peer responses --------------------------------------------------------------------------------------------------
 
 function replies(random: Prng): Reply[] {
   const value = random.bytes(20)
@@ -540,7 +540,7 @@ const errorDetails: Family = {
   },
 }
 
-/** Chunks of a snapshot from a peer that sends anything: what is handed on is what the checksum says, or nothing is. */
+/** Snapshot chunks from a peer that sends anything. A chunk is passed on only if it matches its checksum. */
 const chunks: Family = {
   name: 'chunk',
   refuses: 'CORRUPT, OUTCOME_UNKNOWN, the code of the answer',
@@ -569,7 +569,7 @@ const chunks: Family = {
         stream.emit('data', Buffer.from(mutator.next(each)))
         try {
           const got = Buffer.from(await chunk).toString('hex')
-          // An answer without bytes has the checksum 0, which is that of nothing.
+          // A response without bytes has the checksum 0, which is correct for empty data.
           if (!known.has(got)) throw new Error(`a chunk that nobody wrote: ${got}`)
           return 'taken'
         } catch (error) {
@@ -583,9 +583,9 @@ const chunks: Family = {
   },
 }
 
-// --- What clients are answered --------------------------------------------------------------------------------------
+// --- Responses to clients --------------------------------------------------------------------------------------------
 
-/** The TypeScript client's reading of answers: the value that its types promise, or the error. */
+/** The TypeScript client decodes a response to the value that its types promise, or to an error. */
 const clientReplies: Family = {
   name: 'client-reply',
   refuses: 'CallError, RangeError for what no number holds, or what protobuf throws',
@@ -631,7 +631,7 @@ const clientReplies: Family = {
   },
 }
 
-/** The map of shards from a node that says anything: each place has an address or none. */
+/** A shard map from a node that sends anything. Each shard resolves to an address or to none. */
 const shardMaps: Family = {
   name: 'shard-map',
   refuses: 'a map that is not taken',
@@ -657,7 +657,7 @@ const shardMaps: Family = {
           try {
             map = decodeMessage(MapResponse, mutator.next(each))
           } catch {
-            // gRPC says so, and the next node is asked.
+            // gRPC reports this, and the client tries the next node.
           }
           if (map !== null) isTaken = known.take(map, known.mark())
           for (const key of places) {

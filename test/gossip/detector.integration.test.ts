@@ -28,7 +28,7 @@ function report(index: number, changed: Partial<MemberRecord> = {}): MemberRecor
 }
 
 describe('Detector', () => {
-  it('raises its heartbeat and names the wanted number of distinct members an interval', () => {
+  it('increments its heartbeat and picks the configured number of distinct members per interval', () => {
     const mine = detector(10)
     for (let second = 0; second < 3; second++) {
       const { probe } = mine.tick(second * 1000)
@@ -38,7 +38,7 @@ describe('Detector', () => {
     }
   })
 
-  it('beats once an interval however often it ticks, and forgives a timer that is early', () => {
+  it('beats once per interval however often it ticks, and tolerates an early timer', () => {
     const often = detector(10)
     let beats = 0
     for (let now = 0; now < 100_000; now += 100) beats += often.tick(now).probe.length > 0 ? 1 : 0
@@ -49,7 +49,7 @@ describe('Detector', () => {
     }
   })
 
-  it('names each member about as often as any other', () => {
+  it('picks each member about equally often', () => {
     const mine = detector(11)
     const counts = new Map<string, number>()
     for (let second = 0; second < 2000; second++) {
@@ -60,7 +60,7 @@ describe('Detector', () => {
     for (const [nodeId, count] of counts) assert.ok(count > 330 && count < 470, `${nodeId}: ${count} of 400`)
   })
 
-  it('suspects a silent member, then finds it dead, since then', () => {
+  it('suspects a silent member, then declares it dead, and records since when', () => {
     const mine = detector(2)
     mine.receive([report(1)], 0)
     assert.deepEqual(mine.tick(1000).changes, [])
@@ -80,7 +80,7 @@ describe('Detector', () => {
     assert.equal(mine.view.member('node1')!.state, 'alive')
   })
 
-  it('takes a heartbeat heard from others for a sign of life, and its repetition not', () => {
+  it('treats a relayed heartbeat as a sign of life, but not its repetition', () => {
     const mine = detector(3)
     for (let second = 0; second < 20; second++) {
       mine.receive(
@@ -93,7 +93,7 @@ describe('Detector', () => {
     assert.equal(mine.view.member('node2')!.state, 'dead')
   })
 
-  it('does not take a message from the past for a sign of life', () => {
+  it('does not treat a stale message as a sign of life', () => {
     const mine = detector(2)
     mine.receive([report(1, { heartbeat: 9 })], 0)
     for (let second = 1; second <= 3; second++) {
@@ -103,7 +103,7 @@ describe('Detector', () => {
     assert.equal(mine.view.member('node1')!.state, 'suspect')
   })
 
-  it('marks nobody for a call that failed, and counts it', () => {
+  it('counts a failed call without suspecting the member', () => {
     const mine = detector(2)
     mine.receive([report(1)], 0)
     for (let i = 0; i < 50; i++) mine.noteCall('node1', false)
@@ -115,7 +115,7 @@ describe('Detector', () => {
     assert.equal(mine.failedCallsOf('stranger'), 0)
   })
 
-  it('probes the dead too, one an interval, and more where few live', () => {
+  it('also probes one dead member per interval, and more if few are alive', () => {
     const mine = detector(10)
     let now = 0
     for (; now <= 6000; now += 1000) {
@@ -137,7 +137,7 @@ describe('Detector', () => {
     assert.equal(mine.tick(now).probe.length, 3)
   })
 
-  it('probes neither those who left nor anybody once it has left itself', () => {
+  it('does not probe members that left, and stops probing once it has left', () => {
     const mine = detector(2)
     mine.receive([report(1, { state: 'left' })], 0)
     assert.deepEqual(mine.tick(0), { probe: [], changes: [] })
@@ -148,7 +148,7 @@ describe('Detector', () => {
     assert.deepEqual(leaver.tick(0).probe, [])
   })
 
-  it('declares nobody dead after a pause of its own, and everybody gets a fresh grace', () => {
+  it('declares no member dead after its own pause, and restarts every grace period', () => {
     const mine = detector(5)
     mine.receive(
       [1, 2, 3, 4].map(i => report(i)),
@@ -159,12 +159,12 @@ describe('Detector', () => {
     mine.tick(2000)
     assert.deepEqual(mine.tick(62_000).changes, [])
     assert.deepEqual(mine.tick(64_000).changes, [])
-    // Who is silent from then on is judged as ever.
+    // A member that is silent from then on is detected as usual.
     mine.tick(65_000)
     assert.equal(mine.tick(66_000).changes.length, 4)
   })
 
-  it('counts a shorter gap of its own as its own, too', () => {
+  it('also discounts a shorter pause of its own', () => {
     const mine = detector(2)
     mine.receive([report(1)], 0)
     mine.tick(0)
@@ -182,7 +182,7 @@ describe('Detector', () => {
     assert.equal(mine.tick(70_000).changes.length, 0)
   })
 
-  it('answers strangers without adding them', () => {
+  it('responds to unknown nodes without adding them', () => {
     const mine = detector(2)
     assert.deepEqual(mine.receive([report(9), report(1)], 0), [
       { kind: 'ignored', nodeId: 'node9', why: 'unregistered' },
@@ -194,13 +194,13 @@ describe('Detector', () => {
     )
   })
 
-  it('reads a thousand records of a message and says that there were more', () => {
+  it('reads at most a thousand records of a message and reports the excess', () => {
     const mine = detector(2)
     const many = Array.from({ length: membersMax + 5 }, () => report(1))
     assert.deepEqual(mine.receive(many, 0).at(-1), { kind: 'ignored', nodeId: 'node1', why: 'too-many' })
   })
 
-  it('refuses settings that cannot work', () => {
+  it('rejects settings that cannot work', () => {
     const make = (changed: object) =>
       new Detector({ ...registration(0), incarnation: 1 }, { ...settings, ...changed }, new Prng(1), 0)
     assert.throws(() => make({ gossipPeerCount: 0 }), /peer count/)
@@ -209,11 +209,11 @@ describe('Detector', () => {
   })
 })
 
-/** Rounds in which news reaches everybody, with room for the unlucky: c × log₂ n. */
+/** The rounds in which an update reaches all members, with a margin for bad luck: c × log₂ n. */
 const rounds = (count: number) => 2 + Math.ceil(Math.log2(count))
 
 for (const count of [3, 10, 100]) {
-  describe(`a cluster of ${count} that gossips`, () => {
+  describe(`a gossiping cluster of ${count}`, () => {
     const all = Array.from({ length: count }, (_, i) => i)
 
     it('agrees that all are alive within O(log n) rounds of its start', () => {
@@ -222,18 +222,18 @@ for (const count of [3, 10, 100]) {
       assert.ok(taken !== -1, `not within ${rounds(count)} rounds`)
     })
 
-    it('believes nobody dead at a loss of 20 % of all messages', () => {
+    it('declares no member dead at 20% message loss', () => {
       const network = new Network(count, 11 * count)
       network.loss = 0.2
       for (let round = 0; round < (count === 100 ? 120 : 2000); round++) network.round()
       assert.deepEqual(network.deaths(), [])
-      // Requests and answers are lost on their own: a third of the calls fail.
+      // Requests and responses are lost independently, so a third of the calls fail.
       assert.ok(network.failedCalls / network.calls > 0.3 && network.failedCalls / network.calls < 0.42)
       const taken = network.roundsUntil(() => network.agreeOn('alive'), rounds(count))
       assert.ok(taken !== -1)
     })
 
-    it('finds a member that stopped dead, and alive again when it resumes', () => {
+    it('declares a stopped member dead, and alive again when it resumes', () => {
       const network = new Network(count, 13 * count)
       network.roundsUntil(() => network.agreeOn('alive'), rounds(count))
       network.stop(1)
@@ -250,7 +250,7 @@ for (const count of [3, 10, 100]) {
       )
     })
 
-    it('heals a partition within O(log n) rounds, at 20 % loss', () => {
+    it('heals a partition within O(log n) rounds at 20% loss', () => {
       const network = new Network(count, 17 * count)
       network.loss = 0.2
       network.roundsUntil(() => network.agreeOn('alive'), 3 * rounds(count))
@@ -270,7 +270,7 @@ for (const count of [3, 10, 100]) {
       assert.equal(network.deaths().length, before, 'healing makes nobody dead')
     })
 
-    it('is not infected by the view of one that was cut off and believes all others dead', () => {
+    it('is not misled by a partitioned member that considers all others dead', () => {
       const network = new Network(count, 19 * count)
       network.roundsUntil(() => network.agreeOn('alive'), rounds(count))
       network.connects = (from, to) => from !== 0 && to !== 0

@@ -33,7 +33,7 @@ const report = (incarnation: number, heartbeat: number, state: MemberRecord['sta
   state,
 })
 
-/** Few values of each field, so that ties of every depth come up. */
+/** Each field has few values, so that ties occur at every level of the comparison. */
 const anyReport: fc.Arbitrary<MemberRecord> = fc.record(
   {
     nodeId: fc.constant('node1'),
@@ -49,7 +49,7 @@ const anyReport: fc.Arbitrary<MemberRecord> = fc.record(
     heartbeat: fc.nat(2),
     state: fc.constantFrom(...memberStates),
   },
-  // deepEqual tells prototypes apart; reports come from one parser.
+  // deepEqual compares prototypes, and real reports all come from one parser.
   { noNullPrototype: true },
 )
 
@@ -70,7 +70,7 @@ describe('merging two reports', () => {
     )
   })
 
-  it('is idempotent, and gives one of the two', () => {
+  it('is idempotent and returns one of the two', () => {
     fc.assert(
       fc.property(anyReport, anyReport, (a, b) => {
         const merged = mergeRecords(a, b)
@@ -81,7 +81,7 @@ describe('merging two reports', () => {
     )
   })
 
-  it('believes the worse state of one incarnation and heartbeat', () => {
+  it('prefers the worse state for the same incarnation and heartbeat', () => {
     for (const [i, worse] of memberStates.entries()) {
       for (const better of memberStates.slice(0, i)) {
         assert.equal(mergeRecords(report(1, 5, better), report(1, 5, worse)).state, worse)
@@ -89,7 +89,7 @@ describe('merging two reports', () => {
     }
   })
 
-  it('believes a later heartbeat, and before that a higher incarnation', () => {
+  it('prefers a higher incarnation, and then a later heartbeat', () => {
     assert.equal(mergeRecords(report(1, 5, 'dead'), report(1, 6, 'alive')).state, 'alive')
     assert.equal(mergeRecords(report(1, 9, 'dead'), report(2, 0, 'alive')).state, 'alive')
     assert.equal(mergeRecords(report(2, 0, 'suspect'), report(1, 9, 'alive')).state, 'suspect')
@@ -101,7 +101,7 @@ describe('merging two reports', () => {
 })
 
 describe('a well-formed report', () => {
-  it('keeps the limits', () => {
+  it('stays within the limits', () => {
     assert.ok(isWellFormed(plain))
     const wrong: Partial<MemberRecord>[] = [
       { nodeId: '' },

@@ -1,6 +1,6 @@
 /**
- * A cluster of detectors on a simulated network: each ticks once an interval at its own phase, exchanges views with the
- * members it names, and calls get lost, cut off or delayed. One seed, one run.
+ * A cluster of detectors on a simulated network. Each ticks once per interval at its own phase and exchanges views with
+ * the members that it picks. Calls get lost, partitioned or delayed. The seed determines the run.
  */
 
 import { Detector, type DetectorSettings, defaultSettings } from '../../src/gossip/detector.ts'
@@ -31,7 +31,7 @@ export class Network {
   now = 0
   calls = 0
   failedCalls = 0
-  /** Chance that a request is lost, and again that its answer is. */
+  /** The probability that a request is lost and, independently, that its response is lost. */
   loss = 0
   /** Whether `from` can call `to`. */
   connects: (from: number, to: number) => boolean = () => true
@@ -75,7 +75,7 @@ export class Network {
     }
   }
 
-  /** Rounds until `holds`, at most `roundsMax`; -1 if it never does. */
+  /** The number of rounds until `holds`, or -1 if it takes more than `roundsMax`. */
   roundsUntil(holds: () => boolean, roundsMax: number): number {
     for (let round = 0; round <= roundsMax; round++) {
       if (holds()) return round

@@ -24,7 +24,7 @@ function report(index: number, changed: Partial<MemberRecord> = {}): MemberRecor
 }
 
 describe('View', () => {
-  it('holds this node first, then those registered, unheard of', () => {
+  it('lists this node first, then the registered nodes that have not reported yet', () => {
     assert.deepEqual(
       view()
         .records()
@@ -37,7 +37,7 @@ describe('View', () => {
     )
   })
 
-  it('tells what a report changed', () => {
+  it('returns what a report changed', () => {
     const mine = view()
     assert.deepEqual(mine.merge(report(1)), [
       { kind: 'state', nodeId: 'node1', from: 'joining', to: 'alive' },
@@ -49,7 +49,7 @@ describe('View', () => {
     assert.deepEqual(mine.merge(report(1, { heartbeat: 1, state: 'dead' })), [])
   })
 
-  it('adds nobody who is not registered', () => {
+  it('adds no unregistered node', () => {
     const mine = view()
     assert.deepEqual(mine.merge(report(7)), [{ kind: 'ignored', nodeId: 'node7', why: 'unregistered' }])
     assert.equal(mine.member('node7'), undefined)
@@ -66,13 +66,13 @@ describe('View', () => {
     assert.deepEqual(mine.merge(twin), [{ kind: 'ignored', nodeId: 'node0', why: 'store-mismatch' }])
   })
 
-  it('ignores what exceeds the limits', () => {
+  it('ignores reports that exceed the limits', () => {
     assert.deepEqual(view().merge(report(1, { heartbeat: -1 })), [
       { kind: 'ignored', nodeId: 'node1', why: 'malformed' },
     ])
   })
 
-  it('starts anew with a node that is registered with a new store', () => {
+  it('resets a node that is registered with a new store', () => {
     const mine = view()
     mine.merge(report(1, { state: 'left' }))
     const replaced = { ...registration(1), storeId: 'fresh' }
@@ -84,7 +84,7 @@ describe('View', () => {
     assert.deepEqual(mine.merge(report(1, { storeId: 'fresh' })).length, 1)
   })
 
-  it('takes registered addresses until the node itself was heard', () => {
+  it('uses the registered addresses until the node itself reports', () => {
     const mine = view()
     assert.deepEqual(mine.register({ ...registration(1), peerAddress: 'moved:1' }), [
       { kind: 'address', nodeId: 'node1' },
@@ -94,7 +94,7 @@ describe('View', () => {
     assert.equal(mine.member('node1')!.peerAddress, report(1).peerAddress)
   })
 
-  it('forgets a node that is unregistered, whatever others still tell', () => {
+  it('forgets an unregistered node, whatever others still report', () => {
     const mine = view()
     mine.merge(report(1))
     assert.deepEqual(mine.unregister('node1'), [{ kind: 'removed', nodeId: 'node1' }])
@@ -104,7 +104,7 @@ describe('View', () => {
     ])
   })
 
-  it('refutes what others say of this node by a higher incarnation', () => {
+  it('refutes reports about this node with a higher incarnation', () => {
     for (const state of ['suspect', 'dead'] as const) {
       const mine = view()
       mine.update({ state: 'alive' })
@@ -121,7 +121,7 @@ describe('View', () => {
     }
   })
 
-  it('rises above an earlier life that others remember', () => {
+  it('exceeds an earlier incarnation that others remember', () => {
     const mine = view()
     assert.deepEqual(mine.merge(report(0, { incarnation: 1, heartbeat: 5000 })), [
       { kind: 'refuted', nodeId: 'node0', incarnation: 2 },
@@ -137,7 +137,7 @@ describe('View', () => {
     assert.throws(() => mine.update({ state: 'alive' }), /has left/)
   })
 
-  it('says that it leaves, and can take it back', () => {
+  it('announces that it is leaving, and can revoke that', () => {
     const mine = view()
     const theirs = new View({ ...registration(1), incarnation: 1 })
     theirs.register(registration(0))
@@ -169,7 +169,7 @@ describe('View', () => {
     assert.equal(mine.leaderHint(5), null)
   })
 
-  it('ends the same in whatever order, and how often, reports arrive', () => {
+  it('converges regardless of the order and repetition of reports', () => {
     const reports = fc.array(
       fc.record({
         index: fc.nat(3),

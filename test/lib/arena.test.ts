@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { Arena } from '../../src/lib/arena.ts'
 
 describe('arena', () => {
-  it('gives zeroes of the length that was asked for, and never the same twice', () => {
+  it('returns zeroed bytes of the requested length, never the same ones twice', () => {
     const arena = new Arena()
     const lengths = [
       0,
@@ -24,7 +24,7 @@ describe('arena', () => {
     for (const [i, bytes] of taken.entries()) assert.ok(bytes.every(byte => byte === i % 251))
   })
 
-  it('copies the beginning of bytes, wherever in their buffer they lie', () => {
+  it('copies a prefix of bytes at any offset in their buffer', () => {
     const arena = new Arena()
     const source = Uint8Array.from({ length: 3000 }, (_, i) => i % 251).subarray(7)
     const lengths = [0, 1, 64, 65, 1024, 1025, source.length]
@@ -34,7 +34,7 @@ describe('arena', () => {
     assert.deepEqual(copies, expected)
   })
 
-  it('gives what is long an array of its own', () => {
+  it('gives a large allocation its own array', () => {
     const arena = new Arena()
     arena.take(10)
     assert.equal(arena.take(5000).buffer.byteLength, 5000)

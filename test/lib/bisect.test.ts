@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { firstWhere } from '../../src/lib/bisect.ts'
 
 describe('firstWhere', () => {
-  it('is the first that holds, or the end', () => {
+  it('returns the first index that satisfies the predicate, or the end', () => {
     for (let size = 0; size < 9; size++)
       for (let first = 0; first <= size; first++)
         assert.equal(
@@ -12,7 +12,7 @@ describe('firstWhere', () => {
         )
   })
 
-  it('asks about as often as the size has bits', () => {
+  it('calls the predicate a logarithmic number of times', () => {
     let asked = 0
     firstWhere(0, 2 ** 40, at => ++asked > 0 && at >= 12_345)
     assert.ok(asked <= 41, `${asked}`)

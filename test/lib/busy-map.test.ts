@@ -4,7 +4,7 @@ import { BusyMap } from '../../src/lib/busy-map.ts'
 import { Prng } from '../../src/lib/prng.ts'
 
 describe('a busy map', () => {
-  it('holds what a Map holds, in the same order, however often it is made anew', () => {
+  it('holds what a Map holds, in the same order, however often it is rebuilt', () => {
     const random = new Prng(1)
     for (const keys of [1, 10, 300]) {
       const [busy, plain] = [new BusyMap<number, number>(), new Map<number, number>()]
@@ -24,7 +24,7 @@ describe('a busy map', () => {
     }
   })
 
-  it('is walked as it was when the walk began', () => {
+  it('iterates over its contents as of the start of the iteration', () => {
     const map = new BusyMap<string, number>()
     map.set('a', 1)
     map.set('b', 2)

@@ -7,7 +7,7 @@ import { Prng } from '../../src/lib/prng.ts'
 const lengths = [0, 1, 17, 138, 1023, 1024, 1025, 9000]
 
 describe('a column of bytes', () => {
-  it('gives back what each slot got last, and a view stays what it was', () => {
+  it('returns the last value of each slot, and earlier views do not change', () => {
     const random = new Prng(1)
     const size = 16
     let column = new ByteColumn(size)
@@ -38,7 +38,7 @@ describe('a column of bytes', () => {
     for (const [bytes, text] of views) assert.equal(toLatin1(bytes), text)
   })
 
-  it('finds a text in one slot, not in what lies behind it', () => {
+  it('finds a text within one slot, not in the bytes after it', () => {
     const column = new ByteColumn(2)
     column.setText(0, 'k\xe9y')
     column.setText(1, 'more')

@@ -15,7 +15,7 @@ const item = fc.oneof(
 )
 
 describe('ByteWriter and ByteReader', () => {
-  it('give back what was written, in order, to the last byte', () =>
+  it('read back what was written, in order, to the last byte', () =>
     fc.assert(
       fc.property(fc.array(item), items => {
         const writer = new ByteWriter(1)
@@ -40,7 +40,7 @@ describe('ByteWriter and ByteReader', () => {
     assert.equal(hex(Number.MAX_SAFE_INTEGER), 'ffffffffffffff0f')
   })
 
-  it('give each writer bytes of its own, also of two at once', () => {
+  it('give each writer its own bytes, even with two at once', () => {
     const [one, two] = [new ByteWriter(), new ByteWriter()]
     one.sizedLatin1('one')
     two.sizedLatin1('two\u00ff')
@@ -50,12 +50,12 @@ describe('ByteWriter and ByteReader', () => {
     assert.deepEqual([first, two.finish()].map(text), ['\x03one', '\x04two\u00ff'])
   })
 
-  it('refuse padded, overlong, unsafe and cut varints', () => {
+  it('reject padded, overlong, unsafe and truncated varints', () => {
     for (const hex of ['8000', 'ff00', 'ffffffffffffff10', 'ffffffffffffffff01', '80', ''])
       assert.throws(() => new ByteReader(Buffer.from(hex, 'hex')).varint(), Malformed, hex)
   })
 
-  it('refuse to read past the end or to leave bytes behind', () => {
+  it('reject reads past the end and trailing bytes', () => {
     assert.throws(() => new ByteReader(Uint8Array.of(5, 1, 2)).sized(), Malformed)
     assert.throws(() => new ByteReader(Uint8Array.of(1)).end(), Malformed)
   })

@@ -1,7 +1,7 @@
 /**
- * A gRPC client as a user would write one over the public contracts: one channel a node, sessions of 16 bytes whose first
- * six are the creation time, and a write that is sent again, with its session and sequence, until somebody says what
- * became of it.
+ * A gRPC client as a user would write it from the public contracts. It has one channel per node and 16-byte sessions
+ * whose first six bytes are the creation time. It retries a write with the same session and sequence number until the
+ * outcome is known.
  */
 import { randomBytes } from 'node:crypto'
 import { Channel, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
@@ -16,7 +16,7 @@ import {
   type StatusResponse,
 } from '../../src/gen/roundhouse/v1/admin.ts'
 
-/** More than a node's message_timeout, so that its own answer comes first. */
+/** Longer than a node's message_timeout, so that the node's own error arrives first. */
 const attemptMsMax = 6_000
 const retryPauseMs = 20
 
@@ -64,12 +64,12 @@ export class Client {
   private readonly stubs = new Map<string, Stubs>()
   private isClosed = false
 
-  /** One try. Rejects with the node's error, or with what is known when there is none. */
+  /** Makes one attempt. Rejects with the node's error or, without one, with what is known about the failure. */
   async run(address: string, command: Command, timeoutMs = attemptMsMax): Promise<CommandResponse> {
     return await this.send(address, requestOf(command), timeoutMs)
   }
 
-  /** The same of a request that is made already. */
+  /** Like `run`, for a request that is already built. */
   async send(address: string, request: CommandRequest, timeoutMs = attemptMsMax): Promise<CommandResponse> {
     const { cluster } = this.to(address)
     return this.call(address, cluster.runCommand.bind(cluster), request, timeoutMs)
@@ -104,7 +104,7 @@ export class Client {
     return this.to(address).cluster.streamCommand()
   }
 
-  /** A read that is asked again, through `pick`'s next node, until one answers. */
+  /** Retries a read through the next node of `pick` until one responds. */
   async read(pick: () => string, command: Command, untilMs: number): Promise<CommandResponse> {
     return await retried(command, untilMs, () => this.run(pick(), command))
   }
@@ -113,7 +113,7 @@ export class Client {
     return new Session(this)
   }
 
-  /** Whoever still tries gives up. */
+  /** Aborts all retries. */
   close(): void {
     this.isClosed = true
     for (const { channel } of this.stubs.values()) channel.close()
@@ -142,7 +142,7 @@ export class Client {
     const channel = new Channel(address, insecure, {
       'grpc.max_receive_message_length': 32 * 2 ** 20,
       'grpc.use_local_subchannel_pool': 1,
-      // A node that was killed is back soon: nobody waits a second, then two, to find out.
+      // A killed node returns quickly, so the default backoff of a second and more would waste time.
       'grpc.initial_reconnect_backoff_ms': 50,
       'grpc.min_reconnect_backoff_ms': 50,
       'grpc.max_reconnect_backoff_ms': 200,
@@ -158,7 +158,7 @@ export class Client {
   }
 }
 
-/** One write at a time: every sequence below the next one is settled. */
+/** Sends one write at a time, so every sequence number below the next one is settled. */
 export class Session {
   readonly id: Uint8Array = newSession()
   private readonly client: Client
@@ -170,7 +170,7 @@ export class Session {
     this.client = client
   }
 
-  /** Sent again, through `pick`'s next node, until the reply is there; rejects at `untilMs` or with a refusal. */
+  /** Retries through the next node of `pick` until there is a reply. Rejects at `untilMs` or on a permanent error. */
   async write(pick: () => string, command: Command, untilMs: number): Promise<CommandResponse> {
     this.sequence += 1
     const request = { ...command, session: this.id, sequence: this.sequence, ackedBelow: this.sequence }
@@ -196,13 +196,13 @@ async function retried<T>(command: Command, untilMs: number, attempt: () => Prom
   }
 }
 
-/** RESOURCE_EXHAUSTED is not among them: no test but the one of overload brings so much that it would be right. */
+/** RESOURCE_EXHAUSTED is not transient here, because only the overload test sends enough load to justify it. */
 function isTransient(error: unknown): error is CallFailure {
   const kind = (error as { kind?: string }).kind
   return kind === 'unavailable' || kind === 'outcome_unknown'
 }
 
-/** 16 bytes: the time in ms, six bytes big-endian, then ten random ones. */
+/** Returns 16 bytes: the time in milliseconds as six big-endian bytes, then ten random bytes. */
 export function newSession(): Uint8Array {
   const session = Buffer.alloc(16)
   session.writeUIntBE(Date.now(), 0, 6)

@@ -1,6 +1,6 @@
 /**
- * A cluster of real processes on this machine, for the tests in test/cluster: made, grown, damaged, waited for, and taken
- * away with everything it left behind.
+ * A cluster of real processes on this machine, for the tests in test/cluster. Tests create it, grow it, damage it and
+ * wait for it. It is removed with all of its files afterward.
  */
 
 import { join } from 'node:path'
@@ -14,32 +14,32 @@ import { isFull } from './scale.ts'
 export interface ClusterOptions {
   readonly nodes?: number
   readonly shardCount?: number
-  /** More flags of `serve`, for all nodes. */
+  /** Extra `serve` flags for all nodes. */
   readonly flags?: readonly string[]
-  /** Flags that take a port, a free one for each node. */
+  /** Flags that take a port. Each node gets a free one. */
   readonly portFlags?: readonly string[]
-  /** Variables beside PATH, for all nodes. */
+  /** Environment variables besides PATH, for all nodes. */
   readonly env?: Readonly<Record<string, string>>
-  /** What Node itself is told, for all nodes. */
+  /** Node.js options for all nodes. */
   readonly runtime?: readonly string[]
-  /** The `main.js` that nodes start with. Absent: the program under test. */
+  /** The `main.js` that nodes start with. Defaults to the program under test. */
   readonly program?: string
 }
 
 type SharedTest = (cluster: Cluster, t: TestContext) => Promise<void>
 
-/** Gossip and Raft in small steps: what takes seconds by default takes tenths. */
+/** Short gossip and Raft intervals, so that what takes seconds by default takes tenths of a second. */
 export const fastFlags = ['--heartbeat-interval', '200ms', '--raft-tick', '25ms'] as const
 
 /**
- * The room for new objects is that of the program's own first line. Compilers that optimize are asked later than they would be:
- * in the seconds that a node lives here they cost a sixth of all the processor's time and give little of it back.
+ * The young generation has the size that the program's shebang line sets. The optimizing compilers start later than
+ * usual: in the few seconds that a node runs here, they cost a sixth of all CPU time and gain little.
  */
 const shortLife = isFull
   ? []
   : ['--max-semi-space-size=64', '--min-semi-space-size=16', '--interrupt-budget=400000']
 
-/** Lines of a node's log in the report of a failure. */
+/** The number of lines of each node's log in a failure report. */
 const reportLines = 25
 
 export class Cluster {
@@ -63,7 +63,7 @@ export class Cluster {
     this.program = options.program
   }
 
-  /** A cluster that is there when `test` begins and gone when it ends, however it ends. */
+  /** Starts a cluster, runs `test`, and removes the cluster however the test ends. */
   static async with(options: ClusterOptions, test: (cluster: Cluster) => Promise<void>): Promise<void> {
     const cluster = new Cluster(options)
     try {
@@ -75,8 +75,8 @@ export class Cluster {
   }
 
   /**
-   * A cluster for all tests of a `describe`, in their order: three nodes that start cost more than most of what is done with
-   * them. The answer makes what `it` takes of a test.
+   * Shares one cluster among the tests of a `describe`, in order, because starting three nodes costs more than most
+   * tests. The returned function wraps a test for `it`.
    */
   static shared(options: ClusterOptions): (test: SharedTest) => (t: TestContext) => Promise<void> {
     const cluster = new Cluster(options)
@@ -92,7 +92,7 @@ export class Cluster {
     })
   }
 
-  /** A failure tells the end of every node's log. */
+  /** Adds the end of every node's log to a failure. */
   private async reported(test: (cluster: Cluster) => Promise<void>): Promise<void> {
     try {
       await test(this)
@@ -101,7 +101,9 @@ export class Cluster {
     }
   }
 
-  /** A node that is not started yet: the first founds the cluster, the others ask those before them. */
+  /**
+   * Adds a node without starting it. The first node bootstraps the cluster, and the others join through earlier nodes.
+   */
   async add(): Promise<NodeProcess> {
     const id = `node${this.nodes.length + 1}`
     const seeds = this.nodes.map(node => node.address).join(',')
@@ -123,12 +125,12 @@ export class Cluster {
     return node
   }
 
-  /** Nodes that can answer. */
+  /** The nodes that can respond. */
   get awake(): NodeProcess[] {
     return this.nodes.filter(node => node.isAwake)
   }
 
-  /** The address of any node that can answer: another one each time, by chance. */
+  /** Returns the address of a random node that can respond. */
   readonly anyNode = (): string => {
     const awake = this.awake
     const node = awake[Math.floor(Math.random() * awake.length)] ?? this.nodes[0]!
@@ -140,8 +142,8 @@ export class Cluster {
   }
 
   /**
-   * Waits until every node that can answer says that all is in place; the answer is the first node's status. While one does not
-   * say so the others are not asked: a status of many shards is work, for the nodes as for who reads it.
+   * Waits until every responsive node reports a settled cluster, and returns the first node's status. Polling stops at
+   * the first node that does not, because a status with many shards is expensive to build and to read.
    */
   async settled(withinMs = 40_000): Promise<StatusResponse> {
     const members = this.awake.map(({ id }) => id)
@@ -160,7 +162,7 @@ export class Cluster {
     })
   }
 
-  /** The node that leads most shards. */
+  /** The node that leads the most shards. */
   async busiestLeader(): Promise<NodeProcess> {
     const status = await this.status(this.awake[0]!)
     const most = [...status.nodes].sort((a, b) => b.leaders - a.leaders)[0]!
@@ -181,7 +183,7 @@ export class Cluster {
   }
 }
 
-/** Asks again until `condition` neither throws nor answers false or null. Rejects with the last trouble at the deadline. */
+/** Polls until `condition` neither throws nor returns false or null. Rejects with the last failure at the deadline. */
 export async function eventually<T>(
   what: string,
   withinMs: number,

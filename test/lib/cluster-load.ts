@@ -1,19 +1,21 @@
 /**
- * Load whose every answer is judged. Each key is a register with one writer that writes 1, 2, 3, …: then linearizability
- * comes down to two bounds, checked at every read, during trouble as well as after it. A read must not be older than what
- * was acknowledged, or read by anybody, before it began; and not newer than what the writer had sent by its end. A key
- * that was acknowledged and is "not found" reads as 0 and breaks the first bound.
- * Counters are incremented by many sessions: every reply must be another number, and the sum must be the count of replies.
+ * A workload that checks every response. Each key is a register with one writer that writes 1, 2, 3, …, which reduces
+ * linearizability to two bounds. Every read is checked against them, during faults as well as after. A read must not be
+ * older than any value acknowledged or read before it started, nor newer than what the writer had sent when it ended.
+ * An acknowledged key that is "not found" reads as 0 and violates the first bound.
+ *
+ * Many sessions increment the counters. Every reply must be a different number, and the sum must equal the number of
+ * replies.
  */
 import type { CommandResponse } from '../../src/gen/clusterpb/cluster.ts'
 import type { Client, Session } from './cluster-client.ts'
 import { scale } from './scale.ts'
 
-/** Between two calls of a client: the machine has other tests to run at the same time. */
+/** The pause between two calls of a client, which leaves CPU for the tests that run concurrently. */
 const thinkMs = scale(60, 0)
-/** A client gives up after this: far more than any failure may last. */
+/** A client's timeout, which is far longer than any failure may last. */
 const patienceMs = 60_000
-/** Of the mistakes found, so many are told. */
+/** The maximum number of violations that are reported. */
 const violationsMax = 10
 
 export interface LoadOptions {
@@ -21,12 +23,12 @@ export interface LoadOptions {
   readonly keys: number
   readonly writers: number
   readonly readers: number
-  /** Counters beside the registers, and sessions that increment them. */
+  /** The number of counters besides the registers, and of the sessions that increment them. */
   readonly counters?: number
   readonly incrementers?: number
-  /** Bytes of a value. */
+  /** The size of a value. */
   readonly valueBytes?: number
-  /** Where each try goes. */
+  /** Returns the address for each attempt. */
   readonly pick: () => string
 }
 
@@ -35,7 +37,7 @@ export class Load {
   readonly counts = { writes: 0, reads: 0, increments: 0, retried: 0 }
   private readonly client: Client
   private readonly options: LoadOptions
-  /** By key: the highest number that was sent, and the one below which no read may be. */
+  /** For each key, the highest number sent and the lowest number that a read may return. */
   private readonly sent: Uint32Array
   private readonly floor: Uint32Array
   private readonly replies: Set<number>[]
@@ -98,7 +100,7 @@ export class Load {
     this.running = Promise.all(clients)
   }
 
-  /** Resolves after so many more acknowledged writes (of registers or counters). */
+  /** Resolves after `count` more acknowledged writes to registers or counters. */
   async writesMore(count: number): Promise<void> {
     const until = this.counts.writes + this.counts.increments + count
     await new Promise<void>((resolve, reject) => {
@@ -112,14 +114,14 @@ export class Load {
     })
   }
 
-  /** Ends the load; what is under way is settled first. */
+  /** Stops the load after the calls in flight have settled. */
   async stop(): Promise<void> {
     this.isStopping = true
     await this.running
     if (this.failure !== null) throw this.failure
   }
 
-  /** Every key, through every one of these nodes. */
+  /** Checks every key through each of these nodes. */
   async verify(addresses: readonly string[], clients = 64): Promise<void> {
     const total = this.keys * addresses.length
     let next = 0
@@ -162,7 +164,7 @@ export class Load {
     for (const listener of this.listeners) listener()
   }
 
-  /** One judged read. */
+  /** Reads a key and checks the result. */
   async read(key: number, pick: () => string): Promise<void> {
     const floor = this.floor[key]!
     const name = this.keyName(key)
@@ -213,7 +215,7 @@ export class Load {
   }
 }
 
-/** The number in a value or a count; 0 of a missing key. */
+/** The number in a value or a count, or 0 for a missing key. */
 export function numberOf({ response }: CommandResponse): number {
   switch (response?.$case) {
     case undefined:
@@ -227,7 +229,7 @@ export function numberOf({ response }: CommandResponse): number {
   }
 }
 
-/** A value as text; null of a missing key. */
+/** A value as text, or null for a missing key. */
 export function textOf({ response }: CommandResponse): string | null {
   return response?.$case === 'value' ? response.value.toString() : null
 }

@@ -1,7 +1,7 @@
 /**
- * A real node: one process of `roundhouse serve` with a data directory of its own. It can be stopped, killed, frozen and
- * started again. Whatever happens to the test, no process and no directory outlives it: the nodes hold a pipe to their
- * parent, and an exit handler kills what still runs.
+ * A real node: one `roundhouse serve` process with its own data directory. It can be stopped, killed, frozen and
+ * restarted. No process or directory outlives the test: each node holds a pipe to its parent, and an exit handler kills
+ * those that are still running.
  */
 import { OwnProcess, temporaryDirectory as ownDirectory } from '../../src/bench/own-process.ts'
 import type { Exit } from '../../src/lib/managed-process.ts'
@@ -10,7 +10,7 @@ import { programPath } from './cluster-program.ts'
 export { ownPort as freePort, removeDirectory } from '../../src/bench/own-process.ts'
 export type { Exit }
 
-/** How much of each node's output is kept for the report of a failure. */
+/** How much of each node's output is retained for a failure report. */
 const outputCharsMax = 1_000_000
 
 // The test runner sends SIGTERM to a file that takes too long, and the exit handler of own-process.ts must still run.
@@ -18,20 +18,20 @@ for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) process.once(name, 
 
 export const temporaryDirectory = (): string => ownDirectory('roundhouse-cluster-')
 
-/** A first start fills 128 MiB with zeroes by default: of a hundred starts that is most of what a disk has to do here. */
+/** By default, a first start writes 128 MiB of zeros. Over a hundred starts, that would be most of the disk load. */
 const smallFiles = { JOURNAL_BUDGET: '64MiB', DISK_RESERVE: '8MiB' }
 
 export class NodeProcess {
   readonly id: string
   readonly port: number
   readonly dataDir: string
-  /** Flags beside those of its place, for every start. */
+  /** Flags for every start, besides those for the node's address and directory. */
   flags: readonly string[]
-  /** Variables beside PATH, for every start. */
+  /** Environment variables besides PATH, for every start. */
   env: Readonly<Record<string, string>> = {}
-  /** What Node itself is told, for every start. */
+  /** Node.js options for every start. */
   runtime: readonly string[] = []
-  /** The `main.js` to start. Absent: the program under test. */
+  /** The `main.js` to start. Defaults to the program under test. */
   program: string | undefined
   /** The process of the last start. */
   private child: OwnProcess | null = null
@@ -53,7 +53,7 @@ export class NodeProcess {
     return this.child?.isRunning === true
   }
 
-  /** Runs and is not frozen: a call may get an answer. */
+  /** Whether the process is running and not frozen, so that it can respond. */
   get isAwake(): boolean {
     return this.isRunning && !this.isFrozen
   }
@@ -63,7 +63,7 @@ export class NodeProcess {
     return this.child.pid
   }
 
-  /** What the process has printed, all starts together. */
+  /** The output of the node across all starts. */
   get output(): string {
     return this.earlierOutput + (this.child?.output ?? '')
   }
@@ -90,12 +90,12 @@ export class NodeProcess {
     return this
   }
 
-  /** Asks it to end, as an operator would; resolves with how it did. */
+  /** Stops the node gracefully, as an operator would, and resolves with its exit status. */
   stop(): Promise<Exit> {
     return this.child?.kill('SIGTERM') ?? this.ended
   }
 
-  /** kill -9: no chance to write anything more. */
+  /** Sends SIGKILL, so the node cannot write anything more. */
   kill(): Promise<Exit> {
     return this.child?.kill() ?? this.ended
   }

@@ -1,8 +1,8 @@
 /**
- * The program under test, compiled from the sources as they are now. Real nodes run what users run (plain JavaScript, its
- * worker threads and child processes included), but not `dist/`: that may be older than the sources, or be in use by a
- * cluster of the person at this machine. The result is kept under node_modules/.cache, named after the sources. A run of
- * the tests has compiled it already, into few files (bundle.mjs), and says where.
+ * The program under test, compiled from the current sources. Real nodes run what users run: plain JavaScript, including
+ * its worker threads and child processes. They do not use `dist/`, which may be stale or in use by a developer's
+ * cluster. The result is cached under node_modules/.cache, keyed by the sources. The test runner has usually bundled
+ * the program already (bundle.mjs) and passes its location.
  */
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
@@ -21,7 +21,7 @@ import { compiledMain } from './program.ts'
 
 const root = resolve(import.meta.dirname, '../..')
 const cache = join(root, 'node_modules', '.cache', 'roundhouse-cluster')
-/** Older programs that nobody used for so long are removed, ms. */
+/** Cached programs that have been unused for this long are removed. */
 const unusedMsMax = 3_600_000
 
 let program: string | null = compiledMain
@@ -45,11 +45,11 @@ function build(): string {
   const draft = mkdtempSync(join(cache, 'draft-'))
   const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc')
   const dist = join(draft, 'dist')
-  // A record of its own of what is built: by that of `npm run build`, nothing would be left to write.
+  // This build needs its own build info file. With that of `npm run build`, tsc would find nothing to emit.
   const places = ['--outDir', dist, '--tsBuildInfoFile', join(dist, '.tsbuildinfo')]
   const args = [compiler, '-p', join(root, 'tsconfig.build.json'), ...places, '--sourceMap', 'false']
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
-  // Whether the types are right is what `npm run types` judges.
+  // Type errors are left to `npm run types`.
   if (!existsSync(join(dist, 'main.js'))) throw new Error(`tsc wrote no program:\n${stdout}${stderr}`)
   copyFileSync(join(root, 'package.json'), join(draft, 'package.json'))
   try {

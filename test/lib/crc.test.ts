@@ -9,12 +9,12 @@ describe('CRC-32', () => {
   const bytes = fc.uint8Array({ maxLength: 300 })
   const seeds = fc.nat(0xffff_ffff)
 
-  it('is that of the standard, and of nothing its seed', () => {
+  it('matches the standard, and is the seed for empty input', () => {
     assert.equal(crc32(Buffer.from('123456789')), 0xcbf43926)
     assert.equal(crc32(new Uint8Array(0), 7), 7)
   })
 
-  it('of a short part is what zlib makes of it', () =>
+  it('of a short range matches zlib', () =>
     fc.assert(
       fc.property(bytes, fc.nat(300), fc.nat(300), seeds, (all, from, to, seed) => {
         const part = all.subarray(from, Math.max(from, to))
@@ -25,14 +25,14 @@ describe('CRC-32', () => {
       }),
     ))
 
-  it('of a text is that of its chars as bytes', () =>
+  it('of a string treats each character as a byte', () =>
     fc.assert(
       fc.property(bytes, seeds, (all, seed) => {
         assert.equal(crc32Latin1(toLatin1(all), seed), crc32(all, seed))
       }),
     ))
 
-  it('of one behind another is that of both', () =>
+  it('of two parts combines into that of their concatenation', () =>
     fc.assert(
       fc.property(bytes, bytes, seeds, (first, second, seed) => {
         const begun = crc32(first, seed)
@@ -40,7 +40,7 @@ describe('CRC-32', () => {
       }),
     ))
 
-  it('is combined for every length, asked for once or again', () => {
+  it('is combined correctly for every length, on first and repeated use', () => {
     for (const length of [0, 1, 2, 3, 127, 4_095, 4_096, 4_097, 65_537, 1_048_576, 1, 4_095]) {
       const second = Buffer.alloc(length, 'x')
       for (const first of [0, 1, 0x8000_0000, 0xffff_ffff])

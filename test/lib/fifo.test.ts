@@ -4,7 +4,7 @@ import { Fifo } from '../../src/lib/fifo.ts'
 import { Prng } from '../../src/lib/prng.ts'
 
 describe('a queue', () => {
-  it('that is empty has no first', () => {
+  it('has no first item when it is empty', () => {
     const fifo = new Fifo<number>()
     assert.deepEqual([fifo.length, fifo.first, fifo.shift(), [...fifo]], [0, undefined, undefined, []])
     fifo.push(1)
@@ -12,7 +12,7 @@ describe('a queue', () => {
     assert.deepEqual([fifo.length, fifo.first, fifo.shift(), [...fifo]], [0, undefined, undefined, []])
   })
 
-  it('gives back what it was given, in the same order, whatever comes between', () => {
+  it('returns items in insertion order under any interleaving', () => {
     const random = new Prng(7)
     const fifo = new Fifo<number>()
     let items: number[] = []
@@ -35,12 +35,12 @@ describe('a queue', () => {
     }
   })
 
-  it('of a hundred thousand is emptied step by step in no time', () => {
+  it('of a hundred thousand items drains quickly, one item at a time', () => {
     const fifo = new Fifo<number>()
     for (let i = 0; i < 100_000; i++) fifo.push(i)
     const from = process.cpuUsage()
     for (let i = 0; i < 100_000; i++) assert.equal(fifo.shift(), i)
-    // Moving the rest at each step would be five thousand million moves.
+    // Shifting the remaining items at each step would take five billion moves.
     assert.ok(process.cpuUsage(from).user < 1_000_000)
   })
 })

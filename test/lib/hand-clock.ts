@@ -1,9 +1,9 @@
 import type { Clock } from '../../src/lib/clock.ts'
 
-/** Lets all run that is ready to. */
+/** Lets all ready callbacks run. */
 export const settle = () => new Promise<void>(resolve => setImmediate(resolve))
 
-/** Time that stands until a test moves it. */
+/** A clock that advances only when a test moves it. */
 export class HandClock implements Clock {
   private nowMs = 0
   private readonly timers = new Set<{ readonly atMs: number; readonly run: () => void }>()

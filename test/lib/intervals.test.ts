@@ -4,7 +4,7 @@ import { Intervals } from '../../src/lib/intervals.ts'
 import { HandClock } from './hand-clock.ts'
 
 describe('intervals', () => {
-  it('run each piece of work in its own rhythm, with one timer for all of the same', async () => {
+  it('run each task at its own period, with one timer per period', async () => {
     const clock = new HandClock()
     const intervals = new Intervals(clock)
     const ran: string[] = []

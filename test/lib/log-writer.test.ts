@@ -4,7 +4,7 @@ import { setTimeout } from 'node:timers/promises'
 import { type LogSink, LogWriter, queueBytesMax } from '../../src/lib/log-writer.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 
-/** A sink that answers as it is told: with an error code, never, or after it took `most` bytes. */
+/** A sink that the test controls. It fails with an error code, hangs, or accepts up to `most` bytes. */
 function make() {
   const world = new World(1)
   const clock = new ProcessClock(world)
@@ -37,8 +37,8 @@ const nothingHeld = () => {}
 const line = (number: number) => `${String(number).padStart(1023, '0')}\n`
 const linesMax = queueBytesMax / 1024
 
-describe('the writer of a log', () => {
-  it('writes each line whole, however little is taken at a time', () => {
+describe('the log writer', () => {
+  it('writes each line whole despite short writes', () => {
     const { writer, sink } = make()
     sink.most = 3
     for (const text of ['one\n', 'two\n', 'three\n']) writer.write(text)
@@ -49,7 +49,7 @@ describe('the writer of a log', () => {
     ['ENOSPC', 'ENOSPC'],
     ['EAGAIN', 'they were not read or written fast enough'],
   ] as const) {
-    it(`keeps what fits while it gets ${code}, and says in its place how many lines are missing`, async () => {
+    it(`buffers what fits during ${code}, and reports the number of dropped lines in their place`, async () => {
       const { writer, sink, run } = make()
       sink.code = code
       for (let i = 0; i < linesMax + 7; i++) writer.write(line(i))
@@ -68,7 +68,7 @@ describe('the writer of a log', () => {
     })
   }
 
-  it('never waits for a write that hangs, and ends without it', async () => {
+  it('never waits for a hung write, even at shutdown', async () => {
     const { writer, sink, run } = make()
     sink.held = nothingHeld
     for (let i = 0; i < 3 * linesMax; i++) writer.write(line(i))
@@ -83,7 +83,7 @@ describe('the writer of a log', () => {
   })
 
   for (const trouble of ['hangs', 'is not read'])
-    it(`ends without waiting for a log that ${trouble}, and has taken nothing for a second`, async () => {
+    it(`ends without waiting for a log that ${trouble} and has accepted nothing for a second`, async () => {
       const { writer, sink, run } = make()
       if (trouble === 'hangs') sink.held = nothingHeld
       else sink.code = 'EAGAIN'
@@ -95,7 +95,7 @@ describe('the writer of a log', () => {
       assert.equal(sink.text, '')
     })
 
-  it('ends at once where writes fail', async () => {
+  it('ends at once if writes fail', async () => {
     const { writer, sink } = make()
     sink.code = 'ENOSPC'
     writer.write('lost\n')
@@ -104,7 +104,7 @@ describe('the writer of a log', () => {
     assert.equal(sink.text, '')
   })
 
-  it('has last words written before it returns, behind what waited', () => {
+  it('writes a final message before it returns, after the queued lines', () => {
     const { writer, sink } = make()
     sink.code = 'EAGAIN'
     writer.write('before\n')

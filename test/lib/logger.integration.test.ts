@@ -27,7 +27,7 @@ async function written(
 
 describe('a logger', () => {
   for (const isNow of [true, false]) {
-    it(`writes one JSON object a line, with its child's facts, ${isNow ? 'at once for last words' : 'once flushed'}`, async () => {
+    it(`writes one JSON object per line with its child's fields, ${isNow ? 'at once for a final message' : 'once flushed'}`, async () => {
       const text = await written({ level: 'info', pretty: false }, logger => {
         logger.child({ node: 'n1' }).warn('slow sync', { ms: 12 })
         logger.debug('not shown')
@@ -38,7 +38,7 @@ describe('a logger', () => {
         .trimEnd()
         .split('\n')
         .map(line => JSON.parse(line))
-        // Last words overtake a line that a thread is just writing.
+        // A final message may overtake a line that a thread is still writing.
         .sort((a, b) => (a.level > b.level ? -1 : 1))
       assert.equal(lines.length, 2)
       assert.deepEqual(
@@ -49,7 +49,7 @@ describe('a logger', () => {
     })
   }
 
-  it('keeps the order of many lines up to its flush', async () => {
+  it('preserves the order of many lines up to its flush', async () => {
     const text = await written({ level: 'info', pretty: false }, logger => {
       for (let i = 0; i < 1_000; i++) logger.info('event', { i })
     })
@@ -63,7 +63,7 @@ describe('a logger', () => {
     )
   })
 
-  it('writes for people when asked', async () => {
+  it('writes a human-readable format on request', async () => {
     const text = await written({ level: 'info', pretty: true }, logger =>
       logger.info('joined', { node: 'n1' }),
     )
@@ -75,7 +75,7 @@ describe('a logger', () => {
     ['on a full disk', '/dev/full'],
   ] as const) {
     const skip = stderr === 'pipe' || process.platform === 'linux' ? false : 'there is no /dev/full'
-    it(`holds up neither the work nor the end of a process whose log is one ${where}`, {
+    it(`blocks neither the work nor the exit of a process whose log is one ${where}`, {
       skip,
       timeout: 60_000,
     }, async () => {

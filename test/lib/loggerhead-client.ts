@@ -2,10 +2,10 @@ import { connect, type Socket } from 'node:net'
 
 const atOnce = 100
 
-/** A connection as Loggerhead's programs have it: lines out, lines in. */
+/** A line-based connection, as Loggerhead's clients use it. */
 export class LoggerheadClient {
   readonly socket: Socket
-  /** All that came, without line ends. */
+  /** All received lines, without line endings. */
   readonly lines: string[] = []
   private rest = ''
   private waiting: (() => void)[] = []
@@ -25,7 +25,7 @@ export class LoggerheadClient {
     this.socket.on('close', wake)
   }
 
-  /** What comes after the lines before it, up to one that `isLast` takes. Rejects where the connection ends. */
+  /** Returns the lines starting at `from`, up to one that `isLast` accepts. Rejects if the connection closes. */
   async until(from: number, isLast: (line: string) => boolean): Promise<string[]> {
     for (let at = from; ; ) {
       for (; at < this.lines.length; at++) if (isLast(this.lines[at]!)) return this.lines.slice(from, at + 1)
@@ -34,12 +34,14 @@ export class LoggerheadClient {
     }
   }
 
-  /** One query, and its answer: a line, or all up to the last. One at a time. */
+  /** Sends one query and returns its response of one or more lines. Calls must not overlap. */
   ask(line: string): Promise<string[]> {
     return this.send([line])
   }
 
-  /** Many queries and all their answers, some of them at once: a machine that is busy has time for those. */
+  /**
+   * Sends many queries and returns all responses. It pipelines only a few at a time, so that a busy machine keeps up.
+   */
   async askAll(queries: readonly string[]): Promise<string[]> {
     const answers: string[] = []
     for (let at = 0; at < queries.length; at += atOnce)

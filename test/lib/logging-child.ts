@@ -1,4 +1,7 @@
-/** Logs much more than a pipe holds, says that it is through, and ends when it is asked to: for logger.integration.test.ts. */
+/**
+ * A child process for logger.integration.test.ts. It logs far more than a pipe holds, reports that it is done, and
+ * exits on request.
+ */
 import { createLogger } from '../../src/lib/logger.ts'
 
 const logger = createLogger({ level: 'info', pretty: process.argv[2] === 'pretty' })

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { nearest } from '../../src/lib/nearest.ts'
 
 describe('the nearest word', () => {
-  it('is the one with the fewest slips, three at most', () => {
+  it('is the one with the fewest edits, at most three', () => {
     const known = ['gossip_peer_count', 'v_node_count', 'port']
     assert.equal(nearest('gosip_peer_count', known), 'gossip_peer_count')
     assert.equal(nearest('vnodecount', known), 'v_node_count')
@@ -11,20 +11,20 @@ describe('the nearest word', () => {
     assert.equal(nearest('something', known), null)
   })
 
-  it('has one slip in three letters at most, and letters that changed places are one', () => {
+  it('has at most one edit per three letters, and a transposition counts as one', () => {
     const known = ['zone', 'file', 'help', 'seed']
     assert.equal(nearest('hlep', known), 'help')
     assert.equal(nearest('nope', known), null)
     assert.equal(nearest('peer', known), null)
   })
 
-  it('shares something with the word', () => {
+  it('has something in common with the word', () => {
     assert.equal(nearest('ab', ['xy']), null)
     assert.equal(nearest('a', ['b']), null)
     assert.equal(nearest('', ['b']), null)
   })
 
-  it('is none for a text that is no word', () => {
+  it('does not exist for text that is not a word', () => {
     assert.equal(nearest('a'.repeat(100_000), ['a'.repeat(99_999)]), null)
   })
 })

@@ -8,8 +8,8 @@ Max processes             63456                63456                processes
 Max open files            ${soft.padEnd(20)} 524288               files
 `
 
-describe('the limit of open files', () => {
-  it('is the soft one of the process', () => {
+describe('the open file limit', () => {
+  it('is the soft limit of the process', () => {
     assert.equal(parseLimits(limits('1024')), 1024)
     assert.equal(parseLimits(limits('unlimited')), null)
     assert.equal(parseLimits(''), null)
@@ -21,7 +21,7 @@ describe('the limit of open files', () => {
     assert.equal(execFileSync('sh', args, { encoding: 'utf8' }), '300\n')
   })
 
-  it('is the one that Node.js tells of, too', () => {
+  it('matches the one that Node.js reports', () => {
     const { userLimits } = process.report.getReport() as { userLimits: { open_files: { soft: unknown } } }
     const { soft } = userLimits.open_files
     assert.equal(openFilesMax(), typeof soft === 'number' ? soft : null)

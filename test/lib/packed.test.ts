@@ -5,7 +5,7 @@ import { Malformed } from '../../src/lib/byte-reader.ts'
 import { asPacked, pack, unpack } from '../../src/lib/packed.ts'
 
 describe('packed byte strings', () => {
-  it('are unpacked as they were', () =>
+  it('round-trip', () =>
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 300 })), parts => {
         const packed = pack(parts)
@@ -18,7 +18,7 @@ describe('packed byte strings', () => {
       }),
     ))
 
-  it('have one form: what is read is what is written', () =>
+  it('have one canonical encoding', () =>
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 12 }), bytes => {
         let parts: Uint8Array[]
@@ -33,7 +33,7 @@ describe('packed byte strings', () => {
       { numRuns: 2_000 },
     ))
 
-  it('are Malformed where a length is padded, too long or cut off, or the bytes end too soon', () => {
+  it('are Malformed if a length is padded, too long or truncated, or if the bytes end early', () => {
     for (const bytes of [[0x80, 0], [0x80], [0xff, 0xff, 0xff, 0xff, 1], [1], [0, 5, 1]])
       assert.throws(() => unpack(Uint8Array.from(bytes)), Malformed, String(bytes))
   })

@@ -21,7 +21,7 @@ async function read(pieces: readonly (Uint8Array | string)[], options = {}): Pro
   return found.map(each => each.toString())
 }
 
-/** `bytes` in pieces that end at `cuts`. */
+/** Splits `bytes` into chunks that end at `cuts`. */
 function piecesOf(bytes: Buffer, cuts: readonly number[]): Buffer[] {
   const ends = [...new Set([...cuts.map(cut => cut % (bytes.length + 1)), bytes.length])].sort(
     (a, b) => a - b,
@@ -30,14 +30,14 @@ function piecesOf(bytes: Buffer, cuts: readonly number[]): Buffer[] {
 }
 
 describe('saved text', () => {
-  it('gives the lines that were written, in every encoding, with every line end, in any pieces', async () => {
+  it('yields the written lines for every encoding, line ending and chunking', async () => {
     const characters = ['a', '"', ' ', '\0', 'é', '\u010a', '\u0d0d', '\u2028', '\ufeff', '😀', '\u{10ffff}']
     const line = fc.string({ unit: fc.constantFrom(...characters), maxLength: 12 })
     const saved = fc.record({
       encoding: fc.constantFrom(...(Object.keys(encodings) as Encoding[])),
       end: fc.constantFrom('\n', '\r\n', '\r'),
       hasLastEnd: fc.boolean(),
-      // UTF-16 without a mark is told by a first line in Latin letters.
+      // UTF-16 without a byte order mark is detected by a first line of Latin letters.
       lines: fc.array(line, { minLength: 1, maxLength: 6 }).map(lines => ['SET é 1', ...lines, 'last']),
       cuts: fc.array(fc.nat(), { maxLength: 8 }),
     })
@@ -62,19 +62,19 @@ describe('saved text', () => {
     )
   })
 
-  it('takes nothing from raw lines', async () => {
+  it('leaves raw lines unchanged', async () => {
     const bytes = Buffer.from('\ufeffa\r\nb\r\n\n\rc')
     assert.deepEqual(await read([bytes], { isRaw: true }), ['\ufeffa\r', 'b\r', '', '\rc'])
   })
 
-  it('has no lines where there is nothing, and leaves out a last one that was cut', async () => {
+  it('yields no lines for empty input, and omits a truncated last line', async () => {
     assert.deepEqual(await read([]), [])
     assert.deepEqual(await read([Buffer.from('\ufeff')]), [])
     assert.deepEqual(await read(['a\nb'], { isCut: () => true }), ['a'])
     assert.equal(textOf(Buffer.from('\ufeff')), '')
   })
 
-  it('hands out a line as soon as it has ended', async () => {
+  it('yields a line as soon as it ends', async () => {
     async function* slow() {
       yield 'SET a 1\n'
       await new Promise(() => {})
@@ -83,7 +83,7 @@ describe('saved text', () => {
     assert.deepEqual(value, [Buffer.from('SET a 1')])
   })
 
-  it('tells which line is too large and how large it is, behind all lines before it', async () => {
+  it('reports the number and size of an oversized line, after all earlier lines', async () => {
     for (const [size, cut] of [
       [201, 3],
       [5_000, 3],
@@ -112,7 +112,7 @@ describe('saved text', () => {
     ])
   })
 
-  it('says what to do with what is neither UTF-8 nor UTF-16', async () => {
+  it('says what to do with input that is neither UTF-8 nor UTF-16', async () => {
     const latin1 = Buffer.from('a: 1\n# größer\n', 'latin1')
     assert.throws(() => textOf(latin1), new UnreadableText('line 2 is not UTF-8: save it as UTF-8'))
     const half = Buffer.from('\ufeffa\ud800b', 'utf16le')
@@ -121,14 +121,14 @@ describe('saved text', () => {
     await assert.rejects(read([half]), new UnreadableText(message))
   })
 
-  it('tells UTF-16 from UTF-8 and from what is no text', () => {
+  it('distinguishes UTF-16 from UTF-8 and from binary data', () => {
     const utf16 = [
       encodings['utf-16le']('hello\r\n'),
       encodings['utf-16be']('hello'),
       encodings['utf-16le with a mark']('é'),
     ]
     const others = ['', 'a', 'a\0', 'hello', '\ufeffhello', 'a\0b\0\n'].map(text => Buffer.from(text))
-    // 32-bit numbers, an MP3 frame, UTF-16 that breaks off.
+    // 32-bit numbers, an MP3 frame and truncated UTF-16.
     const data = [
       [1, 0, 0, 0, 2, 0, 0, 0],
       [0xff, 0xfb, 0x90, 0x64],

@@ -1,14 +1,15 @@
 /**
- * A disk in memory that is honest about what a crash may do to it.
+ * An in-memory disk that models what a crash can do.
  *
- * A file is 512-byte sectors. A write changes the *cache*; what the sector held before is remembered until a sync puts
- * it on the *stateDisk*. At a crash each unsynced sector is kept, lost, torn (its first bytes are new, the rest old) or
- * garbled, each on its own, and the size of the file lies between the synced and the last one. Only bytes that were
- * being written are garbled (powersafe overwrite): no file system promises less for a sector that is rewritten with
- * the same bytes. Names are changes to a directory; of the unsynced ones a prefix survives, for each directory.
+ * A file consists of 512-byte sectors. A write changes the cache, and the sector's previous content is remembered until
+ * a sync makes the write durable. In a crash, each unsynced sector is independently kept, lost, torn (its first bytes
+ * are new, the rest old) or garbled, and the file size ends up between the synced size and the latest one. Only bytes
+ * that were being written are garbled (powersafe overwrite): no file system promises less for a sector that is
+ * rewritten with the same bytes. Names are changes to a directory, and a prefix of each directory's unsynced changes
+ * survives.
  *
- * Deterministic: commits complete when the `schedule` that was passed in says so, randomness is passed to `crash`.
- * After a crash every file that was open is dead: a use throws, its commit never completes.
+ * The disk is deterministic: the injected `schedule` completes commits, and `crash` is given its randomness. After a
+ * crash, every file that was open is invalid. Using it throws, and its commit never completes.
  */
 import { assert } from '../../src/lib/assert.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
@@ -22,7 +23,7 @@ const pageBytes = 4096
 export type SectorFate = 'kept' | 'lost' | 'torn' | 'garbled'
 export type DiskOperation = 'read' | 'write' | 'sync' | 'truncate' | 'open' | 'syncDirectory'
 
-/** What a crash does, decided by a test; `SimDisk.crash` draws one at random. */
+/** The effects of a crash, as chosen by a test. `SimDisk.crash` picks them at random. */
 export interface CrashFate {
   /** How many of `pending` unsynced changes of a directory survive. */
   names(directory: string, pending: number): number
@@ -33,12 +34,12 @@ export interface CrashFate {
 }
 
 export interface SimDiskOptions {
-  /** Calls `run` later, never inside the call itself: the device's latency. */
+  /** Calls `run` later, never synchronously. This models the device's latency. */
   readonly schedule: (run: () => void) => void
   readonly capacityBytes?: number
 }
 
-/** One generation of unsynced sectors: what each held before, and the bytes of it that were written. */
+/** One generation of unsynced sectors: the previous content of each, and the byte range that was written. */
 type Layer = Map<number, { old: Bytes; from: number; to: number }>
 
 interface FileNode {
@@ -46,9 +47,9 @@ interface FileNode {
   readonly pages: Map<number, Uint8Array>
   size: number
   sizeSynced: number
-  /** Written since the last sync began. */
+  /** The sectors written since the last sync started. */
   dirty: Layer
-  /** Older layers, newest first: of a commit under way, and those that a failed sync dropped for ever. */
+  /** Older layers, newest first: those of a commit in flight, and those that a failed sync dropped permanently. */
   below: Layer[]
 }
 
@@ -62,10 +63,12 @@ interface DirectoryNode {
 type Node = FileNode | DirectoryNode
 
 export class SimDisk implements Disk {
-  /** Asked before every operation; an error makes it fail. A failed sync drops what it should have synced. */
+  /**
+   * Called before every operation, which fails if an error is returned. A failed sync drops what it should have synced.
+   */
   fault: ((operation: DiskOperation, path: string) => Error | null) | null = null
   capacityBytes: number
-  /** Of the device since it was made: what a test asserts costs with. */
+  /** Operation counts since the disk was created, for assertions about cost. */
   readonly counts = { writes: 0, syncs: 0, commits: 0, directorySyncs: 0, bytesWritten: 0, reads: 0 }
   private readonly schedule: (run: () => void) => void
   private root: DirectoryNode = makeDirectoryNode()
@@ -176,9 +179,9 @@ export class SimDisk implements Disk {
     return Math.max(0, this.capacityBytes - usedBytes(this.root))
   }
 
-  // --- What only a test does ---
+  // --- Test controls -------------------------------------------------------------------------------------------------
 
-  /** The next `operation` (on `path`, where given) fails with EIO, once. */
+  /** Makes the next `operation` (on `path`, if given) fail once with EIO. */
   failOnce(operation: DiskOperation, path?: string): void {
     const before = this.fault
     this.fault = (asked, where) => {
@@ -188,7 +191,7 @@ export class SimDisk implements Disk {
     }
   }
 
-  /** Somebody else takes the device's room but for `leftBytes`; the answer gives it back. */
+  /** Fills the device except for `leftBytes`. The returned function frees the space. */
   fill(leftBytes = 0): () => void {
     const before = this.capacityBytes
     this.capacityBytes = usedBytes(this.root) + leftBytes
@@ -197,7 +200,7 @@ export class SimDisk implements Disk {
     }
   }
 
-  /** Commits stop completing, as on a device that hangs, until `unstall`. */
+  /** Stops commits from completing until `unstall`, as on a hung device. */
   stall(): void {
     this.stalled ??= []
   }
@@ -208,10 +211,10 @@ export class SimDisk implements Disk {
     for (const run of waiting) this.schedule(run)
   }
 
-  /** Power off and on again: what was not synced meets a random fate. */
+  /** Simulates a power cycle. Unsynced data meets a random fate. */
   crash(random: Random): void {
     const fates: readonly SectorFate[] = ['kept', 'lost', 'torn', 'garbled']
-    // Mostly whole or mostly lost images find other mistakes than an even mix does.
+    // Images that are mostly intact or mostly lost find different bugs than an even mix does.
     const leaning = random.next()
     this.crashWith({
       random,
@@ -244,21 +247,21 @@ export class SimDisk implements Disk {
     return found
   }
 
-  /** Rot: flips one bit of what is on the stateDisk and in the cache. */
+  /** Simulates corruption by flipping one bit, both on the device and in the cache. */
   flipBit(path: string, position: number, bit = 0): void {
     const node = this.find(path)
     if (node?.kind !== 'file' || position >= node.size) throw failure('ENOENT', path)
     pageFor(node, Math.floor(position / pageBytes))[position % pageBytes]! ^= 1 << bit
   }
 
-  /** An independent disk with the same content, unsynced parts included; no file is open on it. */
+  /** Returns an independent disk with the same content, including unsynced data, and no open files. */
   clone(schedule = this.schedule): SimDisk {
     const copy = new SimDisk({ schedule, capacityBytes: this.capacityBytes })
     copy.root = cloneNode(this.root, new Map()) as DirectoryNode
     return copy
   }
 
-  // --- For SimFile ---
+  // --- For SimFile ---------------------------------------------------------------------------------------------------
 
   isAlive(life: number): boolean {
     return life === this.life
@@ -398,7 +401,7 @@ class SimFile implements File {
       if (trouble === null) {
         try {
           disk.check('sync', this.path)
-          // A failed sync leaves its layer at risk for ever: the kernel has marked the pages clean.
+          // A failed sync leaves its layer at risk permanently, because the kernel has marked the pages clean.
           node.below = node.below.filter(other => other !== layer)
           forget(node.below, layer)
           node.sizeSynced = size
@@ -436,7 +439,7 @@ function makeDirectoryNode(): DirectoryNode {
   return { kind: 'directory', cache: new Map(), stateDisk: new Map(), pending: [] }
 }
 
-/** One namespace operation: its changes happen all or not at all. */
+/** Applies one namespace operation, whose changes are atomic. */
 function change(directory: DirectoryNode, changes: { name: string; node: Node | null }[]): void {
   directory.pending.push(changes)
   applyNames(directory.cache, changes)
@@ -470,7 +473,7 @@ function putBytes(file: FileNode, position: number, bytes: Bytes): void {
     if (!file.pages.has(pageIndex) && zeroSector.compare(piece, 0, count, 0, count) === 0) continue
     const page = pageFor(file, pageIndex)
     const sector = Math.floor((position + at - count) / sectorBytes)
-    // The same bytes again change nothing, unless the device lacks them.
+    // Rewriting the same bytes changes nothing, unless the device lacks them.
     const isSame = Buffer.compare(page.subarray(inPage, inPage + count), piece) === 0
     if (isSame && !file.below.some(layer => layer.has(sector))) continue
     const known = file.dirty.get(sector)
@@ -489,7 +492,7 @@ function putBytes(file: FileNode, position: number, bytes: Bytes): void {
   }
 }
 
-/** The sectors of `layer` are on the stateDisk: what older layers knew of them is past. */
+/** Removes the sectors of `layer` from the older layers, because they are now durable. */
 function forget(below: readonly Layer[], layer: Layer): void {
   for (const older of below) for (const sector of layer.keys()) older.delete(sector)
 }

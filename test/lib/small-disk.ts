@@ -1,6 +1,6 @@
 /**
- * A file system of a few megabytes: a tmpfs of its own, where the machine lets this process mount one. What a full disk
- * does can only be seen on one that is full, and nobody else's may be.
+ * A file system of a few megabytes: a private tmpfs, if this process may mount one. Full-disk behavior can be observed
+ * only on a disk that is really full, and tests must not fill a shared one.
  */
 import { spawnSync } from 'node:child_process'
 import { closeSync, mkdtempSync, openSync, rmSync, statfsSync, writeSync } from 'node:fs'
@@ -20,7 +20,7 @@ export class SmallDisk {
     mounted.add(this)
   }
 
-  /** null: this process may not mount. */
+  /** Returns null if this process may not mount. */
   static make(bytes: number, filesMax = 0): SmallDisk | null {
     if (process.platform !== 'linux' || process.getuid?.() !== 0) return null
     const path = mkdtempSync(join(tmpdir(), 'small-disk-'))
@@ -46,7 +46,7 @@ export class SmallDisk {
     return join(this.path, 'ballast')
   }
 
-  /** Somebody else's file takes all but `leftBytes`. */
+  /** Fills the disk with an unrelated file, except for `leftBytes`. */
   fill(leftBytes = 0): void {
     const file = openSync(this.ballast, 'a')
     const chunk = new Uint8Array(256 * 1024)
@@ -61,7 +61,7 @@ export class SmallDisk {
     }
   }
 
-  /** … and gives it back. */
+  /** Frees the space that `fill` took. */
   empty(): void {
     rmSync(this.ballast, { force: true })
   }

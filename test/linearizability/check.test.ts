@@ -25,11 +25,11 @@ const kv = kvModel(null)
 const verdictOf = (rows: Row[], model: Model = register) => check(operationsOf(rows), model).kind
 
 describe('the checker', () => {
-  it('takes an empty history', () => {
+  it('accepts an empty history', () => {
     assert.equal(check([], register).kind, 'linearizable')
   })
 
-  it('takes a read of what was written, refuses a stale one, and one from nowhere', () => {
+  it('accepts a read of a written value, and rejects a stale read and a value that was never written', () => {
     const written: Row[] = [
       ['a', 'write', ['1'], undefined, 0, 1],
       ['a', 'write', ['2'], undefined, 2, 3],
@@ -40,7 +40,7 @@ describe('the checker', () => {
     assert.equal(verdictOf([...written, ['b', 'read', [], null, 4, 5]]), 'not-linearizable')
   })
 
-  it('lets operations that overlap stand in either order, but in one for all', () => {
+  it('allows overlapping operations in either order, but in the same order for all clients', () => {
     const race: Row[] = [
       ['a', 'write', ['1'], undefined, 0, 10],
       ['b', 'read', [], '1', 1, 2],
@@ -49,7 +49,7 @@ describe('the checker', () => {
     assert.equal(verdictOf([...race, ['c', 'read', [], null, 3, 4]]), 'not-linearizable')
   })
 
-  it('takes events at the same place for overlapping', () => {
+  it('treats events at the same position as overlapping', () => {
     assert.equal(
       verdictOf([
         ['a', 'write', ['1'], undefined, 0, 1],
@@ -59,7 +59,7 @@ describe('the checker', () => {
     )
   })
 
-  it('lets an unknown outcome take effect late, or never, but once', () => {
+  it('lets an unknown outcome take effect late or never, but at most once', () => {
     const lost: Row = ['a', 'write', ['1'], undefined, 0, null]
     const zero: Row = ['b', 'write', ['0'], undefined, 1, 2]
     assert.equal(verdictOf([lost, zero, ['b', 'read', [], '0', 3, 4]]), 'linearizable')
@@ -83,21 +83,21 @@ describe('the checker', () => {
     )
   })
 
-  it('holds a refused compare-and-set to what it saw', () => {
+  it('checks a failed compare-and-set against the value that it saw', () => {
     const one: Row = ['a', 'write', ['1'], undefined, 0, 1]
     assert.equal(verdictOf([one, ['b', 'cas', ['2', '3'], 'false', 2, 3]]), 'linearizable')
     assert.equal(verdictOf([one, ['b', 'cas', ['1', '3'], 'false', 2, 3]]), 'not-linearizable')
     assert.equal(verdictOf([one, ['b', 'cas', ['2', '3'], 'true', 2, 3]]), 'not-linearizable')
   })
 
-  it('refuses two increments that got one number, and a lost one', () => {
+  it('rejects two increments with the same result, and a lost increment', () => {
     const incr = (result: string, at: number): Row => ['a', 'incr', [], result, at, at + 1]
     assert.equal(verdictOf([incr('1', 0), incr('2', 2)], kv), 'linearizable')
     assert.equal(verdictOf([incr('1', 0), incr('1', 2)], kv), 'not-linearizable')
     assert.equal(verdictOf([incr('1', 0), ['b', 'get', [], null, 2, 3]], kv), 'not-linearizable')
   })
 
-  it('checks keys apart, and one wrong key condemns all', () => {
+  it('checks keys separately, and fails the history if one key fails', () => {
     const right = operationsOf([['a', 'write', ['1'], undefined, 0, 1]], 'x')
     const wrong = operationsOf([['a', 'read', [], '1', 2, 3]], 'y')
     assert.equal(check(right, register).kind, 'linearizable')
@@ -106,7 +106,7 @@ describe('the checker', () => {
     assert.equal(verdict.window.key, 'y')
   })
 
-  it('throws on a function that the model does not have', () => {
+  it('throws for a function that the model does not have', () => {
     assert.throws(
       () => verdictOf([['a', 'incr', [], '1', 0, 1]]),
       /no function "incr": expected one of read, write, cas/,
@@ -137,7 +137,7 @@ describe('the checker', () => {
     ['register', register, registerAsk],
     ['kv', kv, kvAsk],
   ] as const) {
-    it(`takes what clients see of an atomic object, and no read from nowhere among it: ${name}`, () => {
+    it(`accepts the history of an atomic object, but not with a read of an unwritten value: ${name}`, () => {
       fc.assert(
         fc.property(atomicOperations(model, ask, 300), fc.nat(), (operations, draw) => {
           assert.equal(check(operations, model).kind, 'linearizable')
@@ -152,7 +152,7 @@ describe('the checker', () => {
     })
   }
 
-  it('refuses a stale read beyond any overlap in a history of unique values', () => {
+  it('rejects a stale read beyond any overlap in a history of unique values', () => {
     fc.assert(
       fc.property(fc.integer({ min: 2, max: 60 }), fc.nat(), (writes, draw) => {
         const rows: Row[] = []
@@ -171,7 +171,7 @@ describe('the checker', () => {
 })
 
 describe('the limits of a search', () => {
-  /** Nobody can tell in which order these were appended until the last read, which says that it was none. */
+  /** The order of these appends is undetermined until the last read, which matches no order. */
   function hard(appends: number): Operation[] {
     const rows: Row[] = []
     for (let i = 0; i < appends; i++) rows.push([`p${i}`, 'append', [`<${i}>`], undefined, i, 1000 + i])
@@ -179,7 +179,7 @@ describe('the limits of a search', () => {
     return operationsOf(rows)
   }
 
-  it('say "unknown" when time ends, by the clock they are given', () => {
+  it('yield "unknown" when time runs out on the injected clock', () => {
     let ms = 0
     const verdict = check(hard(14), kv, { timeoutMs: 500, now: () => (ms += 10) })
     assert.ok(verdict.kind === 'unknown')
@@ -187,13 +187,13 @@ describe('the limits of a search', () => {
     assert.deepEqual(verdict.undecided, [''])
   })
 
-  it('say "unknown" when memory ends', () => {
+  it('yield "unknown" when memory runs out', () => {
     const verdict = check(hard(14), kv, { bytesMax: 2 ** 20 })
     assert.ok(verdict.kind === 'unknown')
     assert.equal(verdict.why, 'memory')
   })
 
-  it('do not hide a violation of another key behind a hard one', () => {
+  it('do not let a hard key hide a violation on another key', () => {
     const other = operationsOf(
       Array.from(
         { length: 40 },
@@ -207,7 +207,7 @@ describe('the limits of a search', () => {
     assert.equal(verdict.window.key, 'other')
   })
 
-  it('tell what goes on', () => {
+  it('report progress', () => {
     let ms = 0
     const phases = new Set<string>()
     check(hard(12), kv, {
@@ -224,7 +224,7 @@ describe('the limits of a search', () => {
 })
 
 describe('crashed operations', () => {
-  it('cost little: 400 of them in one register of 1,000 operations', () => {
+  it('are cheap: 400 of them in a register history of 1,000 operations', () => {
     const rows: Row[] = []
     let value = '0'
     rows.push(['w', 'write', [value], undefined, 0, 1])
@@ -237,7 +237,7 @@ describe('crashed operations', () => {
       } else rows.push(['r', 'read', [], value, at, at + 5])
     }
     assert.equal(verdictOf(rows), 'linearizable')
-    // Two reads that no crashed write explains: each wrote another value.
+    // No crashed write explains these two reads, because each wrote a different value.
     rows.push(['r', 'read', [], '8', 10_000, 10_001])
     const verdict = check(operationsOf(rows), register, { timeoutMs: 10_000 })
     assert.equal(verdict.kind, 'not-linearizable')

@@ -1,10 +1,10 @@
 /**
- * Jepsen's history.edn, a map a line:
+ * Parses Jepsen's history.edn, which has one map per line:
  *
  *   {:process 9, :type :invoke, :f :append, :key "0", :value "x 9 0 y"}
  *
- * `:key` may be missing where there is one object. `:time` (nanoseconds), `:index` and `:error` are understood, other
- * keys passed over. Values are strings, integers, nil, true, false, keywords, and vectors of two of these.
+ * `:key` may be omitted if there is only one object. `:time` (nanoseconds), `:index` and `:error` are understood, and
+ * other keys are ignored. Values are strings, integers, nil, true, false, keywords, and vectors of two of these.
  */
 import { HistoryError } from '../../src/bench/linearizability/event.ts'
 import type { Value } from '../../src/bench/linearizability/operation.ts'
@@ -18,7 +18,7 @@ type Edn =
   | { readonly kind: 'keyword'; readonly name: string }
   | { readonly kind: 'vector'; readonly items: readonly Edn[] }
 
-/** Null for a line of the nemesis. Throws HistoryError. */
+/** Returns null for a nemesis line. Throws HistoryError. */
 export function parseEdn(text: string): JepsenLine | null {
   const map = new Reader(text).map()
   const process = map.get('process')
@@ -63,7 +63,7 @@ function jepsenValueOf(edn: Edn): JepsenValue {
 
 const wrong = (what: string) => new HistoryError(`${what}: accepted is ${accepted}`)
 
-/** The part of EDN that such lines are made of. Commas are spaces. */
+/** Reads the subset of EDN that these lines use. Commas are whitespace. */
 class Reader {
   private readonly text: string
   private at = 0
@@ -108,7 +108,7 @@ class Reader {
     throw this.unexpected('a string, an integer, nil, true, false or a keyword')
   }
 
-  /** EDN's escapes are JSON's, but for `\\b`, `\\f` and `\\/`, which do no harm. */
+  /** EDN's escapes are those of JSON, except for `\\b`, `\\f` and `\\/`, which are harmless to accept. */
   private string(): string {
     const literal = /"(?:[^"\\]|\\.)*"/y
     literal.lastIndex = this.at

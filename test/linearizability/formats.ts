@@ -3,7 +3,7 @@ import { parseEdn } from './edn.ts'
 import { eventOf, type JepsenLine } from './jepsen.ts'
 import { parseJepsenLog } from './jepsen-log.ts'
 
-/** Histories of Jepsen, of which there are many whose verdict is known: the checker is checked by them. */
+/** Jepsen's formats. Many of its histories have known verdicts, which makes them a test for the checker. */
 const jepsenFormat = (
   name: string,
   first: RegExp,
@@ -11,7 +11,7 @@ const jepsenFormat = (
   parse: (text: string) => JepsenLine | null,
 ): LineFormat => ({
   ...{ name, first, example },
-  // The EDN key-value histories are of stores that answer the empty string for what is missing.
+  // The EDN key-value histories come from stores that return the empty string for a missing key.
   absent: name === 'edn' ? '' : null,
   eventOf: (text, openCall) => {
     const line = parse(text)
@@ -31,6 +31,6 @@ const others = [
 
 export const formats = [...others.map(({ name }) => name), 'json']
 
-/** As the bench reads its own, and in these forms too. */
+/** Reads the bench's own format and these formats. */
 export const readAnyHistory: typeof readHistory = (chunks, options) =>
   readHistory(chunks, { ...options, others })

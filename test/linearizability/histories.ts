@@ -1,12 +1,12 @@
 /**
- * Histories for tests: written by hand, or seen by clients of one object that really is atomic; and the checker's judge, a
- * search over all orders that shares nothing with it but the models.
+ * Histories for tests, either written explicitly or observed by the clients of a truly atomic object. This file also
+ * has the oracle for the checker: a search over all orders that shares only the models with it.
  */
 import fc from 'fast-check'
 import type { Model, State } from '../../src/bench/linearizability/model.ts'
 import type { Operation, Value } from '../../src/bench/linearizability/operation.ts'
 
-/** `[process, f, args, result, calledAt, returnedAt]`; a return of null means that the outcome is unknown. */
+/** `[process, f, args, result, calledAt, returnedAt]`. A null `returnedAt` means that the outcome is unknown. */
 export type Row = [
   process: string,
   f: string,
@@ -30,13 +30,13 @@ export function operationsOf(rows: readonly Row[], key = ''): Operation[] {
   }))
 }
 
-/** Tries every order of every subset that has all answered operations. For a handful of operations. */
+/** Tries every order of every subset that includes all completed operations. Feasible only for a few operations. */
 export function isOrderable(operations: readonly Operation[], model: Model): boolean {
   const hasResponded = (each: Operation) => each.returnedAt !== Number.POSITIVE_INFINITY
   const go = (state: State, left: readonly Operation[]): boolean => {
     if (!left.some(hasResponded)) return true
     return left.some(next => {
-      // Nobody who returned before it was called may come after it.
+      // An operation that returned before this one was called must not be ordered after it.
       if (left.some(other => other.returnedAt < next.calledAt)) return false
       const after = model.functions.get(next.f)!.step(state, next.args, next.result)
       return (
@@ -56,7 +56,7 @@ export interface Asked {
   readonly args: readonly Value[]
 }
 
-/** Any operations whatever, with distinct places for their events: right and wrong ones. */
+/** Arbitrary operations, linearizable or not, whose events have distinct positions. */
 export function anyOperations(
   call: fc.Arbitrary<Asked & { result: Value | undefined }>,
   most: number,
@@ -94,8 +94,8 @@ export function anyOperations(
 }
 
 /**
- * What clients see of an atomic object: each step lets one process call, lets its call take effect, or lets it return (or
- * lose the answer). A call that is lost before its effect never happened; after it, it did.
+ * What clients observe of an atomic object. In each step, one process makes a call, has it take effect, or gets (or
+ * loses) the response. A call that is lost before its effect never happened, and one that is lost after it did.
  */
 export function atomicOperations(
   model: Model,
@@ -162,7 +162,9 @@ export const registerCall: fc.Arbitrary<Asked & { result: Value | undefined }> =
     .map(([from, to, result]) => ({ f: 'cas', args: [from, to], result })),
 )
 
-/** Counters and texts don't mix: an increment of a text is an error, which has no place in a history. */
+/**
+ * Counters and strings use separate keys, because incrementing a string is an error, which a history cannot express.
+ */
 export const kvAsk: fc.Arbitrary<Asked> = fc.oneof(
   fc.constant({ f: 'get', args: [] }),
   fc.constant({ f: 'incr', args: [] }),

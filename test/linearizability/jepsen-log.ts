@@ -1,10 +1,10 @@
 /**
- * Lines of a Jepsen test's log (the two seen in the wild: tabs, or columns of spaces):
+ * Parses the lines of a Jepsen test log, whose columns are separated by tabs or by spaces:
  *
  *   INFO  jepsen.util - 3	:invoke	:cas	[1 4]
  *   INFO  jepsen.util - 3	:fail	:read	:timed-out
  *
- * There is one register. What other loggers say, and what the nemesis did, is passed over.
+ * There is one register. Lines from other loggers and from the nemesis are ignored.
  */
 import { HistoryError } from '../../src/bench/linearizability/event.ts'
 import type { JepsenLine, JepsenValue } from './jepsen.ts'
@@ -15,7 +15,7 @@ const operationLine =
 const accepted =
   'INFO  jepsen.util - PROCESS :invoke|:ok|:fail|:info :read|:write|:cas nil|INTEGER|[INTEGER INTEGER]|:REASON'
 
-/** Null for a line that is no part of the history. Throws HistoryError. */
+/** Returns null for a line that is not part of the history. Throws HistoryError. */
 export function parseJepsenLog(text: string): JepsenLine | null {
   const [, logger, rest] = logLine.exec(text) ?? []
   if (logger === undefined) throw new HistoryError(`not a line of a Jepsen log: accepted is ${accepted}`)

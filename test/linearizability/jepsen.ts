@@ -1,11 +1,11 @@
 /**
- * How Jepsen's histories say what was asked and answered, shared by its log lines and its EDN maps: one `value` that is
- * the argument in a call and the answer (or the argument again) in a completion.
+ * How Jepsen's log lines and EDN maps represent requests and responses. A single `value` is the argument in a call, and
+ * the result (or the argument again) in a completion.
  */
 import { HistoryError, type HistoryEvent } from '../../src/bench/linearizability/event.ts'
 import type { Operation, Value } from '../../src/bench/linearizability/operation.ts'
 
-/** What stands for a value: nil, one value, a pair, or a keyword such as `:timed-out`, which explains a failure. */
+/** A value is nil, a scalar, a pair, or a keyword such as `:timed-out` that explains a failure. */
 export type JepsenValue =
   | { readonly kind: 'value'; readonly value: Value }
   | { readonly kind: 'pair'; readonly values: readonly [Value, Value] }
@@ -20,7 +20,7 @@ export interface JepsenLine {
   readonly timeMs: number | null
 }
 
-/** Of a call: null for functions that answer a value, one value, or a pair. */
+/** The argument of each function: none if it returns a value, otherwise one value or a pair. */
 const argumentKinds: Readonly<Record<string, 'none' | 'one' | 'pair'>> = {
   read: 'none',
   get: 'none',
@@ -50,7 +50,7 @@ export function eventOf(
     throw new HistoryError(`process ${process} completes :${f} and has called :${call.f}`)
   }
   if (type === 'info') return { type, process, timeMs }
-  // A compare-and-set that names its arguments was answered "no"; one that gives a reason was not answered.
+  // A failed compare-and-set that repeats its arguments got a negative response. One that gives a reason got none.
   if (type === 'fail' && !(kind === 'pair' && value.kind === 'pair')) return { type, process, timeMs }
   if (kind === 'none')
     return { type: 'ok', process, value: f === 'del' ? undefined : answerOf(f, value), timeMs }

@@ -42,7 +42,7 @@ const written = [
 ]
 
 describe('npm run check-history', () => {
-  it('exits 0 and says linearizable', async () => {
+  it('exits with status 0 and prints linearizable', async () => {
     const { code, out, err } = await run([
       file('right', [...written, '{"type":"ok","process":"b","value":"1"}']),
     ])
@@ -50,7 +50,7 @@ describe('npm run check-history', () => {
     assert.match(out, /^linearizable: 2 operations on 1 key, 0 of unknown outcome; /)
   })
 
-  it('exits 1 and shows the window that can not be ordered; for tools as JSON', async () => {
+  it('exits with status 1 and shows the window that cannot be ordered, also as JSON', async () => {
     const path = file('wrong', [...written, '{"type":"ok","process":"b","value":null}'])
     const [text, json] = await Promise.all([run([path, '--model', 'kv']), run([path, '-o', 'json'])])
     assert.deepEqual([text.code, json.code], [1, 1])
@@ -71,7 +71,7 @@ describe('npm run check-history', () => {
     })
   })
 
-  it('exits 75 and says unknown when time ends', async () => {
+  it('exits with status 75 and prints unknown when time runs out', async () => {
     const lines = [header]
     for (let i = 0; i < 14; i++) lines.push(`{"type":"invoke","process":${i},"f":"append","args":["<${i}>"]}`)
     for (let i = 0; i < 14; i++) lines.push(`{"type":"ok","process":${i}}`)
@@ -81,7 +81,7 @@ describe('npm run check-history', () => {
     assert.match(out, /^unknown: time ended \(--timeout\): 15 operations/)
   })
 
-  it('exits 2 and says what is accepted for what it does not understand', async () => {
+  it('exits with status 2 for invalid input and says what it expects', async () => {
     const path = file('bad', [header, 'x'])
     const all = await Promise.all([
       run([]),
@@ -106,7 +106,7 @@ describe('npm run check-history', () => {
     for (const [index, { err }] of all.entries()) assert.match(err, patterns[index]!)
   })
 
-  it('reads standard input, and prints help', async () => {
+  it('reads standard input and prints help', async () => {
     const [input, help] = await Promise.all([
       run(
         ['-', '--model', 'register'],

@@ -1,7 +1,7 @@
 /**
- * `npm run check-history -- FILE --model register|kv`. The verdict is the exit status: 0 linearizable, 1 NOT, 75 unknown
- * (time or memory ended first); 2 is a command line or a file that can't be understood, 70 a fault of the checker, so
- * that nothing else can be taken for a verdict.
+ * `npm run check-history -- FILE --model register|kv`. The exit status is the verdict: 0 for linearizable, 1 for not
+ * linearizable, and 75 for unknown (out of time or memory). An invalid command line or file gives 2 and a bug in the
+ * checker 70, so that no failure can be mistaken for a verdict.
  */
 import { createReadStream } from 'node:fs'
 import { getSystemErrorMap } from 'node:util'
@@ -29,7 +29,7 @@ interface Asked {
   readonly isJson: boolean
 }
 
-/** Null when only help was wanted, which is printed then. */
+/** Prints the help and returns null if only that was requested. */
 function askedOf(args: readonly string[]): Asked | null {
   const parser = yargs()
     .scriptName('check-history')
@@ -214,7 +214,7 @@ function operationJson(operation: Operation): object {
     args,
     ...(result === undefined ? {} : { value: result }),
     call_line: calledAt,
-    // A window has answered operations only, so there is a line.
+    // A window has only completed operations, so there is always a line.
     return_line: returnedAt,
     ...(calledMs === null ? {} : { call_ms: calledMs, return_ms: returnedMs }),
   }

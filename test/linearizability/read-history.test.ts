@@ -35,7 +35,7 @@ const never = Number.POSITIVE_INFINITY
 describe('a Jepsen log', () => {
   const log = (...lines: string[]) => lines.map(line => `INFO  jepsen.util - ${line}\n`).join('')
 
-  it('tells calls, answers, refusals, failures and unknown outcomes apart', async () => {
+  it('distinguishes calls, responses, rejections, failures and unknown outcomes', async () => {
     const history = await read(
       log(
         '0\t:invoke\t:read\tnil',
@@ -62,12 +62,12 @@ describe('a Jepsen log', () => {
     ])
   })
 
-  it('passes over other loggers and the nemesis', async () => {
+  it('ignores other loggers and the nemesis', async () => {
     const text = `INFO  jepsen.core - Worker 3 starting\n${log(':nemesis\t:info\t:start\tnil', '0\t:invoke\t:read\tnil', '0\t:ok\t:read\tnil')}`
     assert.deepEqual(short(await read(text, 'register')), [['0', 'read', '', [], null, 3, 4]])
   })
 
-  it('is refused with the number of the wrong line and what is accepted', async () => {
+  it('is rejected with the line number and what was expected', async () => {
     const call = '0\t:invoke\t:write\t2'
     await refuses(
       log(call, 'nonsense'),
@@ -106,7 +106,7 @@ describe('a Jepsen log', () => {
 })
 
 describe('an EDN history', () => {
-  it('is read whatever the order of its keys, with strings, vectors, times and errors', async () => {
+  it('is read in any key order, with strings, vectors, times and errors', async () => {
     const history = await read(
       [
         '{:process 9, :type :invoke, :f :append, :key "0", :value "x \\"9\\" 0 y", :time 1500000}',
@@ -131,14 +131,14 @@ describe('an EDN history', () => {
     assert.deepEqual([history.operations[0]!.calledMs, history.operations[0]!.returnedMs], [1.5, 2.5])
   })
 
-  it('reads the empty string where nothing was put', async () => {
+  it('reads the empty string for a key that was never written', async () => {
     const text =
       '{:process 0, :type :invoke, :f :get, :key "a", :value nil}\n{:process 0, :type :ok, :f :get, :key "a", :value ""}\n'
     const { operations, model } = await read(text, 'kv')
     assert.equal(check(operations, model).kind, 'linearizable')
   })
 
-  it('is refused with the number of the wrong line, the column and what is accepted', async () => {
+  it('is rejected with the line number, the column and what was expected', async () => {
     const good = '{:process 0, :type :invoke, :f :get, :key "a", :value nil}\n'
     await refuses(
       `${good}{:process 0, :type :ok, :f :get, :key "a`,
@@ -217,7 +217,7 @@ describe('our own format', () => {
     assert.equal(check(history.operations, history.model).kind, 'linearizable')
   })
 
-  it('takes numbers and truth values for their texts', async () => {
+  it('reads numbers and booleans as their text', async () => {
     const text = [
       '{"format":"roundhouse-history","version":1}',
       '{"type":"invoke","process":1,"f":"cas","args":[4,"5"]}',
@@ -227,7 +227,7 @@ describe('our own format', () => {
     assert.deepEqual(short(await read(text, 'register')), [['1', 'cas', '', ['4', '5'], 'false', 2, 3]])
   })
 
-  it('passes over a last line that a crash cut off, and over no other', async () => {
+  it('ignores a last line that a crash truncated, but no other line', async () => {
     const text = recorded(recorder => recorder.invoke('c1', 'set', 'k', ['v']).ok())
     for (let cut = 1; cut < 20; cut++) {
       const { operations } = await read(text.slice(0, -1 - cut))
@@ -236,7 +236,7 @@ describe('our own format', () => {
     await refuses(`${text.slice(0, -5)}\n{}\n`, null, /^line 3: not JSON .*: expected one object per line/)
   })
 
-  it('is refused with the number of the wrong line and what is accepted', async () => {
+  it('is rejected with the line number and what was expected', async () => {
     const header = '{"format":"roundhouse-history","version":1}\n'
     const invoke = '{"type":"invoke","process":1,"f":"get","time":5}\n'
     await refuses(header, null, /^line 1: the history names no model: specify register or kv/)
@@ -288,13 +288,13 @@ describe('our own format', () => {
 })
 
 describe('reading', () => {
-  it('refuses what has no known format, and what is empty', async () => {
+  it('rejects an unknown format and empty input', async () => {
     await refuses('once upon a time\n', 'kv', /^line 1: unknown format: expected a Jepsen log .*EDN.*JSON/)
     await refuses('\n\n', 'kv', /^the history is empty/)
     await refuses('INFO  jepsen.util - 0\t:invoke\t:read\tnil\n', null, /^line 1: the history names no model/)
   })
 
-  it('refuses a line without end', async () => {
+  it('rejects an endless line', async () => {
     const chunk = new Uint8Array(lineCharactersMax / 4).fill(0x20)
     await assert.rejects(
       readAnyHistory([chunk, chunk, chunk, chunk, chunk], { model: 'kv', format: null }),
@@ -302,7 +302,7 @@ describe('reading', () => {
     )
   })
 
-  it('does not care where chunks are cut', async () => {
+  it('does not depend on how the input is split', async () => {
     const text =
       '{"format":"roundhouse-history","version":1,"model":"kv"}\n{"type":"invoke","process":"ü","f":"set","args":["→"]}\n{"type":"ok","process":"ü"}\n'
     const bytes = new TextEncoder().encode(text)

@@ -19,7 +19,7 @@ function windowOf(operations: Operation[], model: Model = register): Window {
   return verdict.window
 }
 
-/** A long correct history of unique values around a few rows of one's own. */
+/** A long, correct history of unique values around the given rows. */
 function amid(middle: Row[]): Operation[] {
   const rows: Row[] = []
   const some = (from: number, count: number) => {
@@ -38,7 +38,7 @@ function amid(middle: Row[]): Operation[] {
 }
 
 describe('the smallest window', () => {
-  it('is a single read when nobody wrote what it answered', () => {
+  it('is a single read if its value was never written', () => {
     const window = windowOf(amid([['x', 'read', [], '7', 0, 1]]))
     assert.deepEqual(window.operations.map(callText), ['read'])
     assert.equal(window.others, 800)
@@ -64,7 +64,7 @@ describe('the smallest window', () => {
     assert.equal(window.startsAt, 5004)
   })
 
-  it('is the two increments that got one number', () => {
+  it('is the two increments that got the same result', () => {
     const rows: Row[] = Array.from({ length: 50 }, (_, i) => [
       'a',
       'incr',
@@ -81,7 +81,7 @@ describe('the smallest window', () => {
     )
   })
 
-  it('blames nobody for what the search did not come to see', () => {
+  it('does not blame operations that the search never reached', () => {
     const rows: Row[] = Array.from({ length: 10 }, (_, i) => [
       'a',
       'incr',
@@ -90,14 +90,14 @@ describe('the smallest window', () => {
       10 * i,
       10 * i + 5,
     ])
-    // Nobody can have made 77 of it, so that the search need not begin; what the last call does is anybody's guess.
+    // No order can produce 77, so the search need not start, and the effect of the last call is unknown.
     rows.push(['b', 'get', [], '77', 200, 201], ['c', 'incr', [], undefined, 300, null])
     const window = windowOf(operationsOf(rows), kv)
     assert.deepEqual(window.operations.map(callText), ['get'])
     assert.equal(window.startsAt, null)
   })
 
-  it('keeps a crashed write in play: what it explains is no violation', () => {
+  it('considers a crashed write, so that what it explains is not a violation', () => {
     const window = windowOf(
       amid([
         ['c', 'write', ['1'], undefined, 0, null],
@@ -107,11 +107,11 @@ describe('the smallest window', () => {
         ['x', 'read', [], '1', 7, 8],
       ]),
     )
-    // The write of 1 explains either read and not both; without the write of 2 the first needs no explanation.
+    // The write of 1 explains either read but not both. Without the write of 2, the first read needs no explanation.
     assert.deepEqual(window.operations.map(callText), ['write 2', 'read', 'write 3', 'read'])
   })
 
-  it('is whole when time ends before it is small, and says so', () => {
+  it('is returned unminimized if time runs out, and says so', () => {
     const verdict = check(amid([['x', 'read', [], '7', 0, 1]]), register, { windowMs: 0, now: slow() })
     assert.ok(verdict.kind === 'not-linearizable')
     assert.equal(verdict.window.operations.length, 801)
@@ -122,7 +122,7 @@ describe('the smallest window', () => {
     ['register', register, registerCall],
     ['kv', kv, kvCall],
   ] as const) {
-    it(`holds of itself, and without any one of its operations no more: ${name}`, () => {
+    it(`is a violation by itself, but not without any one of its operations: ${name}`, () => {
       fc.assert(
         fc.property(anyOperations(call, 7), operations => {
           const verdict = check(operations, model)
@@ -150,7 +150,7 @@ describe('the smallest window', () => {
   }
 })
 
-/** Every state that orders of what was called before `from` lead to, with all in that had returned. */
+/** Every state reachable by ordering the operations called before `from`, including all that had returned. */
 function statesAt(operations: readonly Operation[], model: Model, from: number): State[] {
   const states = new Set<State>()
   const go = (state: State, left: readonly Operation[]) => {
@@ -172,7 +172,9 @@ function statesAt(operations: readonly Operation[], model: Model, from: number):
   return [...states]
 }
 
-/** The window's claim by brute force: a subset of the others, within their time, and all that are required. */
+/**
+ * Checks the window by brute force: all required operations plus any subset of the others, within their time bounds.
+ */
 function isPossible(
   operations: readonly Operation[],
   window: Window,
@@ -190,14 +192,14 @@ function isPossible(
   return false
 }
 
-/** A clock that goes on by a second at each look. */
+/** A clock that advances by one second on each reading. */
 function slow(): () => number {
   let ms = 0
   return () => (ms += 1000)
 }
 
 describe('the timeline', () => {
-  it('draws who overlaps whom', () => {
+  it('draws which operations overlap', () => {
     const operations = operationsOf([
       ['a', 'write', ['1'], undefined, 12, 30],
       ['b', 'cas', ['1', '2'], 'true', 15, 40],
@@ -213,7 +215,7 @@ describe('the timeline', () => {
     ])
   })
 
-  it('shows times where there are any, and the last of very many operations', () => {
+  it('shows times if there are any, and only the last of very many operations', () => {
     const rows = Array.from({ length: 70 }, (_, i): Row => ['a', 'write', ['1'], undefined, 2 * i, 2 * i + 1])
     const operations = operationsOf(rows).map(each => ({
       ...each,

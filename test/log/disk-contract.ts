@@ -10,7 +10,7 @@ export function commit(file: File, position: number, chunks: readonly Uint8Array
   return promise
 }
 
-/** What every Disk does. Call inside `describe`; `makeDisk` gives an empty one. */
+/** The tests that every Disk must pass. Call it inside `describe`. `makeDisk` returns an empty disk. */
 export function diskContract(makeDisk: () => Disk): void {
   const text = (file: File, position = 0, length = 1000) => toUtf8(file.read(position, length))
 
@@ -35,7 +35,7 @@ export function diskContract(makeDisk: () => Disk): void {
     file.close()
   })
 
-  it('gives each read bytes of its own', () => {
+  it('returns separate bytes for each read', () => {
     const file = makeDisk().open('a', { create: true })
     file.write(0, fromUtf8('abc'))
     const first = file.read(0, 3)
@@ -54,7 +54,7 @@ export function diskContract(makeDisk: () => Disk): void {
     reader.close()
   })
 
-  it('cuts and grows with truncate; what grows back is zero', () => {
+  it('shrinks and grows with truncate, and fills new space with zeros', () => {
     const file = makeDisk().open('a', { create: true })
     file.write(0, fromUtf8('hello world'))
     file.truncate(5)
@@ -72,14 +72,14 @@ export function diskContract(makeDisk: () => Disk): void {
     file.close()
   })
 
-  it('commits nothing too', async () => {
+  it('accepts an empty commit', async () => {
     const file = makeDisk().open('a', { create: true })
     await commit(file, 0, [])
     assert.equal(file.size(), 0)
     file.close()
   })
 
-  it('calls done of a commit later, never inside the call', async () => {
+  it('completes a commit asynchronously', async () => {
     const file = makeDisk().open('a', { create: true })
     let returned = false
     const { promise, resolve } = deferred<boolean>()
@@ -89,7 +89,7 @@ export function diskContract(makeDisk: () => Disk): void {
     file.close()
   })
 
-  it('allows one commit at a time, and no close meanwhile', async () => {
+  it('allows one commit at a time, and no close during it', async () => {
     const file = makeDisk().open('a', { create: true })
     const first = commit(file, 0, [fromUtf8('x')])
     assert.throws(() => file.commit(0, [fromUtf8('y')], () => {}), /in progress/)
@@ -99,7 +99,7 @@ export function diskContract(makeDisk: () => Disk): void {
     assert.throws(() => file.read(0, 1), /after close/)
   })
 
-  it('throws ENOENT for a file that is not there', () => {
+  it('throws ENOENT for a missing file', () => {
     const disk = makeDisk()
     assert.throws(() => disk.open('a'), { code: 'ENOENT' })
     assert.throws(() => disk.open('none/a', { create: true }), { code: 'ENOENT' })
@@ -108,7 +108,7 @@ export function diskContract(makeDisk: () => Disk): void {
     assert.throws(() => disk.syncDirectory('none'), { code: 'ENOENT' })
   })
 
-  it('lists names in order; a missing directory is empty', () => {
+  it('lists names in order, and a missing directory as empty', () => {
     const disk = makeDisk()
     disk.makeDirectory('x/y')
     for (const name of ['c', 'a', 'b']) disk.open(`x/${name}`, { create: true }).close()
@@ -135,7 +135,7 @@ export function diskContract(makeDisk: () => Disk): void {
     assert.equal(disk.exists('b'), false)
   })
 
-  it('removes a tree, also one that is not there', () => {
+  it('removes a tree, even a missing one', () => {
     const disk = makeDisk()
     disk.makeDirectory('x/y')
     disk.open('x/y/a', { create: true }).close()
@@ -144,7 +144,7 @@ export function diskContract(makeDisk: () => Disk): void {
     assert.deepEqual(disk.list(''), [])
   })
 
-  it('syncs files and directories and knows its free space', () => {
+  it('syncs files and directories and reports its free space', () => {
     const disk = makeDisk()
     const file = disk.open('a', { create: true })
     file.write(0, fromUtf8('x'))

@@ -25,7 +25,7 @@ describe('the real disk', () => {
 
 const makeSim = () => new SimDisk({ schedule: setImmediate })
 
-/** All unsynced names and sizes survive; sectors meet `sector`. */
+/** All unsynced names and sizes survive. `sector` decides what happens to sectors. */
 const fate = (sector: SectorFate, changes: Partial<CrashFate> = {}): CrashFate => ({
   random: new Prng(1),
   names: (_, pending) => pending,
@@ -89,7 +89,7 @@ describe('a crash of the simulated disk', () => {
     )
   })
 
-  it('may lose growth and undo a cut that were not synced', () => {
+  it('may undo unsynced growth and truncation', () => {
     const disk = written('longer than before')
     disk.crashWith(fate('kept', { size: (_, synced) => synced }))
     assert.equal(content(disk), 'longer ')
@@ -123,7 +123,7 @@ describe('a crash of the simulated disk', () => {
     assert.deepEqual(disk.list('x'), ['a'])
   })
 
-  it('ends every open file, and a commit under way never completes', async () => {
+  it('invalidates every open file, and a commit in flight never completes', async () => {
     const disk = makeSim()
     const file = disk.open('a', { create: true })
     let completed = false
@@ -162,7 +162,7 @@ describe('a crash of the simulated disk', () => {
 })
 
 describe('faults of the simulated disk', () => {
-  it('fail once where told', async () => {
+  it('fail the chosen operation once', async () => {
     const disk = makeSim()
     const file = disk.open('a', { create: true })
     disk.failOnce('write', 'b')

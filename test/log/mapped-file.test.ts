@@ -64,7 +64,7 @@ for (const [name, mapper] of Object.entries(mappers)) {
       file.close()
     })
 
-    it('gives no bytes once it is closed', () => {
+    it('returns no bytes once it is closed', () => {
       writeFileSync(join(root, 'c'), 'content')
       const file = mapper()('c')
       file.close()
@@ -94,7 +94,7 @@ describe('a mapping', { skip: process.platform === 'linux' ? false : 'reads /pro
     assert.equal(mapsOf('/e').length, 0)
   })
 
-  it('gives its addresses back once nobody can see them, closed or forgotten', async () => {
+  it('releases its address space once it is unreachable, whether or not it was closed', async () => {
     const bytes = 4 << 20
     writeFileSync(join(root, 'f'), Buffer.alloc(bytes, 7))
     const base = addressSpace()
@@ -113,7 +113,7 @@ describe('a mapping', { skip: process.platform === 'linux' ? false : 'reads /pro
     assert.equal(statSync(join(root, 'f')).size, bytes)
   })
 
-  it('falls back to the heap where the kernel refuses to map', () => {
+  it('falls back to the heap if mmap fails', () => {
     const fallBack: MapFile = () => ({ kind: 'heap', bytes: Buffer.from('from the heap'), close() {} })
     // A directory opens and has a size, but has no pages.
     assert.equal(Buffer.from(memoryMapper(root, fallBack)('.').bytes).toString(), 'from the heap')

@@ -21,7 +21,7 @@ const baseOffset = 2 ** 40
 
 const none = new Uint8Array()
 
-/** The record `i` is of the time 10 × i. */
+/** Record `i` has the timestamp 10 × i. */
 function heapIndex(lengths: readonly number[], base = baseOffset): HeapIndex {
   const index = new HeapIndex(base, 32, () => 10 * (index.nextOffset - base))
   for (const length of lengths) {
@@ -53,11 +53,11 @@ const positionsOf = (index: HeapIndex | SealedIndex) =>
   )
 
 describe('the growing index', () => {
-  it('knows where each record begins and where the last one ends', () => {
+  it('knows where each record starts and where the last one ends', () => {
     assert.deepEqual(positionsOf(heapIndex([10, 20, 8])), [32, 42, 62, 70])
   })
 
-  it('forgets from an offset on', () => {
+  it('truncates at an offset', () => {
     const index = heapIndex([10, 20, 8])
     index.truncate(baseOffset + 1)
     assert.deepEqual(positionsOf(index), [32, 42])
@@ -65,7 +65,7 @@ describe('the growing index', () => {
     assert.deepEqual(positionsOf(index), [32, 42, 50])
   })
 
-  it('refuses gaps, offsets outside and positions that do not fit', () => {
+  it('rejects gaps, out-of-range offsets and positions that do not fit', () => {
     const index = heapIndex([10])
     assert.throws(() => index.append(43, 50, none), BrokenInvariant)
     assert.throws(() => index.append(42, positionMax + 1, none), BrokenInvariant)
@@ -73,7 +73,7 @@ describe('the growing index', () => {
     assert.throws(() => index.position(baseOffset + 2), BrokenInvariant)
   })
 
-  it('knows the time of the first record, and of one an interval of bytes', () => {
+  it('stores the timestamp of the first record and of one record per byte interval', () => {
     assert.deepEqual(timesOf(heapIndex([]).times), [Number.POSITIVE_INFINITY])
     const half = timeIntervalBytes / 2
     const index = heapIndex([half, half - 1, 1, 8, 9 * half, 8, half, half, 8])
@@ -90,7 +90,7 @@ describe('the growing index', () => {
     }
   })
 
-  it('leads a time to the records around it', () => {
+  it('maps a timestamp to the records around it', () => {
     const { times } = heapIndex(Array(10).fill(timeIntervalBytes / 2))
     const found = (timeMs: number) => {
       const { earlier, later } = around(times, timeMs, 10)
@@ -113,7 +113,7 @@ describe('the growing index', () => {
 describe('the index file', () => {
   const lengths = fc.array(fc.integer({ min: 8, max: 100_000 }), { maxLength: 300 })
 
-  it('says what the growing index said', () => {
+  it('has the same contents as the growing index', () => {
     fc.assert(
       fc.property(lengths, lens => {
         const index = heapIndex(lens)
@@ -129,7 +129,7 @@ describe('the index file', () => {
     )
   })
 
-  it('is refused for another life or another base of the store, and let go', () => {
+  it('is rejected and released if the store has another incarnation or base offset', () => {
     const bytes = encodeIndex(heapIndex([10, 20]), salt)
     const file = inMemory(bytes)
     assert.equal(SealedIndex.open(file, salt + 1, baseOffset), null)
@@ -137,7 +137,7 @@ describe('the index file', () => {
     assert.equal(SealedIndex.open(inMemory(bytes), salt, baseOffset + 1), null)
   })
 
-  it('is refused when it is cut, longer, or any bit of its header is flipped', () => {
+  it('is rejected if it is truncated or extended, or if any header bit is flipped', () => {
     const bytes = encodeIndex(heapIndex([10, 20, 30]), salt)
     for (let length = 0; length < bytes.byteLength; length++) {
       assert.equal(SealedIndex.open(inMemory(bytes.subarray(0, length)), salt, baseOffset), null)
@@ -150,7 +150,7 @@ describe('the index file', () => {
     }
   })
 
-  it('knows of every flipped bit of its body when it is asked', () => {
+  it('detects every flipped bit in its body when it is verified', () => {
     const bytes = encodeIndex(heapIndex([10, timeIntervalBytes, 30]), salt)
     for (let bit = indexHeaderBytes * 8; bit < bytes.byteLength * 8; bit++) {
       const flipped = bytes.slice()
@@ -159,7 +159,7 @@ describe('the index file', () => {
     }
   })
 
-  it('replaces an older one without touching the bytes of that', () => {
+  it('replaces an older file without modifying that file’s bytes', () => {
     const disk = new SimDisk({ schedule: setImmediate })
     writeIndexFile(disk, 'i', heapIndex([10, 20, 30]), salt)
     const old = disk.open('i')

@@ -8,7 +8,7 @@ import { RecordBlock, recordHeaderBytes } from '../../src/log/record-block.ts'
 describe('a block of records', () => {
   const data = fc.uint8Array({ maxLength: 40 })
 
-  it('gives back what was added, without those that were skipped', () =>
+  it('returns the added records, except skipped ones', () =>
     fc.assert(
       fc.property(data, fc.array(data, { maxLength: 20 }), fc.nat(20), (ahead, rest, skipped) => {
         const block = blockOf(ahead, rest)
@@ -34,7 +34,7 @@ describe('a block of records', () => {
     assert.deepEqual([block.position(0), block.position(1), block.position(2)], [0, 10, image.length])
   })
 
-  it('has the same checksums where those of the records’ ends are known', () =>
+  it('has the same checksums if those of the records’ tails are precomputed', () =>
     fc.assert(
       fc.property(
         data,
@@ -48,7 +48,7 @@ describe('a block of records', () => {
       ),
     ))
 
-  it('does not vouch for what has changed since', () => {
+  it('does not give a valid checksum to data that has changed since', () => {
     const [record, sum] = [Buffer.from('intact'), crc32(fromUtf8('tact'))]
     record[4]! ^= 1
     const block = new RecordBlock(100)
@@ -58,7 +58,7 @@ describe('a block of records', () => {
     assert.equal(image.readUInt32LE(4), crc32(fromUtf8('intact'), 3))
   })
 
-  it('has its data where it was when it is written again elsewhere', () => {
+  it('keeps its data in place when it is rewritten at another position', () => {
     const block = RecordBlock.of([fromUtf8('one'), emptyBytes])
     const before = block.data(0)
     block.image(() => 1)
@@ -68,7 +68,7 @@ describe('a block of records', () => {
   })
 })
 
-/** `tailBytes`: of each record so many at the end have a checksum that is known. */
+/** The last `tailBytes` of each record have a precomputed checksum. */
 function blockOf(ahead: Bytes, rest: readonly Bytes[], tailBytes = 0): RecordBlock {
   const sizes = rest.map(each => recordHeaderBytes + ahead.length + each.length)
   const block = new RecordBlock(sizes.reduce((sum, each) => sum + each, 0))

@@ -1,6 +1,6 @@
 /**
- * Random histories of a log against an array, on a disk that crashes. The model knows what was noted durable; after a
- * crash exactly that must be there again, and after a clean close everything.
+ * Checks random histories of a log against an array, on a disk that crashes. The model tracks what was noted as
+ * durable. Exactly that must survive a crash, and everything must survive a clean close.
  */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
@@ -16,13 +16,13 @@ import { WarmSegments } from '../../src/log/warm-segments.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 
 const directory = 'streams/a/0'
-/** Of one log all files are small; of another some take several intervals of the time index. */
+/** With the first size all files are small. With the second, some span several intervals of the time index. */
 const segmentBytesMaxOf = [1500, 30_000]
 
 const timeBytes = 4
 const timeOf = (data: Bytes) => new DataView(data.buffer, data.byteOffset).getUint32(0)
 
-/** Data of a time, and something. */
+/** Returns record data that consists of a timestamp and `rest`. */
 function dataAt(timeMs: number, rest: Bytes): Bytes {
   const data = new Uint8Array(timeBytes + rest.byteLength)
   new DataView(data.buffer).setUint32(0, timeMs)
@@ -73,7 +73,7 @@ class Run {
     this.records.push(...batch)
   }
 
-  /** What the next sync is to make durable: a checkpoint notes first and syncs when its turn comes. */
+  /** Notes what the next sync must make durable. A checkpoint also notes first and syncs later. */
   note(): void {
     this.noting = { start: this.start, end: this.records.length }
   }
@@ -106,13 +106,13 @@ class Run {
       if (this.disk.exists(path)) this.disk.unlink(path)
   }
 
-  /** `isNoted`: the owner remembers only what it noted, so the tail is cut and comes again from elsewhere. */
+  /** With `isNoted`, the owner remembers only what it noted, so the tail is truncated and replayed from elsewhere. */
   reopen(isNoted: boolean): void {
     this.finishSync()
     this.log.close()
     if (isNoted) this.resume()
     else {
-      // Files before the start may still be there: everything that is there is a record of ours.
+      // Files before the start may still exist, but they contain only records that we wrote.
       this.log = this.opened(null)
       assert.deepEqual(this.log.truncateBefore(this.start), { kind: 'done' })
     }
@@ -132,7 +132,7 @@ class Run {
     this.records.length = this.noted.end
     this.log = this.opened(this.noted)
     this.check()
-    // Replay, in batches of another size; or the lost records never come, others do.
+    // Either the records are replayed in batches of another size, or different records replace them.
     if (this.random.next() < 0.5) {
       for (const data of lost) this.log.append(data)
       this.records.push(...lost)
@@ -161,7 +161,7 @@ class Run {
     for (const [i, data] of some.records.entries()) assert.ok(equalBytes(data, records[from + i]!))
   }
 
-  /** A time near one that is or was there, by a linear search too. */
+  /** Seeks a timestamp near a current or former one, and compares the result with a linear search. */
   checkSeek(log = this.log): void {
     const { records, start, random } = this
     const some = records[random.below(records.length)]
@@ -175,7 +175,7 @@ function linear(records: readonly Bytes[], start: number, timeMs: number): numbe
   return found === -1 ? records.length : found
 }
 
-/** How many records a range of `bytesMax` bytes takes. */
+/** How many records fit in a range of `bytesMax` bytes. */
 function expectedCount(records: readonly Bytes[], bytesMax: number): number {
   let sum = 0
   let count = 0
@@ -224,7 +224,7 @@ describe('any history of a segmented log', () => {
   })
 })
 
-/** A log of some segments, all of it noted and synced. */
+/** Returns a log of several segments that is fully noted and synced. */
 function settled(seed: number): Run {
   const run = new Run(seed)
   while (run.disk.list(directory).length < 7) run.append(1 + run.random.below(8), run.segmentBytesMax / 8)
@@ -233,7 +233,9 @@ function settled(seed: number): Run {
   return run
 }
 
-/** Each record by itself and all at once: right, or refused as corrupt. Returns the offsets that were refused. */
+/**
+ * Reads the records singly and as a range. Each must be correct or rejected as corrupt. Returns the rejected offsets.
+ */
 function refused(log: SegmentedLog, records: readonly Bytes[]): number[] {
   const found: number[] = []
   const orRefused = (offset: number, read: () => boolean) => {
@@ -283,7 +285,7 @@ describe('a flipped bit', () => {
     )
   })
 
-  it('in any byte of a record is found, and what is refused is that record alone; of a header, its file', () => {
+  it('is detected in any byte, and invalidates only its record, or its file if it is in the file header', () => {
     fc.assert(
       fc.property(rot, fc.boolean(), ([seed, where, bit], isReopened) => {
         const run = settled(seed)
@@ -300,7 +302,8 @@ describe('a flipped bit', () => {
         const lost = refused(opening.log, run.records)
         if (position >= storeHeaderBytes) assert.equal(lost.length, 1)
         else {
-          // The header is read when a file is opened: a warm segment has it in memory, a cold one is refused whole.
+          // The header is read when a file is opened. A warm segment has it in memory, and a cold one is rejected
+          // entirely.
           assert.ok(!isReopened)
           const [file] = run.log.files(0, run.records.length).filter(other => other.path === path)
           assert.ok(lost.length === 0 || lost.length === file!.to - file!.from)

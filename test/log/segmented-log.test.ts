@@ -103,7 +103,7 @@ function text(log: SegmentedLog, offset: number): string {
   return toUtf8((result as { data: Uint8Array }).data)
 }
 
-/** The files of `disk` that are open from now on. */
+/** Tracks the files of `disk` that are opened from now on and not yet closed. */
 function openFilesOf(disk: Disk): ReadonlySet<File> {
   const files = new Set<File>()
   const open = disk.open.bind(disk)
@@ -125,14 +125,14 @@ const synced = (log: SegmentedLog) =>
 
 for (const [name, makePlace] of Object.entries(places)) {
   describe(`a segmented log ${name}`, () => {
-    it('is empty when it is new, and begins at 0 or where it is told', () => {
+    it('is empty when it is new, and starts at 0 or at a given offset', () => {
       const log = openLog(makePlace())
       assert.deepEqual([log.lowestOffset, log.nextOffset, texts(log)], [0, 0, []])
       const later = openLog(makePlace(), { noted: { start: 70, end: 70 } })
       assert.deepEqual([later.lowestOffset, later.append(dataOf(70)), text(later, 70)], [70, 70, textOf(70)])
     })
 
-    it('gives dense offsets and reads each record back, over segments', () => {
+    it('assigns dense offsets and reads each record back across segments', () => {
       const log = filled(makePlace(), 23)
       assert.deepEqual([log.lowestOffset, log.nextOffset], [0, 23])
       for (let offset = 0; offset < 23; offset++) assert.equal(text(log, offset), textOf(offset))
@@ -147,7 +147,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(place.disk.list('streams/1'), names)
     })
 
-    it('keeps a batch in one segment, even one longer than a segment should be', () => {
+    it('keeps a batch in one segment, even if it exceeds the segment size', () => {
       const place = makePlace()
       const log = openLog(place)
       log.append(dataOf(0))
@@ -166,7 +166,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(log, 0, 3, 0), ['', ''])
     })
 
-    it('reads a range within its ends and its bytes, at least one record', () => {
+    it('reads a range within its bounds and byte limit, but at least one record', () => {
       const log = filled(makePlace(), 23)
       assert.deepEqual(texts(log, 3, 14), textsOf(3, 14))
       assert.deepEqual(texts(log, 3, 99), textsOf(3, 23))
@@ -178,7 +178,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(log, 9, 9), [])
     })
 
-    it('answers an offset outside with the offsets it has', () => {
+    it('reports its range for an out-of-range offset', () => {
       const log = filled(makePlace(), 12)
       log.truncateBefore(4)
       const outside = (offset: number) => ({ kind: 'out_of_range', offset, lowest: 4, next: 12 })
@@ -190,14 +190,14 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(log.truncateBefore(13), outside(13))
     })
 
-    it('goes on where it was after a reopen', () => {
+    it('resumes at the same offset after a reopen', () => {
       const place = makePlace()
       filled(place, 13).close()
       const log = filled(place, 23)
       assert.deepEqual(texts(log), textsOf(0, 23))
     })
 
-    it('hides what is before its start, and gives its files up only when it is told', () => {
+    it('hides records before its start, and deletes their files only on request', () => {
       const place = makePlace()
       const log = filled(place, 17)
       const before = place.disk.list('streams/1')
@@ -211,7 +211,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(log), textsOf(11, 17))
     })
 
-    it('can be cut to nothing at the front, and goes on at the same offset', () => {
+    it('can be trimmed to empty and continues at the same offset', () => {
       const place = makePlace()
       const log = filled(place, 13)
       log.truncateBefore(13)
@@ -222,7 +222,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(openLog(place, { noted: { start: 13, end: 14 } })), textsOf(13, 14))
     })
 
-    it('is cut to the noted end at open', () => {
+    it('is truncated to the noted end when it is opened', () => {
       for (const end of [0, 3, 5, 9, 10, 12]) {
         const place = makePlace()
         filled(place, 13).close()
@@ -241,7 +241,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(log.releaseBefore(7), [fileOf(0, 'index'), fileOf(0, 'store')])
     })
 
-    it('calls it data loss when it ends before the noted end, and leaves the files alone', () => {
+    it('reports data loss if it ends before the noted end, and leaves the files alone', () => {
       const place = makePlace()
       filled(place, 13).close()
       const before = place.disk.list('streams/1')
@@ -251,7 +251,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(openLog(place)), textsOf(0, 13))
     })
 
-    it('calls it data loss when a file is missing or short', () => {
+    it('reports data loss if a file is missing or short', () => {
       const noted = { start: 2, end: 13 }
       const cases: [(disk: Disk) => void, DataLoss['foundOffset']][] = [
         [disk => disk.unlink(fileOf(0, 'store')), 2],
@@ -269,7 +269,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       }
     })
 
-    it('makes a missing, short or wrong index again from the store', () => {
+    it('rebuilds a missing, short or wrong index from the store', () => {
       const path = fileOf(0, 'index')
       const damages: ((disk: Disk) => void)[] = [
         disk => disk.unlink(path),
@@ -295,7 +295,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       }
     })
 
-    it('reads on through the index that it has when that is damaged under it', () => {
+    it('keeps reading if its index is damaged while in use', () => {
       const place = makePlace()
       const log = filled(place, 13, { warm: new WarmSegments(1) })
       for (const base of [0, 5]) {
@@ -305,7 +305,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.equal(text(log, 2), textOf(2))
     })
 
-    it('never serves a wrong record, and says where it is', () => {
+    it('never serves a corrupt record, and reports its location', () => {
       const place = makePlace()
       const log = filled(place, 13)
       const at = storeHeaderBytes + 2 * 18 + recordHeaderBytes
@@ -317,7 +317,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual([text(log, 6), text(log, 8)], [textOf(6), textOf(8)])
     })
 
-    it('keeps few sealed segments open, and opens any of them again', () => {
+    it('keeps few sealed segments open, and reopens them on demand', () => {
       const warm = new WarmSegments(2)
       const place = makePlace()
       filled(place, 53, { warm }).close()
@@ -328,7 +328,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.equal(warm.size, 0)
     })
 
-    it('keeps few active segments open, those of logs that nobody uses not', async () => {
+    it('keeps few active segments open by closing those of idle logs', async () => {
       const warm = new WarmSegments(2)
       const place = makePlace()
       const open = openFilesOf(place.disk)
@@ -356,7 +356,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual([warm.isCrowded, warm.size], [false, 1])
     })
 
-    it('proposes to cut whole segments by bytes, never the active one', () => {
+    it('proposes to trim whole segments by size, never the active one', () => {
       const log = filled(makePlace(), 13)
       assert.equal(log.bytes, 2 * segmentBytesMax + storeHeaderBytes + 3 * 18)
       assert.equal(log.proposeStart({ bytesMax: log.bytes }), 0)
@@ -368,7 +368,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(log), textsOf(5, 13))
     })
 
-    it('proposes to cut segments whose newest record is expired, the active one too', () => {
+    it('proposes to trim segments whose newest record has expired, including the active one', () => {
       const log = filled(makePlace(), 13)
       const before = (offset: number) => ({ isExpired: (data: Uint8Array) => toUtf8(data) < textOf(offset) })
       assert.equal(log.proposeStart(before(4)), 0)
@@ -379,7 +379,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.equal(log.proposeStart(before(99)), 13)
     })
 
-    it('tells which bytes of which files hold a range', () => {
+    it('reports which bytes of which files hold a range', () => {
       const place = makePlace()
       const log = filled(place, 13)
       assert.deepEqual(log.files(3, 8), [
@@ -395,7 +395,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(openLog(copy, { noted: { start: 3, end: 8 } })), textsOf(3, 8))
     })
 
-    it('syncs aside while appends go on', async () => {
+    it('syncs in the background while appends continue', async () => {
       const log = filled(makePlace(), 7)
       assert.ok(log.needsSync)
       const first = synced(log)
@@ -408,7 +408,7 @@ for (const [name, makePlace] of Object.entries(places)) {
       assert.deepEqual(texts(log), textsOf(0, 20))
     })
 
-    it('ignores and removes what half-done work left behind', () => {
+    it('ignores and removes the leftovers of interrupted work', () => {
       const place = makePlace()
       filled(place, 7).close()
       for (const name of [`${fileOf(0, 'index')}.draft`, fileOf(99, 'index')]) {
@@ -461,7 +461,7 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(seen, [storeHeaderBytes])
   })
 
-  it('adds nothing when a write fails, and goes on when there is room again', () => {
+  it('adds nothing when a write fails, and continues once there is free space', () => {
     const place = simulated()
     const log = filled(place, 7)
     const cases: [records: number, failing: string][] = [
@@ -481,7 +481,7 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(texts(openLog(place)), textsOf(0, 13))
   })
 
-  it('lets no record of a batch that failed half-way come back', () => {
+  it('never resurrects a record of a partially written batch', () => {
     const place = simulated()
     let isFull = false
     const disk: Disk = Object.create(place.disk, {
@@ -508,13 +508,13 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(texts(openLog(place)), ['new 0'])
   })
 
-  it('never finds a file again that it cut off, though a crash undoes what it may', async () => {
+  it('never resurrects a file that it truncated away, whatever a crash undoes', async () => {
     const place = simulated()
     const before = filled(place, 13)
     await synced(before)
     before.close()
     const log = openLog(place, { noted: { start: 0, end: 3 } })
-    // Shorter records: the first file now reaches over where the second began.
+    // With shorter records, the first file now extends past the offset at which the second one started.
     log.appendBlock(RecordBlock.of(Array(4).fill(fromUtf8(''))))
     await synced(log)
     place.disk.crashWith({
@@ -527,7 +527,7 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(texts(after), [...textsOf(0, 3), '', '', '', ''])
   })
 
-  it('takes no index for one of other records that came in the place of those it knew', () => {
+  it('does not reuse an index after its records were replaced by others', () => {
     for (const isUndone of [false, true]) {
       const place = simulated()
       const log = openLog(place, { noted: { start: 0, end: 0 } })
@@ -549,7 +549,7 @@ describe('a segmented log on a failing disk', () => {
     }
   })
 
-  it('syncs what is trimmed, too: the start that was noted may lie before it', async () => {
+  it('also syncs trimmed records, because the noted start may be before them', async () => {
     const place = simulated()
     const log = filled(place, 13)
     const noted = { start: 2, end: 13 }
@@ -564,7 +564,7 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(texts(openLog(place, { noted })), textsOf(2, 13))
   })
 
-  it('goes on without index files when there is no room for one', () => {
+  it('continues without index files if there is no space for them', () => {
     const place = simulated()
     filled(place, 13).close()
     place.disk.unlink(fileOf(0, 'index'))
@@ -574,7 +574,7 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(texts(log), textsOf(0, 13))
   })
 
-  it('reads on without an index file that the disk does not give back', () => {
+  it('keeps reading if an index file is unreadable', () => {
     const place = simulated()
     filled(place, 13).close()
     place.disk.fault = (operation, path) =>
@@ -584,7 +584,7 @@ describe('a segmented log on a failing disk', () => {
     assert.deepEqual(texts(openLog(place)), textsOf(0, 13))
   })
 
-  it('takes no more writes after a failed sync, of a file or of the directory', async () => {
+  it('accepts no more writes after a failed sync of a file or of the directory', async () => {
     for (const operation of ['sync', 'syncDirectory'] as const) {
       const place = simulated()
       const log = filled(place, 7)
@@ -598,7 +598,7 @@ describe('a segmented log on a failing disk', () => {
     }
   })
 
-  it('takes no more writes after a cut whose sync failed', () => {
+  it('accepts no more writes after a truncation whose sync failed', () => {
     const place = simulated()
     const log = filled(place, 2)
     place.disk.failOnce('write')
@@ -610,7 +610,7 @@ describe('a segmented log on a failing disk', () => {
     assert.throws(() => log.append(dataOf(2)), { code: 'STORAGE_FAILED' })
   })
 
-  it('keeps no file open of a segment that can not be opened', () => {
+  it('leaks no file of a segment that cannot be opened', () => {
     const place = simulated()
     const log = filled(place, 13, { warm: new WarmSegments(1) })
     log.close()
@@ -622,7 +622,7 @@ describe('a segmented log on a failing disk', () => {
     assert.equal(text(again, 2), textOf(2))
   })
 
-  it('syncs the names of its directory and of those above, once', async () => {
+  it('syncs its directory and the parent directories once', async () => {
     const place = simulated()
     const log = filled(place, 3)
     await synced(log)
@@ -636,12 +636,12 @@ describe('a segmented log on a failing disk', () => {
     log.close()
     await synced(openLog(place, { noted: { start: 0, end: 7 } }))
     assert.equal(place.disk.counts.directorySyncs, 4)
-    // The second file goes at open: a name has changed.
+    // The second file is deleted on open, which changes the directory.
     await synced(openLog(place, { noted: { start: 0, end: 5 } }))
     assert.equal(place.disk.counts.directorySyncs, 5)
   })
 
-  it('keeps a file that is being synced until the next time', async () => {
+  it('defers the removal of a file that is being synced', async () => {
     const place = simulated()
     const log = filled(place, 7)
     const first = synced(log)
@@ -653,7 +653,7 @@ describe('a segmented log on a failing disk', () => {
 })
 
 describe('a mapped index', () => {
-  it('is the file itself, not a copy: damage to it is met by a read, and mended', () => {
+  it('is the file itself, not a copy, so a read detects and repairs damage to it', () => {
     const { disk, root } = realDisk()
     const place = { disk, map: memoryMapper(root, heapMapper(disk)) }
     filled(place, 13).close()

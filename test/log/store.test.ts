@@ -43,7 +43,7 @@ describe('a store', () => {
     assert.equal(recovered(disk).records[3], 'more')
   })
 
-  it('scans on from a known place', () => {
+  it('resumes a scan from a known position', () => {
     const disk = makeDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     store.append(fromUtf8('a'))
@@ -64,7 +64,7 @@ describe('a store', () => {
     store.append(fromUtf8('a'))
   })
 
-  it('refuses a record read at another offset, position or with a flipped bit', () => {
+  it('rejects a record with the wrong offset or position, or with a flipped bit', () => {
     const disk = makeDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     const [a, b] = appendAll(store, [fromUtf8('same'), fromUtf8('same')])
@@ -80,7 +80,7 @@ describe('a store', () => {
     assert.equal(toUtf8(store.read(a!, 0)), 'same')
   })
 
-  it('refuses a file with another header', () => {
+  it('rejects a file with a different header', () => {
     const disk = makeDisk()
     Store.create(disk, 's', { salt, baseOffset: 0 })
     for (const position of [0, 8, 12, 16, 24, 28]) {
@@ -101,7 +101,7 @@ describe('a store', () => {
     assert.deepEqual(recovered(disk).records, ['kept'])
   })
 
-  it('says where damage stands in what was synced, and cuts nothing', () => {
+  it('reports the position of damage in synced data, and truncates nothing', () => {
     const disk = makeDisk()
     const store = Store.create(disk, 's', { salt, baseOffset: 0 })
     const positions = appendAll(store, ['a', 'b', 'c'].map(fromUtf8))
@@ -122,7 +122,7 @@ describe('a store', () => {
 for (const preallocateBytes of [0, 16 * 1024]) {
   const kind = preallocateBytes > 0 ? 'a preallocated store' : 'a growing store'
   describe(kind, () => {
-    it('truncates for good: what was cut never follows what was appended after', () => {
+    it('truncates durably, so truncated records never reappear after later appends', () => {
       const disk = makeDisk()
       const store = Store.create(disk, 's', { salt, baseOffset: 0, preallocateBytes })
       disk.syncDirectory('')
@@ -193,7 +193,7 @@ for (const preallocateBytes of [0, 16 * 1024]) {
               assert.deepEqual(found, model.slice(0, found.length))
               model = found
               positions = positions.slice(0, found.length)
-              // Recovery leaves what it found readable, not durable: the caller syncs before it promises more.
+              // Recovery makes the records readable, not durable. The caller must sync before it promises more.
               synced = Math.min(synced, found.length)
             }
           }
@@ -204,7 +204,7 @@ for (const preallocateBytes of [0, 16 * 1024]) {
   })
 }
 
-/** Answers where each begins. */
+/** Returns the position of each record. */
 function appendAll(store: Store, records: readonly Bytes[]): number[] {
   const block = RecordBlock.of(records)
   const first = store.appendBlock(block)

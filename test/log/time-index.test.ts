@@ -1,4 +1,4 @@
-/** A log is searched by time: the borders, what it reads for that, and what an index that lies can do. */
+/** Searching a log by time: boundary cases, the reads that it takes, and the effects of a corrupt index. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Bytes } from '../../src/lib/bytes.ts'
@@ -16,7 +16,7 @@ import { SimDisk } from '../lib/sim-disk.ts'
 
 const directory = 'streams/1'
 const dataBytes = timeIntervalBytes / 4 - recordHeaderBytes
-/** Every fourth record begins an interval. */
+/** Every fourth record starts an interval. */
 const perInterval = 4
 const perSegment = 5 * perInterval
 const segmentBytesMax = storeHeaderBytes + perSegment * (dataBytes + recordHeaderBytes)
@@ -49,13 +49,13 @@ const firstAt = (timesMs: readonly number[], timeMs: number, start = 0) => {
   return found === -1 ? timesMs.length : found
 }
 
-/** All times there are, and those between, before and behind them. */
+/** Returns all given timestamps and those between, before and after them. */
 function around(timesMs: readonly number[]): number[] {
   const all = new Set(timesMs.flatMap(timeMs => [timeMs - 1, timeMs, timeMs + 1]))
   return [0, ...all, 1e15]
 }
 
-/** What is read from the store at `path` from now on. */
+/** Records the reads from the store at `path` from now on. */
 function readsOf(disk: Disk, path: string): { position: number; length: number }[] {
   const reads: { position: number; length: number }[] = []
   const open = disk.open.bind(disk)
@@ -75,12 +75,12 @@ const firstFile = (suffix: string) => `${directory}/${'0'.repeat(20)}.${suffix}`
 const rising = Array.from({ length: 3 * perSegment + 7 }, (_, i) => 1_000 + 10 * i)
 
 describe('a search by time', () => {
-  it('finds the first record of a time or later, in sealed and in active files', () => {
+  it('finds the first record at or after a timestamp, in sealed and active files', () => {
     const log = logOf(rising)
     for (const timeMs of around(rising)) assert.equal(log.seek(timeMs), firstAt(rising, timeMs))
   })
 
-  it('finds the first of many records of one time, over intervals and files', () => {
+  it('finds the first of many records with one timestamp, across intervals and files', () => {
     for (const equal of [2, perInterval, perInterval + 1, perSegment, 2 * perSegment + 3])
       for (const before of [0, 1, perInterval, perSegment - 1, perSegment]) {
         const timesMs = [...Array(before).fill(5), ...Array(equal).fill(7), ...Array(perSegment).fill(9)]
@@ -100,7 +100,7 @@ describe('a search by time', () => {
     }
   })
 
-  it('ends at the end of an empty log, a new one or one that was trimmed to nothing', () => {
+  it('returns the end of an empty log, whether it is new or fully trimmed', () => {
     assert.equal(logOf([]).seek(0), 0)
     assert.equal(openLog(newDisk(), { start: 70, end: 70 }).seek(5), 70)
     for (const end of [3, perSegment]) {
@@ -112,7 +112,7 @@ describe('a search by time', () => {
     }
   })
 
-  it('goes on over a reopen, with files of which few stay open', () => {
+  it('works after a reopen, with few files open', () => {
     const disk = newDisk()
     const warm = new WarmSegments(1)
     logOf(rising, disk, warm).close()
@@ -121,7 +121,7 @@ describe('a search by time', () => {
     for (const timeMs of around(rising)) assert.equal(log.seek(timeMs), firstAt(left, timeMs, 5))
   })
 
-  it('reads one interval of one file, and where the time begins behind it one record more', () => {
+  it('reads one interval of one file, and one more record if the result is just past it', () => {
     const disk = newDisk()
     const log = logOf(rising, disk)
     log.close()
@@ -140,25 +140,25 @@ describe('a search by time', () => {
   })
 })
 
-describe('a time index that lies', () => {
+describe('a corrupt time index', () => {
   const path = firstFile('index')
   const entriesStart = indexHeaderBytes + 4 * perSegment
   const entries = perSegment / perInterval - 1
 
-  it('by any bit of any entry is found out by the records, with no long reads, and made again', () => {
+  it('is detected against the records for any flipped bit, without long reads, and rebuilt', () => {
     const disk = newDisk()
     logOf(rising, disk).close()
     const intact = disk.open(path).read(0, 1e4)
     assert.equal(intact.byteLength, entriesStart + entries * timeEntryBytes)
     const reads = readsOf(disk, firstFile('store'))
     for (let bit = 0; bit < entries * timeEntryBytes * 8; bit++)
-      // A lie is made good by the first search that meets it: each of these is the first once.
+      // The first search that hits the corruption repairs it, so each of these searches gets to be the first.
       for (let offset = 1; offset <= perSegment; offset += perInterval / 2) {
         disk.flipBit(path, entriesStart + (bit >> 3), bit & 7)
         const log = openLog(disk, { start: 0, end: rising.length })
         for (const at of [offset, 1, perSegment - 1, perSegment / 2])
           assert.equal(log.seek(rising[at]! - 1), at, `record ${at}, bit ${bit}`)
-        // Those of a scan begin at the first record.
+        // The reads of a scan start at the first record.
         for (const { position, length } of reads.splice(0))
           assert.ok(
             position === storeHeaderBytes || length <= timeIntervalBytes,
@@ -168,7 +168,7 @@ describe('a time index that lies', () => {
       }
   })
 
-  it('is made again where it is missing, short, of another life, or of an older layout', () => {
+  it('is rebuilt if it is missing, short, from another incarnation or in an older layout', () => {
     const older = (bytes: Bytes) => {
       const header = new Uint8Array(40)
       header.set(bytes.subarray(0, 32))
@@ -202,7 +202,7 @@ describe('a time index that lies', () => {
       }
   })
 
-  it('of records whose times go back answers something, and calls nothing corrupt', () => {
+  it('is not reported if record timestamps decrease, and searches still return a result', () => {
     const log = logOf([...rising, ...rising])
     for (const timeMs of around(rising)) {
       const found = log.seek(timeMs)

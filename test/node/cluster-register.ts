@@ -34,7 +34,7 @@ export const foundRequest = (changed: Partial<FoundRequest> = {}): FoundRequest 
   ...changed,
 })
 
-/** The meta shard's state machine without Raft: requests in, answers out, the register as nodes read it. */
+/** The meta shard's state machine without Raft. It runs requests and exposes the cluster metadata that nodes read. */
 export class MetaShard {
   readonly rows = new MemoryRows()
   private readonly machine = new StateMachine(this.rows, metaCommands)
@@ -46,7 +46,7 @@ export class MetaShard {
     return this.machine.apply(++this.index, encodeEnvelope({ timestampMs: 0, session: null, operations }))
   }
 
-  /** Answers what the command answers; throws what it refuses with. */
+  /** Returns the command's reply or throws its error. */
   run<Response>(command: string, request: unknown): Response {
     const applied = this.apply(command, request)
     if (applied.kind === 'refused') throw applied.error
@@ -64,7 +64,7 @@ export class MetaShard {
     return this.run('META.JOIN', joinRequest(nodeId, changed))
   }
 
-  /** Joins and is let in. */
+  /** Joins and admits the nodes. */
   admit(...nodeIds: readonly string[]): this {
     for (const nodeId of nodeIds) {
       this.join(nodeId)

@@ -14,7 +14,7 @@ async function cluster(seed: number, nodes: number, shardCount = 2): Promise<Sim
 const run = (made: SimCluster, ms: number, isDone?: () => boolean) =>
   made.world.run(made.world.nowMs + ms, isDone)
 
-/** Runs until it holds; says what the cluster looks like when it never does. */
+/** Runs the cluster until the condition holds. On a timeout, the error describes the cluster. */
 async function until(made: SimCluster, what: string, isDone: () => boolean, ms = 120_000): Promise<void> {
   assert.ok(await run(made, ms, isDone), `${what}: ${JSON.stringify(made.describe())}`)
 }
@@ -24,7 +24,7 @@ interface Start {
   message?: string
 }
 
-/** What a start ends with: null when the node is a member, else the code of its error; undefined while it goes on. */
+/** Starts a node. The outcome is null once it is a member, an error code if it failed, and undefined until then. */
 function begin(machine: SimMachine, options: Parameters<SimMachine['start']>[0]): Start {
   const result: Start = {}
   machine.start(options).then(
@@ -39,7 +39,7 @@ function begin(machine: SimMachine, options: Parameters<SimMachine['start']>[0])
   return result
 }
 
-/** The machine as it is with a new, empty volume. */
+/** Returns the same machine with a new, empty volume. */
 function withNewVolume(made: SimCluster, old: SimMachine): SimMachine {
   old.crash()
   const machine = new SimMachine(made, old.nodeId)
@@ -81,8 +81,8 @@ async function execute(made: SimCluster, at: SimMachine, asked: Call): Promise<C
 const text = ({ reply }: CallResult) =>
   reply.kind === 'value' ? Buffer.from(reply.value).toString() : reply.kind
 
-describe('a founder', () => {
-  it('founds a cluster once: on a directory that has one it goes on', async () => {
+describe('a bootstrapping node', () => {
+  it('creates a cluster once, and resumes if its directory already has one', async () => {
     const made = await cluster(1, 1)
     const [first] = made.machines as [SimMachine]
     await execute(made, first, call('SET', 'k', 'v'))
@@ -94,7 +94,7 @@ describe('a founder', () => {
     assert.equal(text(await execute(made, first, call('GET', 'k'))), 'v')
   })
 
-  it('founds nothing while a seed is silent: it may be a member of a cluster', async () => {
+  it('creates no cluster while a seed is silent, because the seed may belong to one', async () => {
     const made = new SimCluster(1)
     const [first, second] = [made.add(), made.add()]
     const started = begin(first, { isBootstrap: true, seeds: [first.address, second.address] })
@@ -102,7 +102,7 @@ describe('a founder', () => {
     assert.deepEqual([started.code, first.node!.status().clusterId], [undefined, ''])
   })
 
-  it('founds a cluster when every seed has said that it knows of none', async () => {
+  it('creates a cluster once every seed has reported that it knows of none', async () => {
     const made = new SimCluster(1, { shardCount: 2 })
     const [first, second] = [made.add(), made.add()]
     const seeds = [first.address, second.address]
@@ -111,7 +111,7 @@ describe('a founder', () => {
     await until(made, 'no cluster', () => made.isSettled(2))
   })
 
-  it('that lost its volume founds no second cluster: it is refused by the one that it founded', async () => {
+  it('that lost its volume is rejected by its cluster and does not create a second one', async () => {
     const made = await cluster(2, 3)
     const seeds = made.machines.map(machine => machine.address)
     const first = withNewVolume(made, made.machines[0]!)
@@ -121,7 +121,7 @@ describe('a founder', () => {
     assert.deepEqual([started.code, first.node!.status().clusterId], ['STORE_MISMATCH', ''])
   })
 
-  it('is told so also while the others still take it for the leader', async () => {
+  it('that lost its volume is rejected even while the others still consider it the leader', async () => {
     const made = await cluster(2, 3)
     const seeds = made.machines.map(machine => machine.address)
     const first = withNewVolume(made, made.machines[0]!)
@@ -130,7 +130,7 @@ describe('a founder', () => {
     assert.equal(started.code, 'STORE_MISMATCH')
   })
 
-  it('that died while it founded goes on where it was', async () => {
+  it('resumes after a crash during bootstrap', async () => {
     for (const afterMs of [1, 3, 5, 10, 20, 1_000, 1_500, 1_700]) {
       const made = new SimCluster(afterMs, { shardCount: 2 })
       const first = made.add()
@@ -143,8 +143,8 @@ describe('a founder', () => {
   })
 })
 
-describe('a joiner', () => {
-  it('comes in while a member is down', async () => {
+describe('a joining node', () => {
+  it('joins while a member is down', async () => {
     const made = await cluster(5, 2)
     const [first, second] = made.machines as [SimMachine, SimMachine]
     second.crash()
@@ -155,7 +155,7 @@ describe('a joiner', () => {
     assert.equal(stateOf(first, 'node3'), 'member')
   })
 
-  it('comes in while another joiner, which died, is still joining', async () => {
+  it('joins while another node that died is still joining', async () => {
     const made = await cluster(5, 3)
     const [first] = made.machines as [SimMachine]
     const dead = made.add()
@@ -168,7 +168,7 @@ describe('a joiner', () => {
     await until(made, 'it does not join', () => next.node?.isServing() === true)
   })
 
-  it('that crashes again and again comes in when it stays', async () => {
+  it('that crashes repeatedly joins once it stays up', async () => {
     for (const seed of [1, 2, 3, 4]) {
       const made = await cluster(seed, 3)
       const seeds = [made.machines[0]!.address]
@@ -183,7 +183,7 @@ describe('a joiner', () => {
     }
   })
 
-  it('of another cluster is refused', async () => {
+  it('from another cluster is rejected', async () => {
     const made = await cluster(6, 1)
     const stranger = made.add()
     begin(stranger, { isBootstrap: true })
@@ -193,7 +193,7 @@ describe('a joiner', () => {
     assert.throws(() => made.machines[0]!.node!.admit(identity), { code: 'WRONG_CLUSTER' })
   })
 
-  it('without seeds and without a cluster is told what to say', async () => {
+  it('without seeds or a cluster gets an error that says what to configure', async () => {
     const made = new SimCluster(1)
     const started = begin(made.add(), {})
     await run(made, 1_000)
@@ -201,8 +201,8 @@ describe('a joiner', () => {
   })
 })
 
-describe('settings of the cluster', () => {
-  it('are the cluster’s: a joiner that was given others is refused, one that was given none or the same comes in', async () => {
+describe('cluster settings', () => {
+  it('reject a joining node with different values, and admit one with the same values or none', async () => {
     const made = await cluster(9, 1)
     const seeds = [made.machines[0]!.address]
     const other = begin(made.add(), {
@@ -225,7 +225,7 @@ describe('settings of the cluster', () => {
     )
   })
 
-  it('stop a member that is started with others, before it serves', async () => {
+  it('stop a member that starts with different values before it serves', async () => {
     const made = await cluster(9, 1)
     const [only] = made.machines as [SimMachine]
     only.crash()
@@ -239,8 +239,8 @@ describe('settings of the cluster', () => {
   })
 })
 
-describe('a name that stands for many nodes', () => {
-  /** A resolver that a test can change. Rejects while it knows nobody, as the system's does. */
+describe('a name that resolves to many nodes', () => {
+  /** A resolver that a test can change. Like the system resolver, it rejects while it has no addresses. */
   const resolver = (addresses: readonly string[]) => {
     const name = {
       addresses,
@@ -255,7 +255,7 @@ describe('a name that stands for many nodes', () => {
     return name
   }
 
-  it('is looked up again and again until it stands for somebody who lets the joiner in', async () => {
+  it('is resolved repeatedly until it yields a node that admits the joining node', async () => {
     const made = await cluster(10, 2)
     const name = resolver([])
     const joiner = made.add()
@@ -269,7 +269,7 @@ describe('a name that stands for many nodes', () => {
     await until(made, 'it does not join', () => joiner.node?.isServing() === true)
   })
 
-  it('is silent while it stands for nobody: nothing is founded then', async () => {
+  it('counts as a silent seed while it does not resolve, so no cluster is created', async () => {
     const made = new SimCluster(11, { shardCount: 2 })
     const name = resolver([])
     const first = made.add()
@@ -280,7 +280,7 @@ describe('a name that stands for many nodes', () => {
     await until(made, 'it founds nothing', () => first.node?.isServing() === true)
   })
 
-  it('has a founder ask everybody behind it, and whoever comes later too', async () => {
+  it('makes a bootstrapping node query all of its addresses, including those added later', async () => {
     const made = new SimCluster(12, { shardCount: 2 })
     const [first, second, third] = [made.add(), made.add(), made.add()]
     const name = resolver([first.address, second.address, third.address])
@@ -296,7 +296,7 @@ describe('a name that stands for many nodes', () => {
 })
 
 describe('a node that lost its volume', () => {
-  it('is refused, and what it held stays with the others', async () => {
+  it('is rejected, and its data remains on the other nodes', async () => {
     const made = await cluster(7, 3)
     const [first, second] = made.machines as [SimMachine, SimMachine]
     await execute(made, first, call('SET', 'k', 'v'))
@@ -307,7 +307,7 @@ describe('a node that lost its volume', () => {
     assert.equal(text(await execute(made, first, call('GET', 'k'))), 'v')
   })
 
-  it('comes in anew under its name once it was let go', async () => {
+  it('rejoins under its name once it has been removed', async () => {
     const made = await cluster(8, 3)
     const [first, second] = made.machines as [SimMachine, SimMachine]
     const empty = withNewVolume(made, second)
@@ -321,8 +321,8 @@ describe('a node that lost its volume', () => {
   })
 })
 
-describe('a node that leaves', () => {
-  it('hands over all that it has, and ends', async () => {
+describe('a leaving node', () => {
+  it('hands over all of its replicas and exits', async () => {
     const made = await cluster(9, 4)
     const [first, second] = made.machines as [SimMachine, SimMachine]
     await execute(made, first, call('SET', 'k', 'v'))
@@ -342,7 +342,7 @@ describe('a node that leaves', () => {
     assert.equal(text(await execute(made, first, call('GET', 'k'))), 'v')
   })
 
-  it('leaves although it is down', async () => {
+  it('leaves even if it is down', async () => {
     const made = await cluster(10, 4)
     const [first, second] = made.machines as [SimMachine, SimMachine]
     second.crash()
@@ -352,7 +352,7 @@ describe('a node that leaves', () => {
     await until(made, 'the others do not settle', () => made.isSettled(3))
   })
 
-  it('leaves although the founder is the one that is down', async () => {
+  it('leaves even if it is down and bootstrapped the cluster', async () => {
     const made = await cluster(11, 4)
     const [first, second] = made.machines as [SimMachine, SimMachine]
     first.crash()
@@ -362,7 +362,7 @@ describe('a node that leaves', () => {
   })
 
   for (const place of ['node2:1', 'node2:2'])
-    it(`finds out at ${place} that it was let go while it was away`, async () => {
+    it(`learns at ${place} that it was removed while it was away`, async () => {
       const made = await cluster(12, 4)
       const [first, second] = made.machines as [SimMachine, SimMachine]
       second.crash()
@@ -376,7 +376,7 @@ describe('a node that leaves', () => {
       assert.deepEqual(await ended, { kind: 'left', hadLeft: true })
     })
 
-  it('is refused when too few would be left for the data, and nothing is the last one', async () => {
+  it('is rejected if too few nodes would remain for the data, or if it is the last one', async () => {
     const made = await cluster(13, 3)
     const [first] = made.machines as [SimMachine]
     await assert.rejects(first.node!.leave('node2', false), { code: 'LEAVE_REFUSED' })
@@ -387,7 +387,7 @@ describe('a node that leaves', () => {
 })
 
 describe('the meta shard', () => {
-  it('goes on without its leader', async () => {
+  it('survives the loss of its leader', async () => {
     const made = await cluster(14, 3)
     const leads = (machine: SimMachine) => machine.node?.host.group(metaGroup)?.isLeader === true
     const old = made.machines.find(leads)!
@@ -398,7 +398,7 @@ describe('the meta shard', () => {
     await until(made, 'nobody comes in', () => joiner.node?.isServing() === true)
   })
 
-  it('is not needed by shards that have their leader', async () => {
+  it('is not needed by shards that have a leader', async () => {
     const made = await cluster(15, 3, 1)
     const leader = made.machines.find(machine => machine.node?.host.group(0)?.isLeader)!
     for (const machine of made.machines) machine.node!.host.group(metaGroup)!.halt('for the test')
@@ -407,8 +407,8 @@ describe('the meta shard', () => {
   })
 })
 
-describe('a node whose clock is off', () => {
-  it("leads on, and stamps what it writes with the cluster's time", async () => {
+describe('a node whose clock is wrong', () => {
+  it('remains the leader and stamps its writes with the cluster time', async () => {
     const made = await cluster(21, 3, 1)
     await until(made, 'settled', () => made.isSettled(3))
     const leader = () => made.machines.find(machine => machine.node?.host.group(0)?.isLeader)!
@@ -422,15 +422,15 @@ describe('a node whose clock is off', () => {
   })
 })
 
-describe('a replica that can not go on', () => {
-  /** The ids of `node`'s replicas of a group, by its own register. */
+describe('a failed replica', () => {
+  /** The IDs of `node`'s replicas of a group, according to its own cluster metadata. */
   const membersOn = (made: SimCluster, group: number, node: string) => {
     const record = made.machines[0]!.node?.controller.metadata?.shards.get(group)
     return [...(record?.voters ?? []), ...(record?.learners ?? [])]
       .filter(member => member.node === node)
       .map(member => member.replica)
   }
-  /** Settled, with one replica of the group on that node, another one than before, that votes and works. */
+  /** Whether the cluster has settled with exactly one replica of the group on that node: a new, healthy voter. */
   const isReplaced = (made: SimCluster, group: number, machine: SimMachine, old: number) => {
     const [replica, ...others] = membersOn(made, group, machine.nodeId)
     const { host } = machine.node!
@@ -444,7 +444,7 @@ describe('a replica that can not go on', () => {
     )
   }
 
-  it('is replaced by another on its node, and what it held is there again', async () => {
+  it('is replaced by another on its node, and its data is restored', async () => {
     const made = await cluster(31, 3)
     await until(made, 'settled', () => made.isSettled(3))
     const [first, , third] = made.machines
@@ -469,7 +469,7 @@ describe('a replica that can not go on', () => {
     await until(made, 'replaced', () => third.node !== null && isReplaced(made, 1, third, old.id))
   })
 
-  it('may be that of the meta shard, by which its node knows the cluster', async () => {
+  it('is replaced if it belongs to the meta shard, from which its node learns about the cluster', async () => {
     const made = await cluster(33, 3)
     await until(made, 'settled', () => made.isSettled(3))
     const third = made.machines[2]!
@@ -478,7 +478,7 @@ describe('a replica that can not go on', () => {
     await until(made, 'replaced', () => isReplaced(made, metaGroup, third, old.id))
   })
 
-  it('may be that of the meta shard when its node starts', async () => {
+  it('is replaced if it belongs to the meta shard and its node is starting', async () => {
     const made = await cluster(34, 3)
     await until(made, 'settled', () => made.isSettled(3))
     const third = made.machines[2]!
@@ -494,7 +494,7 @@ describe('a replica that can not go on', () => {
 })
 
 describe('a node that lost its directory', () => {
-  it('comes back under its name once it is given up, and holds everything again', async () => {
+  it('returns under its name once it has been removed, and gets all of its data back', async () => {
     const made = await cluster(35, 3)
     await until(made, 'settled', () => made.isSettled(3))
     const [first, , third] = made.machines
@@ -519,7 +519,7 @@ describe('a node that lost its directory', () => {
 })
 
 describe('a node that is dead for longer than node_down_after', () => {
-  it('loses its replicas to a spare node, and is taken back when it returns', async () => {
+  it('loses its replicas to a spare node, and is readmitted when it returns', async () => {
     const made = new SimCluster(36, { shardCount: 8, nodeDownAfterMs: 60_000 })
     assert.ok(await made.boot(4), JSON.stringify(made.describe()))
     const [first, , third] = made.machines
@@ -543,7 +543,7 @@ describe('a node that is dead for longer than node_down_after', () => {
 describe('the replicas of a shard', () => {
   async function verified(made: SimCluster, at: SimMachine, shard: number) {
     let result: Awaited<ReturnType<NonNullable<SimMachine['node']>['verify']>> | undefined
-    // A leader that is being handed over says so: then somebody asks again.
+    // The call fails during a leadership transfer, so it is retried.
     const ask = () =>
       at.node!.verify(shard).then(
         found => {
@@ -556,7 +556,7 @@ describe('the replicas of a shard', () => {
     return result!
   }
 
-  it('are found equal, whoever is asked, the meta shard’s too', async () => {
+  it('are found equal through any node, including those of the meta shard', async () => {
     const made = await cluster(37, 3)
     await until(made, 'settled', () => made.isSettled(3))
     await execute(made, made.machines[0]!, call('SET', 'k', 'v'))
@@ -569,7 +569,7 @@ describe('the replicas of a shard', () => {
     assert.equal(text(await execute(made, made.machines[1]!, call('GET', 'k'))), 'v')
   })
 
-  it('are found to differ, and the odd one is rebuilt', async () => {
+  it('are found to differ, and the divergent one is rebuilt', async () => {
     const made = await cluster(38, 3)
     await until(made, 'settled', () => made.isSettled(3))
     const odd = made.machines.find(machine => !machine.node!.host.group(0)!.isLeader)!
@@ -586,12 +586,12 @@ describe('the replicas of a shard', () => {
     assert.equal((await verified(made, odd, 0)).verdict, 'equal')
   })
 
-  it('are compared without those whose node is gone, which is said at once', async () => {
+  it('are compared without those on unreachable nodes, which are reported at once', async () => {
     const made = await cluster(41, 3)
     await until(made, 'settled', () => made.isSettled(3))
     const [asked, , gone] = made.machines
     gone!.crash()
-    // Before it is held for dead, and after.
+    // Checks both before and after the node is declared dead.
     for (const waitMs of [1_000, 20_000]) {
       await run(made, waitMs)
       const sinceMs = made.world.nowMs
@@ -605,7 +605,7 @@ describe('the replicas of a shard', () => {
     }
   })
 
-  it('are compared by themselves, one shard after another', async () => {
+  it('are compared automatically, one shard at a time', async () => {
     const made = new SimCluster(39, { shardCount: 4, verifyIntervalMs: 60_000 })
     assert.ok(await made.boot(3), JSON.stringify(made.describe()))
     await until(made, 'settled', () => made.isSettled(3))
@@ -615,7 +615,7 @@ describe('the replicas of a shard', () => {
     await until(made, 'rebuilt', () => made.isSettled(3) && !odd.node!.host.knows(old.id), 300_000)
   })
 
-  it('are not compared by a node that knows no leader, nor where there is no such shard', async () => {
+  it('are not compared if the node knows no leader or the shard does not exist', async () => {
     const made = await cluster(40, 3)
     await assert.rejects(made.machines[0]!.node!.verify(77), { code: 'INVALID_ARGUMENT' })
   })

@@ -28,8 +28,8 @@ const reply: fc.Arbitrary<Reply> = fc.oneof(
   ),
 )
 
-describe('the bytes of an answer', () => {
-  it('are those of the generated writer, whichever way they are written', () => {
+describe('an encoded response', () => {
+  it('matches the generated writer on every encoding path', () => {
     const id = fc.oneof(safe.map(BigInt), fc.bigInt(0n, 2n ** 64n - 1n))
     const lag = fc.oneof(safe, fc.constantFrom(0, 0.3, 2 ** 40))
     fc.assert(
@@ -42,7 +42,7 @@ describe('the bytes of an answer', () => {
     )
   })
 
-  it('are read as what was answered', () => {
+  it('decodes to the original response', () => {
     for (const given of [
       { kind: 'nil' },
       { kind: 'value', value: Buffer.from('v') },
@@ -72,7 +72,7 @@ describe('a long request', () => {
     assert.notEqual(decodeRequest(request).args[0]!.buffer, request.buffer)
   })
 
-  it('is read as by the generated code, or refused where it is damaged', () => {
+  it('is decoded as by the generated code, or rejected if it is corrupt', () => {
     const buffer = bytes.map(each => Buffer.from(each))
     const fields = fc.record(
       { command: fc.string(), args: fc.array(buffer, { maxLength: 3 }), session: buffer, shard: fc.nat() },
@@ -96,7 +96,7 @@ describe('a long request', () => {
       fc.property(part, part, (before, after) => {
         const request = Buffer.concat([before.whole, middle, after.whole])
         const read = outcome(() => decodeRequest(request))
-        // The generated code takes a stray end of a group for the end of the message.
+        // The generated code treats a stray end-group tag as the end of the message.
         if (read === 'refused' && (before.isDamaged || after.isDamaged)) return
         assert.deepEqual(read, decodeMessage(CommandRequest, request))
       }),

@@ -17,7 +17,7 @@ const resultOf = (text: string): CallResult => ({
   lagMs: 0,
 })
 
-/** `ask` gives the text of the reply, the code of the error, or `alone` where the call took the other way. */
+/** `ask` returns the reply text, the error code, or `alone` if the call bypassed the stream. */
 function dialled(t: TestContext, address: string) {
   const clock = new HandClock()
   const closed = deferred<void>()
@@ -35,7 +35,7 @@ function dialled(t: TestContext, address: string) {
   return { clock, stream, ask, closed: closed.promise }
 }
 
-/** To a node that echoes, and holds `slow` back until `release`. */
+/** Opens a stream to a node that echoes calls and delays `slow` until `release`. */
 async function opened(t: TestContext) {
   const node = await startServer(60_000)
   const released = deferred<void>()
@@ -53,14 +53,14 @@ async function opened(t: TestContext) {
 }
 
 describe('the stream of forwarded calls', () => {
-  it('has messages of its contract', () => {
+  it('uses the messages of its contract', () => {
     const message = new PackedWriter()
     message.outcome(1, resultOf('x'.repeat(200)))
     const { bytes } = message
     assert.equal(Packed.decode(message.finish()).packed.length, bytes)
   })
 
-  it('brings a call as one that has come its hop, and an error with its code and leader', async t => {
+  it('marks a call as forwarded, and returns an error with its code and leader', async t => {
     const { node, stream } = await opened(t)
     const session = { id: new Uint8Array(16).fill(3), sequence: 2 ** 40, ackedBelow: 5 }
     const call = { ...plainCall('SET', [Uint8Array.of(255), new Uint8Array()], 700), session, shard: 9 }
@@ -74,14 +74,14 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual(node.service.calls.at(-1), { ...call, hops: 1, forward: false })
   })
 
-  it('calls the outcome unknown where the leader met a bug, which it logs', async t => {
+  it('reports an unknown outcome if the leader hits a bug, which the leader logs', async t => {
     const { node, ask } = await opened(t)
     node.service.onExecute = () => Promise.reject(new TypeError('a bug'))
     assert.equal(await ask('a'), 'OUTCOME_UNKNOWN')
     assert.equal(node.unexpected.length, 1)
   })
 
-  it('answers thousands at once and values of 8 MiB, past one that is slow, and holds nothing of them afterwards', async t => {
+  it('completes thousands of concurrent calls and 8 MiB values past a slow call, and retains nothing', async t => {
     const { node, ask, release } = await opened(t)
     const slow = ask('slow')
     const texts = Array.from({ length: 2_500 }, (_, i) => (i < 3 ? `${i}`.repeat(8 * 2 ** 20) : `${i}`))
@@ -92,9 +92,9 @@ describe('the stream of forwarded calls', () => {
     await until('all is let go', async () => (await node.counters()).calls_bytes! < 32 * 1024)
   })
 
-  it('ends a call at its deadline and no other; one that was never sent is refused', async t => {
+  it('ends only the call whose deadline expires, and rejects one that was never sent', async t => {
     const { ask, clock, held, release } = await opened(t)
-    // Small answers show the node that it has room for many.
+    // Small responses let the node admit many calls at once.
     await Promise.all(Array.from({ length: 20 }, () => ask('small')))
     const short = ask('slow', 100)
     const long = Array.from({ length: inFlightCallsMax - 1 }, () => ask('slow'))
@@ -106,7 +106,7 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual(new Set(await Promise.all(long)), new Set(['slow']))
   })
 
-  it('takes no more calls after a silence, and still waits for those that it has sent', async t => {
+  it('accepts no more calls after a silence, but still waits for those that it has sent', async t => {
     const { ask, clock, held, release, stream, closed } = await opened(t)
     const slow = ask('slow')
     await held(1)
@@ -117,7 +117,7 @@ describe('the stream of forwarded calls', () => {
     await closed
   })
 
-  it('lets a node that stops answer what it was sent, and then lets it go', async t => {
+  it('lets a stopping node respond to the calls that it received, and then disconnects', async t => {
     const { node, ask, held, release } = await opened(t)
     const slow = ask('slow')
     await held(1)
@@ -128,7 +128,7 @@ describe('the stream of forwarded calls', () => {
     await drained
   })
 
-  it('never sends a call again when the connection breaks', async t => {
+  it('never resends a call when the connection breaks', async t => {
     const { node, ask, held } = await opened(t)
     const slow = ask('slow')
     await held(1)
@@ -136,14 +136,14 @@ describe('the stream of forwarded calls', () => {
     assert.deepEqual([await slow, await ask('next')], ['OUTCOME_UNKNOWN', 'alone'])
   })
 
-  it('closes when it is not used, and leaves no timer', async t => {
+  it('closes when it is idle and leaves no timer', async t => {
     const { clock, closed } = await opened(t)
     await clock.pass(callStreamLimits.idleMsMax)
     await closed
     assert.equal(clock.pending, 0)
   })
 
-  it('is not used with a node that does not know it', async t => {
+  it('is not used with a node that does not support it', async t => {
     const older = new Server()
     t.after(() => older.forceShutdown())
     const port = await new Promise(resolve =>

@@ -5,7 +5,7 @@ import { tlsOptions } from '../../src/net/tls/channel.ts'
 import { ClusterName } from '../../src/peer/cluster-name.ts'
 
 describe('the name of a cluster', () => {
-  it('stands for all addresses behind it, as of the last look', async () => {
+  it('expands to all addresses of its latest resolution', async () => {
     let behind = ['10.0.0.1', 'fd00::2']
     const name = new ClusterName('nodes.example', async host => {
       assert.equal(host, 'nodes.example')
@@ -19,7 +19,7 @@ describe('the name of a cluster', () => {
     assert.deepEqual([name.nameOf('10.0.0.1'), name.nameOf('10.0.0.3')], [null, 'nodes.example'])
   })
 
-  it('is what the certificate of an address behind it may be good for, and no other name is', () => {
+  it('is accepted in a certificate in place of an address that it resolves to, but no other name is', () => {
     const material = { chainPem: null, keyPem: null, caPem: null }
     const check = (certificate: string, name: string | null) =>
       tlsOptions('10.0.0.1', material, name).checkServerIdentity!('', {

@@ -89,7 +89,7 @@ const message: fc.Arbitrary<PeerMessage> = fc
     },
   }))
 
-/** Byte arrays of any class as arrays of numbers. */
+/** Converts byte arrays of any class to arrays of numbers. */
 const plain = (value: unknown): unknown => {
   if (value instanceof Uint8Array) return [...value]
   if (Array.isArray(value)) return value.map(plain)
@@ -97,7 +97,7 @@ const plain = (value: unknown): unknown => {
   return Object.fromEntries(Object.entries(value).map(([key, each]) => [key, plain(each)]))
 }
 
-/** The message as the generated code knows it. */
+/** Converts a message to the type of the generated code. */
 const generated = ({ group, message: m }: PeerMessage): GroupMessage =>
   GroupMessage.fromPartial({
     group,
@@ -144,7 +144,7 @@ const frameOf = (messages: readonly PeerMessage[]): Buffer => {
   return wholeOf(frames[0]!)
 }
 
-/** The bytes of one message that the generated code writes, as a frame. */
+/** Returns a frame with one message that the generated code encoded. */
 const foreign = (partial: Parameters<typeof GroupMessage.fromPartial>[0]): Uint8Array =>
   Frame.encode(Frame.fromPartial({ messages: [{ to: 1n, from: 2n, kind: 8, ...partial }] })).finish()
 
@@ -160,7 +160,7 @@ describe('a frame', () => {
     )
   })
 
-  it('is byte for byte what the contract says', () => {
+  it('matches the contract byte for byte', () => {
     fc.assert(
       fc.property(fc.array(message, { minLength: 1, maxLength: 3 }), messages => {
         const bytesOfContract = Frame.encode(
@@ -172,13 +172,13 @@ describe('a frame', () => {
     )
   })
 
-  it('does not copy the entries it brings', () => {
+  it('does not copy the entries that it carries', () => {
     const entry: Entry = { term: 1, index: 1, kind: 'normal', data: new Uint8Array(1000) }
     const frame = frameOf([{ group: 1, message: { ...draft('MsgApp', 1, 2, 1), entries: [entry] } }])
     assert.equal(decodeFrame(frame)[0]!.message.entries[0]!.data.buffer, frame.buffer)
   })
 
-  it('is refused or read, never anything else, whatever bytes it is', () => {
+  it('is either decoded or rejected for arbitrary bytes', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), noise => {
         try {
@@ -191,7 +191,7 @@ describe('a frame', () => {
     )
   })
 
-  it('is refused or read, never anything else, with bytes changed or the end cut off', () => {
+  it('is either decoded or rejected if it is corrupted or truncated', () => {
     const flips = fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 3 })
     fc.assert(
       fc.property(message, flips, fc.nat(), (whole, changes, cut) => {
@@ -231,12 +231,12 @@ describe('a frame', () => {
     ['MsgSnap without a snapshot', { kind: 7 }],
     ['a snapshot without a configuration', { kind: 7, snapshot: { index: 1n } }],
   ] as const) {
-    it(`is refused with ${what}`, () => {
+    it(`is rejected with ${what}`, () => {
       assert.throws(() => decodeFrame(foreign(partial as never)), isInvalid)
     })
   }
 
-  it('passes over fields of a later version', () => {
+  it('skips fields of a later version', () => {
     const known = frameOf([{ group: 3, message: draft('MsgHeartbeat', 1, 2, 5) }])
     // Field 90 as a varint, a string, a fixed32 and a fixed64, inside the message.
     const unknown = [0xd0, 5, 1, 0xd2, 5, 2, 7, 7, 0xd5, 5, 1, 2, 3, 4, 0xd1, 5, 1, 2, 3, 4, 5, 6, 7, 8]
@@ -255,7 +255,7 @@ describe('encoding', () => {
     },
   })
 
-  it('splits what is beyond a frame’s limit, in order', () => {
+  it('splits messages across frames at the size limit, in order', () => {
     const messages = Array.from({ length: 10 }, (_, i) => ({ ...append(300 * 1024), group: i }))
     const { frames, tooLarge } = encodeFrames(messages)
     assert.equal(tooLarge, 0)
@@ -270,7 +270,7 @@ describe('encoding', () => {
     )
   })
 
-  it('sends a message that is larger than a frame alone, and leaves out what no peer would take', () => {
+  it('sends a message that exceeds a frame alone, and drops one that no peer would accept', () => {
     const { frames, tooLarge } = encodeFrames([
       append(10),
       append(3 * 1024 * 1024),
@@ -284,7 +284,7 @@ describe('encoding', () => {
     )
   })
 
-  it('hands what is large on as it is, and the frame reads as it would in one piece', () => {
+  it('passes large data on without copying, and the frame decodes like a contiguous one', () => {
     const data = [8 * 1024, 3, 20_000].map((bytes, i) => new Uint8Array(bytes).fill(i + 1))
     const entries = data.map((each, i): Entry => ({ term: 1, index: 1 + i, kind: 'normal', data: each }))
     const context = new Uint8Array(9_000).fill(9)
@@ -304,7 +304,7 @@ describe('encoding', () => {
     assert.deepEqual(plain(decodeFrame(wholeOf(frames[0]!))), plain(messages))
   })
 
-  it('makes no frame of nothing', () => {
+  it('produces no frame without messages', () => {
     assert.deepEqual(encodeFrames([]), { frames: [], tooLarge: 0 })
   })
 })
@@ -312,11 +312,11 @@ describe('encoding', () => {
 describe('a handshake', () => {
   const identity = { clusterId: 'c1', nodeId: 'n1', storeId: 's1' }
 
-  it('says who speaks and on which lane', () => {
+  it('identifies the sender and the lane', () => {
     assert.deepEqual(readHandshake(encodeHandshake(identity, 'control')), { identity, lane: 'control' })
   })
 
-  it('is refused where it is a frame of messages, of another lane or nothing', () => {
+  it('is rejected if it is a message frame, names an unknown lane or is empty', () => {
     const frames = [
       emptyBytes,
       frameOf([{ group: 1, message: draft('MsgHeartbeat', 1, 2, 1) }]),

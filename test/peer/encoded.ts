@@ -1,4 +1,4 @@
 import type { EncodedFrame } from '../../src/peer/frames.ts'
 
-/** A frame in one piece, as it arrives. */
+/** Joins the parts of a frame, as the receiver sees it. */
 export const wholeOf = ({ parts }: EncodedFrame): Buffer => Buffer.concat(parts)

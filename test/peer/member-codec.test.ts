@@ -19,8 +19,8 @@ const plain: MemberRecord = {
   ],
 }
 
-describe('a member on the wire', () => {
-  it('is what it was', () => {
+describe('an encoded member', () => {
+  it('round-trips', () => {
     for (const record of [
       plain,
       { ...plain, disk: 'full', isStopping: true, certificateExpiresMs: 2e12 } as const,
@@ -30,7 +30,7 @@ describe('a member on the wire', () => {
       assert.deepEqual(readMember(writeMember(record)), record)
   })
 
-  it('loses broken hints alone', () => {
+  it('loses only its malformed hints', () => {
     const written = {
       ...writeMember(plain),
       hints: '{"load":[1],"leads":7,"disk":"gone","stops":1,"expires":9e15}',

@@ -36,7 +36,7 @@ class Timers implements Clock {
   }
 }
 
-/** A stream of frames. `end` is null while it is open, 'OK' or what it ended with. */
+/** A stream of frames. `end` is null while it is open, and then 'OK' or its error. */
 class Stream extends EventEmitter {
   end: 'OK' | GrpcStatus | null = null
   sendHeaders(): void {}
@@ -86,8 +86,8 @@ function setUp() {
 
 const codeOf = ({ end }: Stream) => (end === null || end === 'OK' ? end : end.code)
 
-describe('streams of frames', () => {
-  it('say who they are in time, or end', () => {
+describe('frame streams', () => {
+  it('are closed unless they identify themselves in time', () => {
     const { clock, open } = setUp()
     const [silent, node] = [open(), open().introduce('n2')]
     clock.pass(peerLimits.handshakeMsMax - 1)
@@ -98,7 +98,7 @@ describe('streams of frames', () => {
     assert.equal(clock.size, 0)
   })
 
-  it('of one node are a few: the oldest gives way', () => {
+  it('are limited per node, and the oldest is evicted', () => {
     const { open } = setUp()
     const other = open().introduce('n3')
     const streams = Array.from({ length: peerLimits.streamsOfNodeMax }, () => open().introduce('n2'))
@@ -110,7 +110,7 @@ describe('streams of frames', () => {
     assert.equal(other.end, null)
   })
 
-  it('that have not said who they are give way to others; where all have, a further one is refused', () => {
+  it('are evicted if they are unidentified, and a new one is rejected if all are identified', () => {
     const { open } = setUp()
     const stranger = open()
     const nodes = Array.from({ length: peerLimits.streamsMax - 1 }, (_, i) => open().introduce(`n${i}`))
@@ -122,15 +122,15 @@ describe('streams of frames', () => {
     assert.ok(nodes.every(({ end }) => end === null))
   })
 
-  it('weigh what has not come whole', () => {
+  it('are charged for incomplete frames', () => {
     const { open, weights } = setUp()
     open().introduce('n2').emit('data', Buffer.alloc(0))
     assert.deepEqual(weights, [{ handedOver: 2, answered: 0 }])
   })
 })
 
-describe('questions', () => {
-  it('beyond so many that are not answered are refused', async () => {
+describe('peer requests', () => {
+  it('are rejected when too many are pending', async () => {
     const { service, question } = setUp()
     const wait = deferred<string>()
     service.onAsk = () => wait.promise
@@ -142,7 +142,7 @@ describe('questions', () => {
     assert.equal(await question(), 'answered')
   })
 
-  it('weigh with their answers', async () => {
+  it('are charged for their responses', async () => {
     const { service, question, weights } = setUp()
     service.onAsk = async () => 'x'.repeat(1_000)
     await question()

@@ -54,7 +54,7 @@ const call = (fields: Partial<Call> = {}): Call => ({
   ...fields,
 })
 
-/** A port where nobody listens. */
+/** Returns a port with no listener. */
 const freePort = async (): Promise<number> => {
   const server = createTcpServer()
   await new Promise<void>(resolve => server.listen(0, '127.0.0.1', resolve))
@@ -63,7 +63,7 @@ const freePort = async (): Promise<number> => {
   return port
 }
 
-/** Accepts connections and says nothing. */
+/** Accepts connections and never responds. */
 const startSilent = async () => {
   const sockets: Socket[] = []
   const server = createTcpServer(socket => {
@@ -95,7 +95,7 @@ describe('frames between nodes', () => {
 
   const received = () => h.peerService.received.flatMap(each => each.messages)
 
-  it('arrive in order, from whom the handshake says', async () => {
+  it('arrive in order, attributed to the sender in the handshake', async () => {
     for (let term = 1; term <= 100; term++) peers.send('n1', 'control', [heartbeat(term), heartbeat(term, 2)])
     await until('all arrive', () => received().length === 200)
     assert.deepEqual(
@@ -106,7 +106,7 @@ describe('frames between nodes', () => {
     assert.deepEqual(h.peerService.admitted, [me, me])
   })
 
-  it('bring entries byte for byte, in frames of at most a mebibyte', async () => {
+  it('carry entries byte for byte, in frames of at most 1 MiB', async () => {
     const messages = Array.from({ length: 12 }, (_, i) => append(i, 200 * 1024))
     peers.send('n1', 'appends', messages)
     await until('all arrive', () => received().length === 12)
@@ -122,7 +122,7 @@ describe('frames between nodes', () => {
     )
   })
 
-  it('of a node that is refused are never handed on; it tries again and goes through once it is admitted', async () => {
+  it('are never delivered from a rejected node, which retries and succeeds once it is admitted', async () => {
     let isMember = false
     let refusals = 0
     h.peerService.onAdmit = ({ nodeId }) => {
@@ -142,7 +142,7 @@ describe('frames between nodes', () => {
     assert.ok(peers.stats().messagesDropped! > 0)
   })
 
-  it('that the node refuses end their stream only', async () => {
+  it('end only their own stream if the node rejects them', async () => {
     h.peerService.onReceive = (_from, messages) => {
       if (messages[0]!.message.term === 13) throw new RoundhouseError('NOT_MEMBER', { node: 'n2' })
     }
@@ -155,7 +155,7 @@ describe('frames between nodes', () => {
     assert.deepEqual(h.unexpected, [])
   })
 
-  it('go on after the peer was restarted; a dial that is refused is told', async () => {
+  it('resume after the peer restarts, and a refused connection is reported', async () => {
     const refused: string[] = []
     peers.onRefused(node => refused.push(node))
     peers.send('n1', 'control', [heartbeat(1)])
@@ -182,12 +182,12 @@ describe('frames between nodes', () => {
     await again.close(100)
   })
 
-  it('are dropped and counted where the node has no address', () => {
+  it('are dropped and counted if the node has no address', () => {
     peers.send('nobody', 'control', [heartbeat(1), heartbeat(2)])
     assert.equal(peers.stats().messagesDropped, 2)
   })
 
-  it('and calls take a new connection where the old one fell silent, though it stays open', async () => {
+  it('use a new connection, as do calls, if the old one stays open but goes silent', async () => {
     const network = new Network(new Prng(1))
     const port = await freePort()
     const proxy = network.add('n1', '127.0.1.1', port, Number(h.address.split(':')[1]))
@@ -203,7 +203,7 @@ describe('frames between nodes', () => {
     try {
       while (!(await arrives()));
       await cut.ask(proxy.address, 'cluster', '{}', 2_000)
-      // What is under way stays so for good, as behind a firewall that forgot the connection.
+      // Data in flight never arrives, as behind a firewall that has forgotten the connection.
       network.hang('n1', 'outside')
       const silentFromMs = performance.now()
       await assert.rejects(cut.ask(proxy.address, 'cluster', '{}', 1_200), { code: 'DEADLINE' })
@@ -215,14 +215,14 @@ describe('frames between nodes', () => {
     }
   })
 
-  it('that no peer would take are dropped and counted, and the stream lives', async () => {
+  it('are dropped and counted if no peer would accept them, and the stream stays open', async () => {
     peers.send('n1', 'appends', [append(1, frameLimits.messageBytesMax), append(2, 10)])
     await until('the other arrives', () => received().length === 1)
     assert.equal(received()[0]!.message.index, 2)
     assert.equal(peers.stats().messagesDropped, 1)
   })
 
-  it('queue up to their bound while a peer does not read, with room kept for votes; then they are dropped', async () => {
+  it('queue up to a limit while a peer does not read, with capacity reserved for votes, and are then dropped', async () => {
     const silent = await startSilent()
     const stuck = makePeers({ n9: silent.address })
     const frame = [append(1, frameLimits.frameBytesMax - 100)]
@@ -237,7 +237,7 @@ describe('frames between nodes', () => {
     silent.close()
   })
 
-  it('move at a pace worth printing', async t => {
+  it('are transferred in bulk, and the throughput is printed', async t => {
     const batch = Array.from({ length: 100 }, (_, i) => append(i, 100))
     const total = 100_000
     const from = performance.now()
@@ -273,15 +273,15 @@ describe('a peer', () => {
       error => error,
     )
 
-  describe('asked a question', () => {
-    it('learns who asks and answers', async () => {
+  describe('that receives a request', () => {
+    it('learns who the caller is and responds', async () => {
       h.peerService.onAsk = async (from, method, body) =>
         JSON.stringify({ from, method, body: JSON.parse(body) })
       const answer = await peers.ask(h.address, 'join', '{"a":"ü"}', 2000)
       assert.deepEqual(JSON.parse(answer), { from: me, method: 'join', body: { a: 'ü' } })
     })
 
-    it('refuses with its own code, text and leader', async () => {
+    it('rejects it with its own code, text and leader', async () => {
       const refusal = new RoundhouseError('NOT_LEADER', { shard: 0, leader: 'n3', address: '10.0.0.3:1' })
       h.peerService.onAsk = () => Promise.reject(refusal)
       const error = await failing(peers.ask(h.address, 'join', '{}', 2000))
@@ -292,17 +292,17 @@ describe('a peer', () => {
       )
     })
 
-    it('is UNREACHABLE where nobody listens', async () => {
+    it('is UNREACHABLE if nothing is listening', async () => {
       const error = await failing(peers.ask(`127.0.0.1:${await freePort()}`, 'join', '{}', 2000))
       assert.equal(error.code, 'UNREACHABLE')
     })
 
-    it('leaves a DEADLINE behind where it does not answer in time', async () => {
+    it('causes DEADLINE if it does not respond in time', async () => {
       h.peerService.onAsk = () => new Promise(() => {})
       assert.equal((await failing(peers.ask(h.address, 'join', '{}', 50))).code, 'DEADLINE')
     })
 
-    it('is UNREACHABLE where the connection never comes about in time', async () => {
+    it('is UNREACHABLE if the connection is not established in time', async () => {
       const silent = await startSilent()
       assert.equal((await failing(peers.ask(silent.address, 'join', '{}', 100))).code, 'UNREACHABLE')
       silent.close()
@@ -343,8 +343,8 @@ describe('a peer', () => {
     })
   })
 
-  describe('given a call', () => {
-    it('gets all of it', async () => {
+  describe('that receives a forwarded call', () => {
+    it('gets all of its fields', async () => {
       const session = { id: new Uint8Array(16).fill(3), sequence: 7, ackedBelow: 5 }
       const sent = call({
         args: [Uint8Array.of(0xff, 0), fromUtf8('')],
@@ -368,7 +368,7 @@ describe('a peer', () => {
       assert.ok(got.timeoutMs > 1000 && got.timeoutMs <= 2001)
     })
 
-    it('gets the arguments of a command without keys, too, an empty one and none', async () => {
+    it('gets the arguments of a keyless command, including an empty one or none', async () => {
       for (const args of [[], [''], ['', 'b'], ['a', 'b']]) {
         await peers.execute(h.address, call({ command: 'PING', args: args.map(fromUtf8) }))
         assert.deepEqual(h.service.calls.at(-1)!.args.map(toUtf8), args)
@@ -407,7 +407,7 @@ describe('a peer', () => {
       })
     }
 
-    it('returns its error as its own', async () => {
+    it('returns its error unchanged', async () => {
       const refusal = new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'string' })
       h.service.onExecute = () => Promise.reject(refusal)
       const error = await failing(peers.execute(h.address, call()))
@@ -418,13 +418,13 @@ describe('a peer', () => {
       )
     })
 
-    it('leaves the outcome unknown where it fails without a reason', async () => {
+    it('leaves the outcome unknown if it fails without a reason', async () => {
       h.service.onExecute = () => Promise.reject(new TypeError('a fault'))
       assert.equal((await failing(peers.execute(h.address, call()))).code, 'OUTCOME_UNKNOWN')
       h.unexpected.length = 0
     })
 
-    it('leaves the outcome unknown where the connection breaks under the call', async () => {
+    it('leaves the outcome unknown if the connection breaks during the call', async () => {
       const own = await startServer()
       own.service.onExecute = () => new Promise(() => {})
       const result = failing(peers.execute(own.address, call({ timeoutMs: 10_000 })))
@@ -435,11 +435,11 @@ describe('a peer', () => {
       await own.close()
     })
 
-    it('is UNREACHABLE, for certain, where its process was gone before', async () => {
+    it('is definitely UNREACHABLE if its process had already exited', async () => {
       const own = await startServer()
       await peers.execute(own.address, call())
       await own.close()
-      // The first call may still go out on the dying connection, and then nobody can be certain.
+      // The first call may still be sent on the dying connection, which leaves its outcome unknown.
       const codes: string[] = []
       while (codes.at(-1) !== 'UNREACHABLE' && codes.length < 100) {
         codes.push((await failing(peers.execute(own.address, call()))).code)
@@ -453,7 +453,7 @@ describe('a peer', () => {
     const transfer = { shard: 3, snapshot: 's1', part: 'rows', position: 0, length: 1000 }
     const data = Buffer.from(Array.from({ length: 5000 }, (_, i) => i % 251))
 
-    it('gives chunks, many at a time', async () => {
+    it('serves many chunks concurrently', async () => {
       h.service.onReadChunk = async ({ position, length }) => data.subarray(position, position + length)
       const chunks = await Promise.all(
         [0, 1000, 2000, 3000, 4000].map(position =>
@@ -463,7 +463,7 @@ describe('a peer', () => {
       assert.deepEqual(Buffer.concat(chunks), data)
     })
 
-    it('says that it does not, and the stream goes on', async () => {
+    it('reports a missing snapshot, and the stream stays open', async () => {
       h.service.onReadChunk = async ({ snapshot, position, length }) => {
         if (snapshot !== 's1') throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
         return data.subarray(position, position + length)
@@ -476,19 +476,19 @@ describe('a peer', () => {
       assert.equal(here.status === 'fulfilled' && here.value.length, 1000)
     })
 
-    it('is given up where it is late, and asked anew', async () => {
+    it('is abandoned if it is late, and can be called again', async () => {
       h.service.onReadChunk = () => new Promise(() => {})
       assert.equal((await failing(peers.fetchChunk(h.address, transfer, 50))).code, 'DEADLINE')
       h.service.onReadChunk = async () => data.subarray(0, 10)
       assert.equal((await peers.fetchChunk(h.address, transfer, 2000)).length, 10)
     })
 
-    it('is UNREACHABLE where nobody listens', async () => {
+    it('is UNREACHABLE if nothing is listening', async () => {
       const error = await failing(peers.fetchChunk(`127.0.0.1:${await freePort()}`, transfer, 2000))
       assert.equal(error.code, 'UNREACHABLE')
     })
 
-    it('is not believed where the checksum differs, more comes than was asked, or no chunk', async () => {
+    it('is rejected if it sends a wrong checksum, more than was requested, or no chunk', async () => {
       const answers = [
         { response: { $case: 'value' as const, value: Buffer.from('abc') }, id: 1n },
         { response: { $case: 'value' as const, value: Buffer.alloc(1001) }, id: 0n },

@@ -14,7 +14,7 @@ const commitsOf = (messages: readonly Message[]) =>
     kind === 'MsgCommit' ? [{ to, commit, leaderCommit }] : [],
   )
 
-/** Leads term 1; both others have its first entry and know that it is committed. */
+/** Returns the leader of term 1. Both followers have its first entry and know that it is committed. */
 function leader(more: Partial<Config> = {}): TestNode {
   const node = testNode({ voters }, { ...config, ...more })
   node.raft.campaign()
@@ -27,7 +27,7 @@ function leader(more: Partial<Config> = {}): TestNode {
   return node
 }
 
-/** A grant echoes the log position that was asked about. */
+/** A granted vote echoes the log position of the request. */
 function voteContext(node: TestNode): Uint8Array {
   const probe = testNode({ voters }, { ...config, id: 2 })
   probe.raft.step({ ...draft('MsgVote', 2, 1, node.raft.term), index: 0, logTerm: 0 })
@@ -35,7 +35,7 @@ function voteContext(node: TestNode): Uint8Array {
 }
 
 describe('a commit', () => {
-  it('is told to whoever has acknowledged it, at once to the first and later to the second, and only once', () => {
+  it('is sent once to each follower that acknowledged it, at once to the first and later to the second', () => {
     const node = leader()
     assert.equal(node.raft.propose(fromUtf8('x')), 'ok')
     settle(node)
@@ -47,7 +47,7 @@ describe('a commit', () => {
     assert.deepEqual(take(node), [])
   })
 
-  it('travels with entries where there are some to send', () => {
+  it('is piggybacked on entries if there are any to send', () => {
     const node = leader({ maxInflightMsgs: 1 })
     for (const data of ['x', 'y']) assert.equal(node.raft.propose(fromUtf8(data)), 'ok')
     settle(node)
@@ -59,7 +59,7 @@ describe('a commit', () => {
     )
   })
 
-  it('is an append that asks to be answered where the leader does not know how far the logs agree', () => {
+  it('is sent as an append that needs a response if the leader does not know how far the logs match', () => {
     const node = leader()
     node.raft.reportUnreachable(3)
     assert.equal(node.raft.propose(fromUtf8('x')), 'ok')
@@ -84,7 +84,7 @@ describe('a commit', () => {
     return node
   }
 
-  it('is believed without an answer, and never taken back', () => {
+  it('is accepted without a response and never reverted', () => {
     const node = follower()
     assert.equal(node.raft.step({ ...draft('MsgCommit', 1, 2, 1), commit: 2 }), 'ok')
     assert.equal(node.raft.basicStatus().commit, 2)
@@ -93,7 +93,7 @@ describe('a commit', () => {
     assert.deepEqual(take(node), [])
   })
 
-  it('of entries that it does not have proves to a replica that it has lost them', () => {
+  it('of entries that a replica lacks proves that it has lost them', () => {
     for (const term of [1, 2]) {
       const node = follower()
       assert.equal(node.raft.step({ ...draft('MsgCommit', 1, 2, term), commit: 4 }), 'lostEntries')
@@ -101,7 +101,7 @@ describe('a commit', () => {
     }
   })
 
-  it('of an earlier term changes nothing; one of this or a later term makes a candidate follow', () => {
+  it('is ignored from an earlier term, and makes a candidate a follower from the same or a later term', () => {
     const node = follower()
     node.raft.forgetLeader()
     node.raft.campaign()

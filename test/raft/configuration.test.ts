@@ -38,7 +38,7 @@ describe('a joint configuration', () => {
     assert.equal(node.raft.isLeader, true)
   })
 
-  it('is lost for a candidate when one half is', () => {
+  it('makes a candidate lose if it loses either half', () => {
     const node = testNode(joint)
     node.raft.campaign()
     settle(node)
@@ -73,8 +73,8 @@ describe('a joint configuration', () => {
   })
 })
 
-describe('a change of configuration', () => {
-  it('keeps a replica from campaigning while it is committed and not applied', () => {
+describe('a configuration change', () => {
+  it('keeps a replica from campaigning while it is committed but not applied', () => {
     const node = testNode({ voters: [1, 2] })
     node.raft.step(
       from(2, 'MsgApp', { entries: [{ ...entry(1, 1), kind: 'confChange' }, entry(1, 2)], commit: 1 }),
@@ -90,7 +90,7 @@ describe('a change of configuration', () => {
     assert.equal(node.raft.status().role, 'candidate')
   })
 
-  it('is the last entry of a leader whom it takes out, until he is out', () => {
+  it('that removes the leader is its last entry until it is removed', () => {
     const node = testNode({ voters: [1, 2] })
     elect(node)
     assert.equal(node.raft.proposeConfChange(change({ kind: 'removeNode', replica: 1 })), 'ok')
@@ -101,7 +101,7 @@ describe('a change of configuration', () => {
     assert.equal(node.raft.isLeader, false)
   })
 
-  it('that is inherited and takes the leader out is followed by his first entry alone', () => {
+  it('that is inherited and removes the leader is followed only by that leader’s first entry', () => {
     const node = testNode({ voters: [1, 2] })
     elect(node)
     node.raft.proposeConfChange(change({ kind: 'addLearner', replica: 1 }))
@@ -124,8 +124,8 @@ describe('a change of configuration', () => {
   })
 })
 
-describe('a log that is told the past', () => {
-  it('keeps what a late, shorter append does not speak of', () => {
+describe('a log that receives a stale append', () => {
+  it('keeps the entries that a late, shorter append does not cover', () => {
     const node = testNode({ voters: [1, 2, 3] })
     node.raft.step(from(2, 'MsgApp', { entries: [entry(1, 1), entry(1, 2)] }))
     node.raft.step(from(2, 'MsgApp', { entries: [entry(1, 1)] }))
@@ -134,8 +134,8 @@ describe('a log that is told the past', () => {
   })
 })
 
-describe('a transfer of leadership', () => {
-  it('waits until the other has all of the log, which stands still meanwhile', () => {
+describe('a leadership transfer', () => {
+  it('waits until the target has the whole log, which does not grow meanwhile', () => {
     const node = testNode({ voters: [1, 2, 3] })
     elect(node)
     node.raft.propose(fromUtf8('a'))
@@ -148,7 +148,7 @@ describe('a transfer of leadership', () => {
     assert.equal(isTold(), true)
   })
 
-  it('is given up after an election timeout', () => {
+  it('is aborted after an election timeout', () => {
     const node = testNode({ voters: [1, 2, 3] }, { checkQuorum: false })
     elect(node)
     node.raft.transferLeader(2)
@@ -159,7 +159,7 @@ describe('a transfer of leadership', () => {
 })
 
 describe('a read', () => {
-  it('is not confirmed by heartbeats that left before it was asked', () => {
+  it('is not confirmed by heartbeats that were sent before it', () => {
     const node = testNode({ voters: [1, 2, 3] })
     elect(node)
     node.raft.readIndex(fromUtf8('first'))

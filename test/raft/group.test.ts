@@ -6,7 +6,7 @@ import type { ConfChange, ConfChangeSingle } from '../../src/raft/types.ts'
 import { Group } from './group.ts'
 
 const size = 5
-/** Mostly the first voters, so that things come together. */
+/** Favors the initial voters, so that operations interact. */
 const id = fc.constantFrom(1, 1, 2, 2, 3, 3, 4, 5)
 const at = fc.nat({ max: 30 })
 
@@ -15,7 +15,7 @@ const single: fc.Arbitrary<ConfChangeSingle> = fc.record({
   replica: id,
 })
 const everybody = Array.from({ length: size }, (_, i) => i + 1)
-/** These vote and no one else: of few that stay, or none, is the joint configuration made that forgives least. */
+/** Replaces the whole voter set. The joint configuration is least forgiving when few or no voters remain. */
 const swap: fc.Arbitrary<ConfChangeSingle[]> = fc
   .subarray(everybody, { minLength: 1, maxLength: 3 })
   .map(voters =>
@@ -23,7 +23,7 @@ const swap: fc.Arbitrary<ConfChangeSingle[]> = fc
   )
 const change: fc.Arbitrary<ConfChange> = fc.record({
   transition: fc.constantFrom('auto', 'implicit', 'explicit'),
-  // No changes at all leave a joint configuration.
+  // An empty change leaves a joint configuration.
   changes: fc.oneof(fc.array(single, { maxLength: 3 }), swap),
   context: fc.constant(emptyBytes),
 })
@@ -62,8 +62,8 @@ const acts = fc.oneof(
   act(1, fc.tuple(fc.integer({ min: 1, max: 12 })), (group, rounds) => group.heal(rounds)),
 )
 
-describe('a group on a network that drops, repeats and reorders, with replicas that crash', () => {
-  it('keeps every safety property, and agrees when all is well again', () => {
+describe('a group with crashing replicas on a network that drops, duplicates and reorders', () => {
+  it('keeps every safety property and converges once the faults stop', () => {
     const asked = process.env.RAFT_RUNS
     const seen = { elections: 0, reads: 0, snapshots: 0 }
     fc.assert(
@@ -74,8 +74,8 @@ describe('a group on a network that drops, repeats and reorders, with replicas t
           const group = new Group(size, [1, 2, 3], preVote)
           for (const step of steps) step(group)
           group.heal(80)
-          // Without pre-vote and CheckQuorum there is safety but no promise of progress: removed replicas that were not
-          // told campaign for ever, and a leader that was cut off never learns it (thesis §4.2.3, §6.2).
+          // Without pre-vote and CheckQuorum, Raft is safe but may not make progress. Removed replicas that were not
+          // notified campaign forever, and a partitioned leader never learns that it is (thesis §4.2.3, §6.2).
           if (!preVote) return
           const leader = group.members.find(({ raw }) => raw.isLeader)
           assert.ok(leader !== undefined, 'nobody leads')
@@ -99,7 +99,7 @@ describe('a group on a network that drops, repeats and reorders, with replicas t
         endOnFailure: true,
       },
     )
-    // It proves nothing about what did not happen.
+    // The test proves nothing about events that never occurred.
     for (const [what, count] of Object.entries(seen)) assert.ok(count > 0, `no ${what}`)
   })
 })

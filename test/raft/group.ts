@@ -1,7 +1,8 @@
 /**
- * A group of replicas on a bad network and on disks that forget, for the random test. A replica's writes wait in a queue
- * (its journal); a crash keeps a prefix of them at most, loses every response not delivered, the state machine, and
- * perhaps a commit index that was written without a sync. Every step checks the safety properties of Raft, figure 3.
+ * A group of replicas on an unreliable network and lossy disks, for the randomized test. A replica's writes wait in a
+ * queue, its journal. A crash keeps at most a prefix of them. It loses every undelivered response, the state machine,
+ * and possibly a commit index that was written without a sync. Every step checks the safety properties of the Raft
+ * paper, figure 3.
  */
 import assert from 'node:assert/strict'
 import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
@@ -21,10 +22,10 @@ import { MemoryStorage } from './memory-storage.ts'
 import { ShownNode } from './shown-node.ts'
 
 const electionTick = 6
-/** Entries kept behind the applied one when a log is compacted: followers often need just these. */
+/** The number of applied entries that compaction retains. Followers often need just these. */
 const keptEntries = 2
 
-/** Hands out snapshots of what is applied now, to those that its configuration names. */
+/** Serves snapshots of the applied state to the replicas in its configuration. */
 class MemberStorage extends MemoryStorage {
   private readonly member: Member
 
@@ -47,14 +48,14 @@ class Member {
   readonly storage = new MemberStorage(this)
   raw: ShownNode
   life = 0
-  /** Handed out by Ready, not yet on disk; not yet applied. */
+  /** The work from Ready that is not yet on disk or not yet applied. */
   appends: Message[] = []
   applies: Message[] = []
-  /** The state machine: the chain of everything applied. */
+  /** The state machine: a hash chain of all applied entries. */
   applied = 0
   state = ''
   confState: ConfState
-  /** What a crash may throw the commit index back to. */
+  /** The lowest commit index that a crash can leave. */
   syncedCommit: number
 
   private readonly preVote: boolean
@@ -103,9 +104,9 @@ export class Group {
   readonly members: Member[]
   network: Message[] = []
   private side = new Set<number>()
-  /** Every entry that ever was, by term and index: the log matching property says that there is one. */
+  /** Every entry ever seen, by term and index. By the log matching property, each is unique. */
   private readonly entries = new Map<string, string>()
-  /** What was applied at an index, anywhere: state machine safety. */
+  /** The state that any replica applied at each index, to check state machine safety. */
   private readonly appliedAt = new Map<number, { term: number; state: string }>()
   private readonly leaders = new Map<number, string>()
   private readonly reads = new Map<string, number>()
@@ -127,7 +128,7 @@ export class Group {
     return this.members[id - 1]!
   }
 
-  // What may happen.
+  // Events.
 
   tick(id: number): void {
     this.member(id).raw.tick()
@@ -155,7 +156,7 @@ export class Group {
 
   read(id: number): void {
     const context = `read ${++this.counter}`
-    // Whatever is committed anywhere when a read arrives, it must see.
+    // A read must see everything that was committed anywhere when it arrived.
     this.reads.set(context, this.committed)
     this.member(id).raw.readIndex(fromUtf8(context))
   }
@@ -175,14 +176,14 @@ export class Group {
     }
   }
 
-  /** A replica with a fast disk. */
+  /** Runs one turn of a replica with a fast disk. */
   turn(id: number): void {
     this.ready(id)
     this.append(id)
     this.apply(id)
   }
 
-  /** The oldest write becomes durable, and its responses leave. */
+  /** Makes the oldest write durable and sends its responses. */
   append(id: number): void {
     const member = this.member(id)
     const write = member.appends.shift()
@@ -237,7 +238,7 @@ export class Group {
     if (this.side.has(message.from) === this.side.has(message.to)) this.step(message)
   }
 
-  /** From now on those in `side` hear only each other, and the rest too. */
+  /** Partitions the network into `side` and the rest. */
   cut(side: readonly number[]): void {
     this.side = new Set(side)
   }
@@ -250,7 +251,7 @@ export class Group {
     if (this.network.length > 0) this.network.splice(at % this.network.length, 1)
   }
 
-  /** `survivors`: how many of the waiting writes reached the disk; nobody hears of it. */
+  /** `survivors` is the number of pending writes that reached the disk. Their responses are lost. */
   crash(id: number, survivors: number): void {
     const member = this.member(id)
     for (const write of member.appends.slice(0, survivors)) this.write(member, write)
@@ -272,7 +273,7 @@ export class Group {
     storage.compact(to)
   }
 
-  /** All is well for `rounds`: everything is delivered, written and applied, and time passes. */
+  /** Runs `rounds` without faults: everything is delivered, written and applied, and time passes. */
   heal(rounds: number): void {
     this.cut([])
     for (let round = 0; round < rounds; round++) {
@@ -299,14 +300,14 @@ export class Group {
     this.check()
   }
 
-  // What must hold.
+  // Invariants.
 
   private check(): void {
     for (const { id, life, raw } of this.members) {
       this.committed = Math.max(this.committed, raw.raft.log.committed)
       if (!raw.isLeader) continue
       const leader = this.leaders.get(raw.term)
-      // Election safety (§5.2), and more: one leader a term, in one life.
+      // Election safety (§5.2), strengthened: each term has one leader, in one incarnation.
       if (leader !== undefined)
         assert.equal(leader, `${id} in life ${life}`, `term ${raw.term} has two leaders`)
       else this.checkNewLeader(raw, `${id} in life ${life}`)
@@ -340,7 +341,7 @@ export class Group {
   }
 }
 
-/** A digest of all that was applied: 32 bits of FNV-1a over the previous one and the entry. */
+/** A digest of all applied entries: 32-bit FNV-1a over the previous digest and the entry. */
 function chain(state: string, { term, index, data }: Entry): string {
   let hash = 0x811c9dc5
   for (const char of `${state}|${term}|${index}|${toUtf8(data)}`) {

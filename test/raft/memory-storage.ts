@@ -1,4 +1,4 @@
-/** Storage in an array: for tests, simulations, and as the shortest description of what the port means. */
+/** Array-backed storage for tests and simulations. It is also the shortest specification of the port. */
 import { assert } from '../../src/lib/assert.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
 import type { Storage } from '../../src/raft/storage.ts'
@@ -15,7 +15,7 @@ import {
 export class MemoryStorage implements Storage {
   hardState: HardState = { term: 0, vote: none, commit: 0 }
   private latest: Snapshot = { meta: { index: 0, term: 0, confState: emptyConfState }, data: emptyBytes }
-  /** Of the entry before the first one: what compaction or a snapshot left behind. */
+  /** The index and term of the entry before the first one, as left by compaction or a snapshot. */
   private dummy = { index: 0, term: 0 }
   private log: Entry[] = []
 
@@ -46,7 +46,7 @@ export class MemoryStorage implements Storage {
     return this.dummy.index + this.log.length
   }
 
-  /** What a restart begins with. */
+  /** The snapshot from which a restart starts. */
   get saved(): Snapshot {
     return this.latest
   }
@@ -55,7 +55,7 @@ export class MemoryStorage implements Storage {
     return this.latest
   }
 
-  /** Writes entries over whatever stood at their indexes and behind. */
+  /** Writes entries, replacing any at or after their indexes. */
   append(entries: readonly Entry[]): void {
     const first = entries[0]
     if (first === undefined) return
@@ -65,19 +65,19 @@ export class MemoryStorage implements Storage {
     for (const entry of entries) this.log.push(entry)
   }
 
-  /** The snapshot takes the place of the whole log. */
+  /** Replaces the whole log with the snapshot. */
   applySnapshot(snapshot: Snapshot): void {
     this.latest = snapshot
     this.dummy = { index: snapshot.meta.index, term: snapshot.meta.term }
     this.log = []
   }
 
-  /** Makes `snapshot` the one to hand out; the log stays. */
+  /** Makes `snapshot` the one to serve, and keeps the log. */
   saveSnapshot(snapshot: Snapshot): void {
     this.latest = snapshot
   }
 
-  /** Drops the entries up to `index`, itself included. */
+  /** Drops the entries up to and including `index`. */
   compact(index: number): void {
     const term = this.term(index)
     assert(term !== undefined && index <= this.lastIndex(), `compaction at ${index}, which is not there`)

@@ -56,7 +56,7 @@ const nonsense: readonly [string, Message, string][] = [
   ],
 ]
 
-describe('a replica that is told nonsense', () => {
+describe('a replica that receives invalid messages', () => {
   for (const [what, told, answer] of nonsense) {
     it(`ignores ${what}`, () => {
       for (const isLeading of [false, true]) {
@@ -70,7 +70,7 @@ describe('a replica that is told nonsense', () => {
     })
   }
 
-  it('does not count an acknowledgement of what it has not got', () => {
+  it('does not count an acknowledgment of entries that it does not have', () => {
     const node = testNode({ voters: [1, 2, 3] })
     elect(node)
     node.raft.step(message('MsgAppResp', { index: 50 }))
@@ -79,7 +79,7 @@ describe('a replica that is told nonsense', () => {
     assert.equal(node.raft.status().progress.get(2)?.match, 1)
   })
 
-  it('says so when a leader proves that entries are gone which it had acknowledged', () => {
+  it('reports it when a leader proves that acknowledged entries are lost', () => {
     const node = testNode({ voters: [1, 2, 3] })
     assert.equal(node.raft.step(message('MsgHeartbeat', { commit: 5 })), 'lostEntries')
     assert.deepEqual(settle(node), [])

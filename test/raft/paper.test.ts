@@ -1,8 +1,8 @@
 /**
- * The sentences of the Raft paper that say what must or must never be, one `it` each, in our words, with the section:
- * § is of "In Search of an Understandable Consensus Algorithm" (extended version, 2014), "thesis §" of "Consensus: Bridging
- * Theory and Practice" (2014). Where this implementation does otherwise on purpose (a configuration counts from its apply
- * on, as in etcd), the line says what it does. What only holds of whole histories is in group.test.ts.
+ * One test for each requirement of the Raft paper, paraphrased and with its section. § refers to "In Search of an
+ * Understandable Consensus Algorithm" (extended version, 2014), and "thesis §" to "Consensus: Bridging Theory and
+ * Practice" (2014). Where this implementation deliberately differs (a configuration takes effect when it is applied, as
+ * in etcd), the title says what it does. Properties of whole histories are in group.test.ts.
  */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
@@ -24,10 +24,10 @@ import { elect, settle, sync, type TestNode, take, testNode, voteFor } from './t
 const electionTick = 10
 const three = [1, 2, 3]
 
-/** As the paper's chapter 5 has it, without what the thesis adds. */
+/** Raft as in section 5 of the paper, without the extensions of the thesis. */
 const plain: Partial<Config> = { checkQuorum: false, preVote: false }
 
-/** Entries of these terms, the first behind `after`. */
+/** Returns entries with these terms, starting after index `after`. */
 const entriesOf = (terms: readonly number[], after = 0): Entry[] =>
   terms.map((term, i) => ({ term, index: after + 1 + i, kind: 'normal', data: emptyBytes }))
 
@@ -36,7 +36,7 @@ const from = (sender: number, kind: MessageKind, fields: Partial<Message> = {}):
   ...fields,
 })
 
-/** A follower of nobody, in the last of these terms or in `term`, with this log on its disk and none of it committed. */
+/** Returns a leaderless follower in `term` or the last of these terms, with this log on disk and nothing committed. */
 function withLog(
   terms: readonly number[],
   {
@@ -57,7 +57,7 @@ function withLog(
 const termsOf = ({ raft: { raft } }: TestNode): number[] =>
   Array.from({ length: raft.log.lastIndex() }, (_, i) => raft.log.term(i + 1) ?? 0)
 
-/** Campaigns and is given these votes; its own disk has all it needs. Answers what it sends as a leader. */
+/** Campaigns, syncs its own disk and receives these votes. Returns the messages that it sends as the leader. */
 function win(node: TestNode, voters: readonly number[]): Message[] {
   node.raft.campaign()
   settle(node)
@@ -67,7 +67,7 @@ function win(node: TestNode, voters: readonly number[]): Message[] {
   return settle(node)
 }
 
-/** Ticks until it stands for election, and how many that took. */
+/** Ticks until the node campaigns, and returns the number of ticks. */
 function ticksToCampaign({ raft }: TestNode): number {
   const { term } = raft
   for (let ticks = 1; ; ticks++) {
@@ -93,7 +93,7 @@ function snapshotAt(
   return { meta: { index, term, confState: { ...emptyConfState, ...confState } }, data: emptyBytes }
 }
 
-/** A few of them, with a network that loses what a test says. */
+/** A few replicas on a network that drops the messages that the test selects. */
 class Cluster {
   private readonly nodes: ReadonlyMap<number, TestNode>
   isLost: (message: Message) => boolean = () => false
@@ -119,7 +119,7 @@ class Cluster {
     this.isLost = () => false
   }
 
-  /** All disks write, all state machines apply, all that is not lost arrives, until nobody has anything more to say. */
+  /** Writes, applies and delivers everything that is not dropped, until there are no more messages. */
   settle(): void {
     for (;;) {
       const sent = [...this.nodes.values()].flatMap(settle)
@@ -326,7 +326,7 @@ describe('elections', () => {
     const cluster = new Cluster({ voters: [1, 2, 3, 4] })
     cluster.at(1).raft.campaign()
     cluster.at(2).raft.campaign()
-    // 3 hears 1 first, 4 hears 2 first.
+    // 3 receives the request of 1 first, and 4 that of 2.
     cluster.isLost = ({ from: sender, to, kind }) =>
       kind === 'MsgVote' && ((sender === 1 && to === 4) || (sender === 2 && to === 3))
     cluster.settle()
@@ -362,7 +362,7 @@ describe('elections', () => {
       const first = Math.min(...timeouts)
       if (timeouts.filter(ticks => ticks === first).length > 1) ties++
     }
-    // Five draws from ten: 23 % of the lowest are not alone.
+    // With five draws from ten values, the lowest is tied 23% of the time.
     assert.ok(ties < 300, `${ties} of 1,000`)
   })
 
@@ -540,7 +540,7 @@ describe('log replication', () => {
       assert.deepEqual(termsOf(leader), [...leaderLog, 8], 'it never overwrites or deletes its own entries')
       assert.deepEqual(termsOf(follower), termsOf(leader))
       assert.equal(leader.raft.progressOf(2)?.match, 11)
-      // A refusal names a term, not an entry: the fork is found in a round trip a term, and two more finish it.
+      // A rejection names a term, not an entry. Finding the fork takes one round trip per term, and two more repair it.
       assert.ok(appends <= 4, `${appends} appends`)
     })
 
@@ -621,11 +621,12 @@ describe('safety', () => {
   })
 
   /**
-   * Figure 8 up to (c). 1 led term 1 and brought entry 2 to 2 alone; 5 led term 2 and brought its own entry 2 to nobody;
-   * now 1 leads term 3, brings the old entry 2 to 3 and 4 as well, and its first entry of term 3 to nobody yet.
+   * Figure 8 up to (c). Replica 1 led term 1 and replicated entry 2 only to replica 2. Replica 5 led term 2 and did not
+   * replicate its own entry 2. Now replica 1 leads term 3 and has replicated the old entry 2 to replicas 3 and 4, but
+   * not yet its first entry of term 3.
    */
   function figure8(): Cluster {
-    // One entry a message, so that the network may lose one and not the other.
+    // One entry per message, so that the network can drop one and deliver the other.
     const cluster = new Cluster({ voters: [1, 2, 3, 4, 5] }, { ...plain, maxSizePerMsg: 1 })
     cluster.campaign(1)
     cluster.only(1, 2)
@@ -649,14 +650,16 @@ describe('safety', () => {
     return cluster
   }
 
-  /** It had led and was down, and stands twice: the first time the others have voted in its term already. */
+  /**
+   * A former leader returns and campaigns twice, because the others have already voted in the term of its first try.
+   */
   function comesBack(cluster: Cluster, id: number): void {
     cluster.at(id).raft.stepDown()
     cluster.campaign(id)
     cluster.campaign(id)
   }
 
-  /** 1 is down, and 5 is back and stands until the others have seen its term. */
+  /** Replica 1 is down. Replica 5 returns and campaigns until the others have seen its term. */
   function fifthStands(cluster: Cluster): void {
     cluster.only(2, 3, 4, 5)
     comesBack(cluster, 5)
@@ -935,7 +938,7 @@ describe('clients', () => {
     assert.deepEqual(termsOf(node), [1])
   })
 
-  /** What a leader of three answers to a read, once these have answered the heartbeat that it sends for it. */
+  /** Returns the read states of a leader of three after `answering` have acknowledged the heartbeat for the read. */
   function read(node: TestNode, answering: readonly number[]): readonly number[] {
     node.raft.readIndex(fromUtf8('r'))
     const heartbeats = node.raft.ready().messages.filter(({ kind }) => kind === 'MsgHeartbeat')

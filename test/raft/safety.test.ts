@@ -16,7 +16,7 @@ import {
 import { MemoryStorage } from './memory-storage.ts'
 import { ShownNode } from './shown-node.ts'
 
-/** Replica 1 of a group founded at (term 1, index 1), with its disk. */
+/** Replica 1 of a group bootstrapped at (term 1, index 1), with its disk. */
 class Bench {
   readonly storage = new MemoryStorage()
   readonly node: ShownNode
@@ -36,7 +36,7 @@ class Bench {
     )
   }
 
-  /** Takes what is ready; nothing is written. */
+  /** Takes the pending Ready without writing anything. */
   take(): void {
     while (this.node.hasReady()) {
       for (const message of this.node.ready().messages) {
@@ -46,7 +46,7 @@ class Bench {
     }
   }
 
-  /** The oldest write becomes durable. */
+  /** Makes the oldest write durable. */
   sync(): void {
     const { term, vote, commit, entries, responses } = this.writes.shift()!
     if (term !== 0) this.storage.hardState = { term, vote, commit }
@@ -65,13 +65,13 @@ class Bench {
     return this.node.step({ ...draft(kind, 1, from, this.node.term), ...facts })
   }
 
-  /** A vote for the log as it is. */
+  /** Returns a vote for the current log. */
   vote() {
     const { log } = this.node.raft
     return { context: encodePosition(log.lastIndex(), log.lastTerm()) }
   }
 
-  /** Leads term 2 with its first entry, 2, on disk and unacknowledged by others. */
+  /** Makes it the leader of term 2, with its first entry (index 2) on disk but not acknowledged by the others. */
   lead(): this {
     this.node.campaign()
     this.settle()
@@ -107,7 +107,7 @@ describe('a candidate', () => {
 })
 
 describe('a candidate that crashed', () => {
-  it('counts no vote of its earlier life for a log that it lost', () => {
+  it('counts no vote that it got before the crash for a log that it lost', () => {
     const bench = new Bench([1, 2, 3])
     bench.node.campaign()
     bench.settle()
@@ -117,7 +117,7 @@ describe('a candidate that crashed', () => {
     assert.equal(bench.node.isLeader, true)
   })
 
-  it('learns from a refusal what is committed of the log it has', () => {
+  it('learns from a rejection how much of its log is committed', () => {
     const bench = new Bench([1, 2, 3])
     const entries = [2, 3].map(index => ({ term: 1, index, kind: 'normal' as const, data: emptyBytes }))
     bench.hear('MsgApp', 2, { index: 1, logTerm: 1, entries })
@@ -141,7 +141,7 @@ describe('a follower', () => {
     assert.deepEqual(bench.storage.hardState, { term: 2, vote: 2, commit: 1 })
   })
 
-  it('refuses a second candidate of the same term', () => {
+  it('rejects a second candidate of the same term', () => {
     const bench = new Bench([1, 2, 3])
     bench.hear('MsgVote', 2, { term: 2, index: 1, logTerm: 1 })
     bench.hear('MsgVote', 3, { term: 2, index: 1, logTerm: 1 })
@@ -155,7 +155,7 @@ describe('a follower', () => {
     )
   })
 
-  it('refuses a candidate whose log ends earlier (Raft §5.4.1)', () => {
+  it('rejects a candidate whose log ends earlier (Raft §5.4.1)', () => {
     const bench = new Bench([1, 2, 3])
     bench.hear('MsgVote', 2, { term: 2, index: 0, logTerm: 0 })
     bench.settle()
@@ -169,7 +169,7 @@ describe('a follower', () => {
     assert.deepEqual(bench.node.basicStatus(), before)
   })
 
-  it('keeps entries unstable that were replaced and came back while the first write was under way (ABA)', () => {
+  it('keeps entries unstable that were replaced and restored while the first write was in flight (ABA)', () => {
     const bench = new Bench([1, 2, 3])
     const entry = (term: number) => ({ term, index: 2, kind: 'normal' as const, data: emptyBytes })
     const append = (term: number, entryTerm: number) =>
@@ -202,7 +202,7 @@ describe('a follower', () => {
 })
 
 describe('a leader', () => {
-  it('counts its own disk only when it has written', () => {
+  it('counts itself only after its own write completes', () => {
     const bench = new Bench([1, 2, 3]).lead()
     bench.hear('MsgAppResp', 2, { index: 2 })
     bench.settle()
@@ -244,7 +244,7 @@ describe('a leader', () => {
     ])
   })
 
-  it('refuses what it can not append, says why, and appends nothing', () => {
+  it('rejects what it cannot append, says why, and appends nothing', () => {
     const bench = new Bench([1, 2, 3]).lead()
     const add = changeTo({ kind: 'addNode', replica: 4 })
     bench.hear('MsgAppResp', 2, { index: 2 })
@@ -259,7 +259,7 @@ describe('a leader', () => {
     assert.equal(bench.node.lastIndex, 3)
   })
 
-  it('refuses proposals beyond the uncommitted limit until some are applied', () => {
+  it('rejects proposals beyond the uncommitted limit until some are applied', () => {
     const bench = new Bench([1]).lead()
     const half = new Uint8Array(productionConfig.maxUncommittedEntriesSize / 2)
     assert.equal(bench.node.propose(half), 'ok')
@@ -273,7 +273,7 @@ describe('a leader', () => {
     assert.equal(bench.node.propose(half), 'ok')
   })
 
-  it('steps down when no quorum answered for an election timeout', () => {
+  it('steps down when no quorum responds for an election timeout', () => {
     const bench = new Bench([1, 2, 3]).lead()
     for (let tick = 0; tick < 2 * productionConfig.electionTick; tick++) bench.node.tick()
     assert.equal(bench.node.isLeader, false)

@@ -15,7 +15,7 @@ for (const folder of ['quorum', 'confchange', 'interaction']) {
   }
   describe(`the public ${folder} scripts`, () => {
     for (const name of scriptsUnder(path)) {
-      it(`answers ${name} line by line`, () => assert.deepEqual(runScript(path, name), []))
+      it(`match ${name} line by line`, () => assert.deepEqual(runScript(path, name), []))
     }
   })
 }

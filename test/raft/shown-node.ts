@@ -1,4 +1,4 @@
-/** A RawNode that shows its state, as etcd's does: what tests look at and no host needs. */
+/** A RawNode that exposes its state, as etcd's does. Tests need this, but hosts do not. */
 import { RawNode } from '../../src/raft/raw-node.ts'
 import type { Progress } from '../../src/raft/tracker.ts'
 import type { ConfState, Role } from '../../src/raft/types.ts'
@@ -17,7 +17,7 @@ export interface BasicStatus {
 
 export interface Status extends BasicStatus {
   readonly config: ConfState
-  /** Of every replica; on a leader only, else empty. Copies. */
+  /** A copy of each replica's progress. Empty unless this node leads. */
   readonly progress: ReadonlyMap<number, Progress>
 }
 
@@ -35,7 +35,7 @@ export class ShownNode extends RawNode {
     return { ...this.basicStatus(), config: tracker.config, progress }
   }
 
-  /** etcd's answer to a message that could not be delivered: the end of the log is probed for, one append at a time. */
+  /** etcd's reaction to an undeliverable message: probe for the end of the log, one append at a time. */
   reportUnreachable(id: number): void {
     const progress = this.raft.tracker.progress.get(id)
     if (this.raft.role === 'leader' && progress?.state === 'replicate') progress.becomeProbe()

@@ -1,4 +1,4 @@
-/** One replica by itself: what it sends is looked at, what others would answer is made up. */
+/** A single replica. Tests inspect what it sends and fake the responses of the others. */
 import { emptyBytes } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 import { encodePosition } from '../../src/raft/position.ts'
@@ -18,7 +18,7 @@ import { ShownNode } from './shown-node.ts'
 export interface TestNode {
   readonly raft: ShownNode
   readonly storage: MemoryStorage
-  /** Handed out, not yet durable or applied: a test decides when. */
+  /** Work from Ready that is not yet durable or applied. The test decides when it completes. */
   readonly appends: Message[]
   readonly applies: Message[]
 }
@@ -54,7 +54,7 @@ export function testNode(
   return { raft, storage, appends: [], applies: [] }
 }
 
-/** Takes what there is to be done; answers what leaves for others at once. */
+/** Takes the pending Ready and returns the messages that are sent at once. */
 export function take(node: TestNode): Message[] {
   const sent: Message[] = []
   while (node.raft.hasReady()) {
@@ -70,7 +70,7 @@ export function take(node: TestNode): Message[] {
   return sent
 }
 
-/** The oldest write is durable: its responses to others, its own are stepped. */
+/** Makes the oldest write durable, steps its local responses, and returns those for other replicas. */
 export function sync(node: TestNode): Message[] {
   const sent: Message[] = []
   for (const response of node.appends.shift()?.responses ?? []) {
@@ -80,7 +80,7 @@ export function sync(node: TestNode): Message[] {
   return sent
 }
 
-/** Everything is taken, written and applied; what was sent meanwhile. */
+/** Takes, writes and applies everything, and returns the messages that were sent. */
 export function settle(node: TestNode): Message[] {
   const sent = take(node)
   while (node.appends.length > 0 || node.applies.length > 0) {
@@ -94,12 +94,12 @@ export function settle(node: TestNode): Message[] {
   return sent
 }
 
-/** What a voter answers to this candidate, its log being as it is. */
+/** Returns a voter's response to this candidate for its current log. */
 export function voteFor({ raft: { raft } }: TestNode): Pick<Message, 'context'> {
   return { context: encodePosition(raft.log.lastIndex(), raft.log.lastTerm()) }
 }
 
-/** Makes it the leader of term 1, its first entry committed and everything done. */
+/** Makes it the leader of term 1, with its first entry committed and no pending work. */
 export function elect(node: TestNode): void {
   const { raft } = node
   raft.campaign()

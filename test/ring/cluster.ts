@@ -1,4 +1,4 @@
-/** Members, placements and their loads, for the tests of this room. */
+/** Members, placements and their loads, for the tests in this folder. */
 import xxhash from 'xxhash-wasm'
 import type { PlacementMember, ShardPlacement } from '../../src/ring/place.ts'
 import type { Hash64 } from '../../src/ring/ring.ts'
@@ -10,7 +10,7 @@ export function member(nodeId: string, changed: Partial<PlacementMember> = {}): 
   return { nodeId, zone: '', weight: 1, isEligible: true, ...changed }
 }
 
-/** node1 … nodeN, dealt round the zones. */
+/** Returns node1 … nodeN, assigned to the zones in round-robin order. */
 export function members(count: number, zones = 1): PlacementMember[] {
   return Array.from({ length: count }, (_, i) => member(`node${i + 1}`, { zone: `zone${i % zones}` }))
 }
@@ -23,7 +23,7 @@ export function leadersOn(shards: readonly ShardPlacement[], nodeId: string): nu
   return shards.filter(shard => shard.leader === nodeId).length
 }
 
-/** Nodes that get a replica on the way from one placement to another, and those that lose one; once for each replica. */
+/** The nodes that gain and lose replicas between two placements, listed once per replica. */
 export function difference(before: readonly ShardPlacement[], after: readonly ShardPlacement[]) {
   const missing = (from: readonly ShardPlacement[], of: readonly ShardPlacement[]) =>
     of.flatMap(({ replicas }, shard) => replicas.filter(node => !from[shard]?.replicas.includes(node)))

@@ -23,7 +23,7 @@ function placed(cluster: Cluster, today: readonly ShardPlacement[] = []): Placem
   return place({ ...cluster, today, hash64 })
 }
 
-/** What must hold of every placement, wherever it came from. */
+/** Checks the invariants of every placement. */
 function checkPlacement(cluster: Cluster, placement: Placement): void {
   const { shardCount, replicationFactor } = cluster
   const nodes = cluster.members.filter(each => each.isEligible)
@@ -78,7 +78,7 @@ const shape = fc.record({
   replicationFactor: fc.integer({ min: 1, max: 5 }),
 })
 
-/** The members after `event`; the first node never goes and there are at most 20. */
+/** The members after `event`. The first node never leaves, and there are at most 20. */
 function after(now: readonly PlacementMember[], event: Event, nodeId: string): PlacementMember[] {
   const rest = now.filter(each => each.isEligible)
   if (event.kind === 'join') {
@@ -109,7 +109,7 @@ describe('place', () => {
     )
   })
 
-  it('mends any placement, however lopsided, and leaves a mended one alone', () => {
+  it('repairs any placement, however unbalanced, and leaves a repaired one alone', () => {
     fc.assert(
       fc.property(
         shape,
@@ -152,7 +152,7 @@ describe('place', () => {
     )
   })
 
-  it('gives a node that joins its share by as few copies as that takes, and moves nothing else', () => {
+  it('gives a joining node its share with the fewest copies, and moves nothing else', () => {
     for (const shardCount of [1, 16, 64, 1024]) {
       let today = placed({ members: members(1), shardCount, replicationFactor: 3 })
       for (let count = 2; count <= 20; count++) {
@@ -167,7 +167,7 @@ describe('place', () => {
     }
   })
 
-  it('gives it the shards that meet it early on the ring', () => {
+  it('gives a joining node the shards that reach it early on the ring', () => {
     const sizes = { shardCount: 1024, replicationFactor: 3 }
     const nodes = members(9)
     const today = placed({ ...sizes, members: nodes.slice(0, 8) })
@@ -217,7 +217,7 @@ describe('place', () => {
   it('keeps the leaders that are within their bound', () => {
     const today = placed({ members: members(5), shardCount: 64, replicationFactor: 3 })
     const target = placed({ members: members(6), shardCount: 64, replicationFactor: 3 }, today.shards)
-    // Ten for the new node's share; a replica that moved away while it led is among them or one more.
+    // The new node's share takes ten transfers. Moving a leading replica is one of them or adds one.
     const transfers = target.shards.filter(({ leader }, i) => leader !== today.shards[i]!.leader)
     const displaced = today.shards.filter(
       (each, i) => !target.shards[i]!.replicas.includes(each.leader!),
@@ -268,7 +268,7 @@ describe('place', () => {
     assert.equal(inOneZone, 64 - replicasOn(placement.shards, 'c'))
   })
 
-  it('leaves the one voter where it is while a second node waits for a third, then shares the leaders out', () => {
+  it('keeps the sole voter in place until there are three nodes, and then spreads the leaders', () => {
     const one = placed({ members: members(1), shardCount: 64, replicationFactor: 3 })
     const two = placed({ members: members(2), shardCount: 64, replicationFactor: 3 }, one.shards)
     assert.equal(two.voterCount, 1)
@@ -282,7 +282,7 @@ describe('place', () => {
     )
   })
 
-  it('lets a replica that has the data vote before one that must copy it', () => {
+  it('prefers a voter that has the data to one that must copy it', () => {
     const today = { replicas: ['node1', 'node2', 'node3', 'node4'], leader: 'node1' }
     const nodes = [...members(5)].with(0, member('node1', { isEligible: false }))
     const target = placed({ members: nodes, shardCount: 1, replicationFactor: 4 }, [today])
@@ -290,14 +290,14 @@ describe('place', () => {
     assert.equal(target.voterCount, 3)
   })
 
-  it('changes nothing where no member is eligible', () => {
+  it('changes nothing if no member is eligible', () => {
     const today = placed({ members: members(3), shardCount: 4, replicationFactor: 3 })
     const gone = members(3).map(each => ({ ...each, isEligible: false }))
     const target = placed({ members: gone, shardCount: 4, replicationFactor: 3 }, today.shards)
     assert.deepEqual(target.shards, today.shards)
   })
 
-  it('refuses input that makes no sense', () => {
+  it('rejects invalid input', () => {
     const cluster = { members: members(3), shardCount: 64, replicationFactor: 3 }
     assert.throws(() => placed({ ...cluster, shardCount: 60 }), /power of two/)
     assert.throws(() => placed({ ...cluster, replicationFactor: 0 }), /replication factor/)
@@ -306,7 +306,7 @@ describe('place', () => {
   })
 })
 
-/** The same cluster as one node after the other makes it. */
+/** The placement that results from adding the cluster's nodes one at a time. */
 function grown(cluster: Cluster): Placement {
   let today: Placement | null = null
   for (let count = 1; count <= cluster.members.length; count++) {

@@ -5,14 +5,14 @@ import { hash64 } from './cluster.ts'
 
 const equal = (count: number) => Array.from({ length: count }, (_, i) => ({ nodeId: `n${i}`, weight: 1 }))
 
-/** A ring drawn by hand: what is not in the table stands at 0. */
+/** A ring with fixed positions. Anything that is not in the table is at 0. */
 const drawn =
   (places: Record<string, bigint>): Hash64 =>
   text =>
     places[text] ?? 0n
 
 describe('Ring', () => {
-  it('walks clockwise from the point of the shard, over distinct nodes, round the end', () => {
+  it('walks clockwise from the shard’s point over distinct nodes, and wraps around', () => {
     const ring = new Ring(
       equal(3),
       2,
@@ -35,7 +35,7 @@ describe('Ring', () => {
     assert.deepEqual([...ring.walk(3)], [2, 0, 1])
   })
 
-  it('tells values apart by all 64 bits', () => {
+  it('distinguishes values by all 64 bits', () => {
     const high = 7n << 40n
     const ring = new Ring(
       equal(2),
@@ -51,7 +51,7 @@ describe('Ring', () => {
     assert.deepEqual([...ring.walk(0)], [0, 1, 2])
   })
 
-  it('gives each node first place in proportion to its weight', () => {
+  it('ranks each node first in proportion to its weight', () => {
     const ring = new Ring(
       [
         { nodeId: 'a', weight: 1 },

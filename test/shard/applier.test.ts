@@ -9,7 +9,7 @@ import { LoneHost } from './lone-host.ts'
 
 const heartbeatMs = 250
 
-/** Replica 7 of a group, which follows replica 8. Group 3 is of users. */
+/** Returns replica 7, which follows replica 8. Group 3 is a user group. */
 async function follower(group = 3) {
   const lone = new LoneHost()
   lone.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
@@ -22,7 +22,7 @@ async function follower(group = 3) {
   const reset = { index: 1, term: 1 }
   await lone.write({ replica: 7, hardState: { term: 1, vote: 0, commit: 1 }, configuration, reset })
   lone.kill()
-  // Without ticks, but for those of `heartbeat`.
+  // There are no ticks except those of `heartbeat`.
   const life = lone.open()
   life.host.recover(life.recovered)
   const tell = (kind: MessageKind, message: Partial<Message>) => {
@@ -53,8 +53,8 @@ async function follower(group = 3) {
   return { lone, append, commit, heartbeat, value: () => lone.get(7, 'k') }
 }
 
-describe('a follower that nobody reads', () => {
-  it('applies what it has gathered within a heartbeat', async () => {
+describe('a follower without readers', () => {
+  it('applies its deferred entries within a heartbeat', async () => {
     const { commit, heartbeat, value } = await follower()
     await commit('a')
     await commit('b')
@@ -63,7 +63,7 @@ describe('a follower that nobody reads', () => {
     assert.equal(value(), 'b')
   })
 
-  it('gathers neither many entries nor a long one', async () => {
+  it('defers neither many entries nor a large one', async () => {
     const { commit, value } = await follower()
     await commit(...Array.from({ length: 64 }, (_, i) => `${i}`))
     assert.equal(value(), '63')
@@ -71,7 +71,7 @@ describe('a follower that nobody reads', () => {
     assert.equal(value()?.length, 64 * 1024)
   })
 
-  it('shows a reader all that is committed and no more, and goes on so for some seconds', async () => {
+  it('shows a reader exactly what is committed, and stays current for a few seconds', async () => {
     const { lone, append, commit, value } = await follower()
     await commit('a')
     await append('b')
@@ -84,7 +84,7 @@ describe('a follower that nobody reads', () => {
     assert.equal(value(), 'c')
   })
 
-  it('ends the process where the disk fails while a reader has it catch up', async ({ mock }) => {
+  it('exits the process if the disk fails while it catches up for a reader', async ({ mock }) => {
     const { lone, commit } = await follower()
     await commit('a')
     const error = new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'EIO' })
@@ -97,22 +97,22 @@ describe('a follower that nobody reads', () => {
     assert.equal(lone.host.quarantined.size, 0)
   })
 
-  it('goes on when a gathered entry is found broken in the journal', async () => {
+  it('continues if a deferred entry is corrupt in the journal', async () => {
     const { lone, commit, value } = await follower()
     await commit('a')
     lone.host.entryLost(7, 2, 'a wrong checksum')
     assert.equal(value(), 'a')
   })
 
-  it('applies at once in a group of the cluster itself', async () => {
+  it('applies at once in a system group', async () => {
     const { commit, value } = await follower(4)
     await commit('a')
     assert.equal(value(), 'a')
   })
 })
 
-describe('a commit index that came alone', () => {
-  it('is on disk with the next entries of its replica', async () => {
+describe('a commit index that arrives without entries', () => {
+  it('is written with the next entries of its replica', async () => {
     const { lone, append, commit } = await follower()
     await commit('a')
     await append('b')
@@ -120,7 +120,7 @@ describe('a commit index that came alone', () => {
     assert.equal(lone.open().recovered[0]!.hardState.commit, 2)
   })
 
-  it('is on disk with the write of any replica, after a heartbeat', async () => {
+  it('is written with the next write of any replica after a heartbeat', async () => {
     const { lone, commit, heartbeat } = await follower()
     await commit('a')
     await heartbeat()

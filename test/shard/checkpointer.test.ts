@@ -13,8 +13,8 @@ async function started(limits: Partial<HostLimits>): Promise<LoneHost> {
   return lone
 }
 
-describe('checkpoints of a node', () => {
-  it('go round when they are due faster than the disk makes them', async () => {
+describe('the checkpoints of a node', () => {
+  it('take turns when they are due faster than the disk completes them', async () => {
     const lone = await started({ memtableBytesMax: 1 })
     for (let round = 0; round < 200; round++) {
       for (const id of replicas) lone.propose(id, 'SET', 'k', String(round))
@@ -77,7 +77,7 @@ describe('checkpoints of a node', () => {
     assert.equal(lone.host.checkpointer.count, 1)
   })
 
-  it('wait for one share only where entries are long', async () => {
+  it('wait for one share only if entries are large', async () => {
     const lone = await started({
       entriesBetweenCheckpointsMax: 10,
       memtableBytesMax: 1_000,
@@ -87,7 +87,7 @@ describe('checkpoints of a node', () => {
     assert.equal(lone.host.checkpointer.count, 1)
   })
 
-  it('leave the one that is to be copied in place, though the replica was busy before it', async () => {
+  it('keep the one that is to be copied, even if the replica was busy before it', async () => {
     const lone = await started({ memtableBytesMax: 1_000, checkpointAgeMsMax: 5_000 })
     await put(lone, [1], 1, 'v'.repeat(5_000))
     const replica = lone.host.replica(1)!
@@ -121,7 +121,7 @@ describe('checkpoints of a node', () => {
     assert.equal(asked.mock.callCount(), 0)
   })
 
-  it('are spread over half of the age at which they are due', async () => {
+  it('are spread over half of their maximum age', async () => {
     const lone = await started({ checkpointAgeMsMax: 8_000 })
     for (const id of replicas) await lone.put(id, 'k', 'v')
     await lone.run(12_000)

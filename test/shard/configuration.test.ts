@@ -58,8 +58,8 @@ const configuration = fc.record(
   { ...plain, requiredKeys: ['group', 'index', 'operation', 'members', 'confState'] },
 )
 
-describe('the bytes of a configuration', () => {
-  it('come back as they went in', () => {
+describe('an encoded configuration', () => {
+  it('round-trips', () => {
     fc.assert(
       fc.property(configuration, each => {
         assert.deepEqual(decodeConfiguration(encodeConfiguration(each as Configuration)), each)
@@ -67,12 +67,12 @@ describe('the bytes of a configuration', () => {
     )
   })
 
-  it('are refused when they are no JSON', () => {
+  it('is rejected if it is not JSON', () => {
     for (const bytes of [emptyBytes, fromUtf8('{'), Uint8Array.of(0xff, 0xfe)])
       assert.throws(() => decodeConfiguration(bytes), corrupt)
   })
 
-  it('are refused when a field is missing or of another kind', () => {
+  it('is rejected if a field is missing or has the wrong type', () => {
     const { confState: state } = current
     for (const value of [
       null,
@@ -100,18 +100,18 @@ describe('the bytes of a configuration', () => {
   })
 })
 
-describe('the bytes of a change', () => {
+describe('an encoded change', () => {
   const change: ChangeContext = { operation: 5, expectedIndex: 10, added: [{ replica: 3, node: 'c' }] }
 
-  it('come back as they went in', () => {
+  it('round-trips', () => {
     assert.deepEqual(decodeChange(encodeChange(change)), change)
   })
 
-  it('are none where Raft leaves a joint configuration by itself', () => {
+  it('is empty when Raft leaves a joint configuration automatically', () => {
     assert.equal(decodeChange(emptyBytes), null)
   })
 
-  it('are refused when a field is missing or of another kind', () => {
+  it('is rejected if a field is missing or has the wrong type', () => {
     for (const value of [
       {},
       7,
@@ -125,13 +125,13 @@ describe('the bytes of a change', () => {
     assert.throws(() => decodeChange(fromUtf8('{')), corrupt)
   })
 
-  it('are refused when they are null', () => {
+  it('is rejected if it is null', () => {
     assert.throws(() => decodeChange(json(null)), corrupt)
   })
 })
 
 describe('the configuration after a change', () => {
-  it('has the new index, the operation, and the node that was brought in', () => {
+  it('has the new index, the operation and the added node', () => {
     const next = { ...noConfState, voters: [1], learners: [2, 3] }
     const context = { operation: 5, expectedIndex: 10, added: [{ replica: 3, node: 'c' }] }
     assert.deepEqual(nextConfiguration(current, 12, next, context), {
@@ -143,13 +143,13 @@ describe('the configuration after a change', () => {
     })
   })
 
-  it('forgets the nodes of replicas that nothing names any more', () => {
+  it('forgets the nodes of replicas that are no longer referenced', () => {
     const next = { ...noConfState, voters: [1] }
     const context = { operation: 5, expectedIndex: 10, added: [] }
     assert.deepEqual(nextConfiguration(current, 12, next, context).members, [{ replica: 1, node: 'a' }])
   })
 
-  it('keeps the nodes of voters on their way out and of learners to be', () => {
+  it('keeps the nodes of outgoing voters and of future learners', () => {
     const next = { ...noConfState, voters: [2], votersOutgoing: [1], learnersNext: [1] }
     const { members } = nextConfiguration(current, 12, next, { operation: 5, expectedIndex: 10, added: [] })
     assert.deepEqual(members, current.members)
@@ -159,7 +159,7 @@ describe('the configuration after a change', () => {
     assert.equal(nextConfiguration(current, 12, current.confState, null).operation, 4)
   })
 
-  it('names its members in the order of their ids, each once', () => {
+  it('lists its members once each, in ID order', () => {
     const next = { ...noConfState, voters: [2, 9], votersOutgoing: [1, 2], learners: [5], learnersNext: [1] }
     const { members } = nextConfiguration(current, 12, next, null)
     assert.deepEqual(
@@ -175,7 +175,7 @@ describe('the configuration after a change', () => {
 })
 
 describe('a configuration', () => {
-  it('is joint while voters are on their way out', () => {
+  it('is joint while it has outgoing voters', () => {
     assert.equal(isJoint(current), false)
     assert.equal(
       isJoint({ ...current, confState: { ...noConfState, voters: [1], votersOutgoing: [2] } }),
@@ -183,7 +183,7 @@ describe('a configuration', () => {
     )
   })
 
-  it('names nobody in a replica that has heard of nobody yet', () => {
+  it('has no members in an uninitialized replica', () => {
     assert.deepEqual(blankConfiguration(7), {
       group: 7,
       index: 0,
@@ -193,7 +193,7 @@ describe('a configuration', () => {
     })
   })
 
-  it('of a birth has the first replica as its only voter, at the index where the log begins', () => {
+  it('of a new group has the first replica as its only voter, at the index where the log starts', () => {
     const birth = initialConfiguration(7, { replica: 4, node: 'a' })
     assert.deepEqual(birth, {
       group: 7,
@@ -205,11 +205,11 @@ describe('a configuration', () => {
     assert.deepEqual(initialPosition(birth), { index: 1, term: 1 })
   })
 
-  it('of a replica that has heard of nobody begins before the first entry', () => {
+  it('of an uninitialized replica starts before the first entry', () => {
     assert.deepEqual(initialPosition(blankConfiguration(7)), { index: 0, term: 0 })
   })
 
-  it('tells the nodes of replicas, and nothing for those it does not name', () => {
+  it('returns the node of each replica, and nothing for unknown replicas', () => {
     assert.deepEqual(nodesOf(current, [2, 1, 8]), ['b', 'a', ''])
   })
 })

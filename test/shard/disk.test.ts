@@ -11,7 +11,7 @@ import type { Replica } from '../../src/shard/replica.ts'
 import { SimCluster, type SimMachine } from '../sim/sim-cluster.ts'
 import { LoneHost } from './lone-host.ts'
 
-/** Of the simulated cluster: 20 ticks of 50 ms. */
+/** The election timeout of the simulated cluster: 20 ticks of 50 ms. */
 const electionMs = 1_000
 
 async function three(seed: number): Promise<SimCluster> {
@@ -26,7 +26,7 @@ const run = (cluster: SimCluster, ms: number, isDone?: () => boolean) =>
 const leaderOf = ({ machines }: SimCluster) => machines.find(machine => replicaOf(machine).isLeader)
 const others = ({ machines }: SimCluster, not: SimMachine) => machines.filter(machine => machine !== not)
 
-/** Proposes SET key value; the list gets what its caller is told. */
+/** Proposes SET key value. The returned list receives the outcome. */
 function put(machine: SimMachine, key: string): Settled[] {
   const told: Settled[] = []
   replicaOf(machine).enqueueWrite({
@@ -50,14 +50,14 @@ async function written(cluster: SimCluster, key: string): Promise<void> {
     const told = put(leaderOf(cluster)!, key)
     assert.ok(await run(cluster, 10_000, () => told.length > 0), `SET ${key} is not answered`)
     if (told[0]!.ok) return
-    // Whoever led before may not know yet that it does no more: it refuses, and nothing was appended.
+    // The previous leader may not know yet that it was deposed. It then rejects the write without appending it.
     assert.ok(told[0]!.isDefinite && attempt < 10, JSON.stringify(told[0]))
     await run(cluster, 50)
   }
 }
 
-describe('what a journal write takes', () => {
-  it('is told while one is under way, and is nothing where none was of late', async () => {
+describe('the journal write latency', () => {
+  it('is reported during a write, and is zero without recent writes', async () => {
     const cluster = await three(1)
     await written(cluster, 'before')
     await run(cluster, 5_000)
@@ -75,7 +75,7 @@ describe('what a journal write takes', () => {
 })
 
 describe('a leader whose disk hangs', () => {
-  it('hands over within the election timeout, disturbs nobody, and follows once the disk is back', async () => {
+  it('hands over within the election timeout without disruption, and follows once the disk recovers', async () => {
     for (const seed of [1, 2, 3]) {
       const cluster = await three(seed)
       await written(cluster, 'before')
@@ -93,14 +93,14 @@ describe('a leader whose disk hangs', () => {
       await run(cluster, 30 * electionMs)
       const heir = leaderOf(cluster)!
       assert.notEqual(heir, hung)
-      // One election, by the hand-over: the replica that can't write asks for none.
+      // The handover causes the only election. The replica that cannot write does not campaign.
       assert.equal(replicaOf(heir).raft.term, term + 1)
       assert.equal(waiting.length, 0, 'nobody here can know what became of it')
 
       hung.disk.unstall()
       assert.ok(await run(cluster, 10_000, () => valueAt(hung, 'meanwhile') === 'v'))
       assert.equal(hung.node!.host.isDiskHung, false)
-      // It had reached the others before it hung over them: written once, and told so.
+      // The write had already reached the other replicas, so it is applied once and acknowledged.
       assert.ok(await run(cluster, 10_000, () => waiting.length > 0))
       assert.equal(waiting[0]!.ok, true)
       assert.equal(replicaOf(leaderOf(cluster)!).raft.term, term + 1)
@@ -122,7 +122,7 @@ describe('a leader whose disk hangs', () => {
     await written(cluster, 'after')
   })
 
-  it('leads again at once after a restart, as the only voter: there is nobody to wait for', async () => {
+  it('leads again at once after a restart if it is the only voter', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -131,7 +131,7 @@ describe('a leader whose disk hangs', () => {
     assert.ok(await lone.run(electionMs / 4, () => lone.host.replica(7)!.isLeader))
   })
 
-  it('goes on leading as the only voter: what is committed can be read', async () => {
+  it('keeps leading if it is the only voter, so that committed data stays readable', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -151,8 +151,8 @@ describe('a leader whose disk hangs', () => {
   })
 })
 
-describe('writes on disks without room', () => {
-  /** Replica 7 alone; which nodes are nearly full, and whether this one is full, is the test's to say. */
+describe('writes on full disks', () => {
+  /** Replica 7 alone. The test decides which nodes are nearly full and whether this one is full. */
   const make = () => {
     const lone = new LoneHost()
     const says = { nearlyFull: new Set<string>(), isFull: false }
@@ -166,7 +166,7 @@ describe('writes on disks without room', () => {
   const outcome = (told: Settled) =>
     told.ok ? 'done' : told.isDefinite ? (told.error as { code?: string }).code : 'unknown'
 
-  it('are refused for certain while no quorum has room, but for those that take away; reads go on', async () => {
+  it('are definitely rejected while no quorum has space, except deletions, and reads continue', async () => {
     const { lone, says } = make()
     lone.start()
     await lone.found(3, 7)
@@ -183,7 +183,7 @@ describe('writes on disks without room', () => {
     assert.equal(outcome(await lone.put(7, 'k', 'x')), 'done')
   })
 
-  it('of groups of the cluster itself go on', async () => {
+  it('continue in system groups', async () => {
     const { lone, says } = make()
     lone.start()
     says.nearlyFull.add('n1')
@@ -192,7 +192,7 @@ describe('writes on disks without room', () => {
     assert.equal(outcome(await lone.put(9, 'k', 'v')), 'done')
   })
 
-  it('go on while the voters with room are a quorum, in both halves of a joint configuration', async () => {
+  it('continue while the voters with space form a quorum in both halves of a joint configuration', async () => {
     const cases: [nearlyFull: string[], voters: number[], outgoing: number[], hasCapacity: boolean][] = [
       [['n8'], [7, 8, 9], [], true],
       [['n8', 'n9'], [7, 8, 9], [], false],
@@ -221,7 +221,7 @@ describe('writes on disks without room', () => {
     }
   })
 
-  it('are not taken in by a full follower, which votes and hears its leader as before', async () => {
+  it('are not appended by a full follower, which still votes and follows its leader', async () => {
     const { lone, says } = make()
     lone.open()
     const configuration = encodeConfiguration({
@@ -278,7 +278,7 @@ describe('writes on disks without room', () => {
   })
 })
 
-describe('an entry of the journal that can not be read any more', () => {
+describe('an unreadable journal entry', () => {
   const lived = async () => {
     const lone = new LoneHost()
     lone.start()
@@ -287,7 +287,7 @@ describe('an entry of the journal that can not be read any more', () => {
     return lone
   }
 
-  it('is made needless by a checkpoint where it was applied: nothing is lost, nobody is blamed', async () => {
+  it('is superseded by a checkpoint if it was applied, without data loss or quarantine', async () => {
     const lone = await lived()
     const { journal } = lone.life
     const { appliedIndex } = lone.host.replica(7)!
@@ -301,7 +301,7 @@ describe('an entry of the journal that can not be read any more', () => {
     assert.ok(await lone.run(1_000, () => lone.get(7, 'k19') === 'v'))
   })
 
-  it('ends its replica where it was not', async () => {
+  it('stops its replica if it was not applied', async () => {
     const lone = await lived()
     lone.host.entryLost(7, lone.host.replica(7)!.appliedIndex + 1, 'a wrong checksum')
     assert.equal(lone.host.replica(7)!.halted, 'a wrong checksum')
@@ -309,8 +309,8 @@ describe('an entry of the journal that can not be read any more', () => {
   })
 })
 
-describe('a replica that a scrub found broken', () => {
-  it('falls silent at once, for good', async () => {
+describe('a replica that a scrub found corrupt', () => {
+  it('goes silent at once and permanently', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -323,8 +323,8 @@ describe('a replica that a scrub found broken', () => {
   })
 })
 
-describe('a log of records that the disk does not give back at a start', () => {
-  it('is tried again, and its replica is mute until then; the node goes on with the others', async () => {
+describe('a record log that is unreadable at startup', () => {
+  it('is retried while its replica stays silent and the node runs the others', async () => {
     const lone = new LoneHost()
     lone.start()
     for (const [group, replica] of [

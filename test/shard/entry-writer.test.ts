@@ -12,7 +12,7 @@ const envelopeOf = (bytes: number, stamp: number): Envelope => ({
 })
 
 describe('entry writer', () => {
-  it('makes of each envelope the bytes that it has by itself, long and short ones in their order', () => {
+  it('encodes long and short envelopes in order, each as it would be encoded alone', () => {
     const lengths = [0, 128, 2_500, 1, 1_900, 100_000, 128, ...Array.from({ length: 200 }, () => 1_000)]
     const envelopes = lengths.map(envelopeOf)
     const writer = new EntryWriter(new Arena())
@@ -30,7 +30,7 @@ describe('entry writer', () => {
       assert.equal(decodeEnvelope(entry).timestampMs, envelopes[i]!.timestampMs)
   })
 
-  it('makes nothing of nothing', () => {
+  it('produces nothing without envelopes', () => {
     assert.deepEqual(new EntryWriter(new Arena()).finish(), [])
   })
 })

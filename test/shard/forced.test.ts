@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { type Configuration, noConfState } from '../../src/shard/configuration.ts'
 import { forceConfiguration } from '../../src/shard/forced.ts'
 
-/** Replica i is on node n<i>; this directory is n1's. */
+/** Replica i is on node n<i>. This directory belongs to n1. */
 function configuration(voters: number[], more: Partial<Configuration['confState']> = {}): Configuration {
   const confState = { ...noConfState, voters, ...more }
   const ids = [...new Set([...voters, ...confState.votersOutgoing, ...confState.learners])]
@@ -21,13 +21,13 @@ function verdict(of: Configuration, lost: readonly number[], wins = false) {
   return forceConfiguration(survivor, new Set(lost.map(id => `n${id}`)), wins, 99)
 }
 
-describe('a group some of whose nodes are lost for good', () => {
-  it('is left alone while a majority of its voters is left', () => {
+describe('a group that has permanently lost some nodes', () => {
+  it('is unchanged while a majority of its voters survives', () => {
     assert.equal(verdict(configuration([1, 2, 3]), [3]).kind, 'healthy')
     assert.equal(verdict(configuration([2, 3, 4], { learners: [1] }), [4]).kind, 'healthy')
   })
 
-  it('gets the replica that is left as its only voter, behind all that is in its log', () => {
+  it('gets the surviving replica as its only voter, after all entries in its log', () => {
     const found = verdict(configuration([1, 2, 3]), [2, 3])
     assert.ok(found.kind === 'forced')
     assert.deepEqual(found.lost, ['n2', 'n3'])
@@ -41,7 +41,7 @@ describe('a group some of whose nodes are lost for good', () => {
     })
   })
 
-  it('may get a learner, when no voter is left', () => {
+  it('may promote a learner if no voter survives', () => {
     assert.equal(verdict(configuration([2, 3, 4], { learners: [1] }), [2, 3, 4]).kind, 'forced')
   })
 
@@ -50,7 +50,7 @@ describe('a group some of whose nodes are lost for good', () => {
     assert.equal(verdict(configuration([1, 2, 3], { votersOutgoing: [1, 2, 5] }), [5]).kind, 'healthy')
   })
 
-  it('is not decided here while voters are left elsewhere, unless this node is to win', () => {
+  it('is not recovered here while voters survive elsewhere, unless this node is chosen to win', () => {
     const five = configuration([1, 2, 3, 4, 5])
     assert.deepEqual(verdict(five, [3, 4, 5]), { kind: 'others', nodes: ['n2'] })
     assert.equal(verdict(five, [3, 4, 5], true).kind, 'forced')

@@ -10,7 +10,7 @@ import { firstSegment, LoneHost } from './lone-host.ts'
 const data = new Uint8Array(300)
 const entries = (term: number, from: number, to: number): Entry[] =>
   Array.from({ length: to - from }, (_, i) => ({ term, index: from + i, kind: 'normal', data }))
-/** Replica 7 of group 3, alone or beside others. */
+/** Replica 7 of group 3, alone or with others. */
 const configuration = (...others: readonly number[]) =>
   encodeConfiguration({
     group: 3,
@@ -38,7 +38,7 @@ async function lived(): Promise<LoneHost> {
 
 const whyUnfit = (lone: LoneHost) => lone.host.quarantined.get(7)?.why ?? null
 
-/** Runs `write` and answers where in the first segment its frame begins. */
+/** Runs `write` and returns the position of its frame in the first segment. */
 async function frameOf(lone: LoneHost, write: () => Promise<void>): Promise<number> {
   const before = lone.journalBytes()
   await write()
@@ -48,8 +48,8 @@ async function frameOf(lone: LoneHost, write: () => Promise<void>): Promise<numb
   return at
 }
 
-describe('a replica that starts again', () => {
-  it('has what was acknowledged, and leads as the only voter', async () => {
+describe('a restarted replica', () => {
+  it('has all acknowledged writes, and leads as the only voter', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -60,7 +60,7 @@ describe('a replica that starts again', () => {
     assert.ok(await lone.run(1_000, () => lone.get(7, 'k') === 'v'))
   })
 
-  it('has it also when a checkpoint took part of it over', async () => {
+  it('has all acknowledged writes if a checkpoint covers some of them', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -75,7 +75,7 @@ describe('a replica that starts again', () => {
     assert.deepEqual([lone.get(7, 'a'), lone.get(7, 'b')], ['1', '2'])
   })
 
-  it('that was about to be founded and is not on disk is not there', async () => {
+  it('does not exist if its creation never reached the disk', async () => {
     const lone = new LoneHost()
     lone.start()
     void lone.host.found(3, 7)
@@ -83,7 +83,7 @@ describe('a replica that starts again', () => {
     assert.equal(lone.host.knows(7), false)
   })
 
-  it('is quarantined when its commit index is past its last entry: it has lost what it promised', async () => {
+  it('is quarantined if its commit index is past its last entry, because it has lost acknowledged entries', async () => {
     const lone = await lived()
     await lone.write({ replica: 7, hardState: hardState(1, 20) })
     await lone.restart()
@@ -91,18 +91,18 @@ describe('a replica that starts again', () => {
     assert.equal(lone.host.replica(7), undefined)
   })
 
-  it('is not when a checkpoint covers what is missing', async () => {
+  it('is not quarantined if a checkpoint covers the missing entries', async () => {
     const lone = await lived()
     await lone.write({ replica: 7, hardState: hardState(1, 20) })
     const meta = { index: 20, term: 1, configuration: configuration() }
     await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
     await lone.restart()
-    // It leads at once, with an entry behind those that the checkpoint covers.
+    // It leads at once, with an entry after those that the checkpoint covers.
     await lone.led(7)
     assert.deepEqual([whyUnfit(lone), lone.host.replica(7)?.appliedIndex], [null, 21])
   })
 
-  it('is quarantined when its log begins after the end of its checkpoint', async () => {
+  it('is quarantined if its log starts after the end of its checkpoint', async () => {
     const lone = await lived()
     await lone.write({ replica: 7, hardState: hardState(2, 30), reset: { index: 30, term: 2 } })
     const meta = { index: 12, term: 1, configuration: configuration() }
@@ -119,14 +119,14 @@ describe('a replica that starts again', () => {
     assert.equal(whyUnfit(lone), 'its configuration is lost')
   })
 
-  it('is quarantined when its configuration can not be read', async () => {
+  it('is quarantined if its configuration is unreadable', async () => {
     const lone = await lived()
     await lone.write({ replica: 7, configuration: Uint8Array.of(1, 2, 3) })
     await lone.restart()
     assert.match(whyUnfit(lone) ?? '', /^corrupt data in configuration/)
   })
 
-  it('is quarantined when a committed entry differs from what its checkpoint was made of', async () => {
+  it('is quarantined if a committed entry differs from the one in its checkpoint', async () => {
     const lone = await lived()
     const meta = { index: 4, term: 9, configuration: configuration() }
     await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
@@ -136,7 +136,7 @@ describe('a replica that starts again', () => {
 })
 
 describe('a replica whose process died between the two steps of a snapshot', () => {
-  /** The state flip is durable, the reset of the journal is not: its log goes on to 10. */
+  /** The state flip is durable, but the journal reset is not, so the log still extends to 10. */
   async function flipped(index: number, term: number): Promise<LoneHost> {
     const lone = await lived()
     const meta = { index, term, configuration: configuration(8) }
@@ -145,7 +145,7 @@ describe('a replica whose process died between the two steps of a snapshot', () 
     return lone
   }
 
-  it('goes on behind the snapshot when its log is shorter', async () => {
+  it('continues after the snapshot if its log is shorter', async () => {
     const lone = await flipped(30, 3)
     assert.equal(whyUnfit(lone), null)
     const replica = lone.host.replica(7)!
@@ -155,7 +155,7 @@ describe('a replica whose process died between the two steps of a snapshot', () 
     assert.deepEqual([journal.firstIndex(7), journal.lastIndex(7), journal.term(7, 30)], [31, 30, 3])
   })
 
-  it('goes on behind the snapshot when its log holds another, uncommitted, entry at that index', async () => {
+  it('continues after the snapshot if its log has a different, uncommitted entry at that index', async () => {
     const lone = await flipped(8, 3)
     assert.equal(whyUnfit(lone), null)
     assert.deepEqual([lone.life.journal.firstIndex(7), lone.life.journal.lastIndex(7)], [9, 8])
@@ -174,8 +174,8 @@ describe('a replica whose process died between the two steps of a snapshot', () 
   })
 })
 
-describe('a replica whose log has rotted', () => {
-  /** The frame with the entries 2 to 10 of replica 7, and a vote, is rotten; frames of replica 8 stand before and after it. */
+describe('a replica with a corrupt log', () => {
+  /** Corrupts the frame with replica 7's vote and entries 2 to 10. Frames of replica 8 come before and after it. */
   async function rotten(): Promise<LoneHost> {
     const lone = new LoneHost()
     lone.open()
@@ -191,7 +191,7 @@ describe('a replica whose log has rotted', () => {
     return lone
   }
 
-  it('is quarantined, and the others of its node are not', async () => {
+  it('is quarantined, while the other replicas of its node are not', async () => {
     const lone = await rotten()
     lone.start()
     await lone.run(100)
@@ -199,7 +199,7 @@ describe('a replica whose log has rotted', () => {
     assert.notEqual(lone.host.replica(8), undefined)
   })
 
-  /** The same where the record of whose replica 7 is rots as well; its checkpoint has it. */
+  /** The same, but the record that identifies replica 7 is also corrupt. Its checkpoint has that information. */
   async function nameless(): Promise<LoneHost> {
     const lone = new LoneHost()
     lone.open()
@@ -217,7 +217,7 @@ describe('a replica whose log has rotted', () => {
     return lone
   }
 
-  it('is known by its checkpoint, when the record of whose it is has rotted as well', async () => {
+  it('is identified by its checkpoint if its identity record is also corrupt', async () => {
     const lone = await nameless()
     lone.start()
     await lone.run(100)
@@ -225,7 +225,7 @@ describe('a replica whose log has rotted', () => {
     await staysOut(lone)
   })
 
-  it('stays quarantined when the journal has turned its segments over and knows of no damage', async () => {
+  it('stays quarantined after the journal has recycled the damaged segments', async () => {
     const lone = await rotten()
     lone.start()
     await lone.run(100)
@@ -248,7 +248,7 @@ describe('a replica whose log has rotted', () => {
     }
   }
 
-  it('says nothing: no vote, no answer to a heartbeat, no acknowledgement', async () => {
+  it('sends no vote, heartbeat response or acknowledgment', async () => {
     const lone = await rotten()
     const { host, sent } = lone.start()
     for (const kind of ['MsgVote', 'MsgPreVote', 'MsgHeartbeat', 'MsgApp'] as const)
@@ -260,7 +260,7 @@ describe('a replica whose log has rotted', () => {
     )
   })
 
-  it('is not made anew under its id', async () => {
+  it('is not recreated under the same ID', async () => {
     const lone = await rotten()
     const { host } = lone.start()
     await lone.waitFor(host.create(3, 7))
@@ -268,7 +268,7 @@ describe('a replica whose log has rotted', () => {
     assert.equal(host.knows(7), true)
   })
 
-  it('is gone for good once it is destroyed', async () => {
+  it('is gone permanently once it is destroyed', async () => {
     const lone = await rotten()
     const { host } = lone.start()
     await lone.run(100)
@@ -278,7 +278,7 @@ describe('a replica whose log has rotted', () => {
     assert.equal(lone.host.knows(7), false)
   })
 
-  /** The entries 2 to 12, of which 10 (or all of its record, 2 to 10) has rotted, and a checkpoint up to `index`. */
+  /** Writes entries 2 to 12 and a checkpoint up to `index`, and corrupts entry 10 or its whole record (2 to 10). */
   async function rottenAt10(index: number, { commit = 12, isRecord = false } = {}): Promise<LoneHost> {
     const lone = new LoneHost()
     lone.open()
@@ -289,7 +289,7 @@ describe('a replica whose log has rotted', () => {
     const meta = { index, term: 1, configuration: configuration(9) }
     await lone.waitFor(lone.life.state.open(7).checkpoint(meta))
     lone.kill()
-    // Its last bytes: who and what is in the frame can still be read.
+    // Damage to the last bytes leaves the frame's list of contents readable.
     lone.disk.flipBit(firstSegment, at + (isRecord ? 160 : 2_800))
     lone.start()
     await lone.run(100)
@@ -298,7 +298,7 @@ describe('a replica whose log has rotted', () => {
     return lone
   }
 
-  it('goes on when a checkpoint covers what was damaged', async () => {
+  it('continues if a checkpoint covers the damage', async () => {
     for (const [index, isRecord] of [
       [10, false],
       [10, true],
@@ -315,17 +315,17 @@ describe('a replica whose log has rotted', () => {
     }
   })
 
-  it('is quarantined when nobody knows whether what follows the damaged entry belongs to its checkpoint', async () => {
+  it('is quarantined if the entries after the damage cannot be matched to its checkpoint', async () => {
     const why = 'entry 10 of its log, where its checkpoint ends, is damaged'
     assert.equal(whyUnfit(await rottenAt10(10, { commit: 9, isRecord: true })), why)
   })
 
-  it('is quarantined when its checkpoint ends one entry before', async () => {
+  it('is quarantined if its checkpoint ends one entry before the damage', async () => {
     assert.equal(whyUnfit(await rottenAt10(9)), 'entries 10 to 10 of its log are damaged')
   })
 })
 
-describe('a replica that meets what it can not apply', () => {
+describe('a replica with an entry that it cannot apply', () => {
   const unheardOf: Command = { ...commands.get('SET')!, name: 'UNHEARD-OF' }
 
   async function met(): Promise<LoneHost> {
@@ -335,7 +335,7 @@ describe('a replica that meets what it can not apply', () => {
     lone.start()
     await lone.found(3, 7)
     await lone.put(7, 'k', 'v')
-    // Proposed as by a newer release; when it is committed, this one does not know it.
+    // The entry is proposed as if by a newer release. This release does not recognize it when it commits.
     lone.disk.stall()
     const told = lone.propose(7, unheardOf.name, 'k', 'new')
     await lone.run(10)
@@ -349,7 +349,7 @@ describe('a replica that meets what it can not apply', () => {
     return lone
   }
 
-  it('falls silent, refuses callers, and shows nothing', async () => {
+  it('goes silent, rejects callers and serves no data', async () => {
     const lone = await met()
     const replica = lone.host.replica(7)!
     assert.match(replica.halted ?? '', /^unsupported log entry/)
@@ -359,7 +359,7 @@ describe('a replica that meets what it can not apply', () => {
     assert.equal(lone.get(7, 'k'), null)
   })
 
-  it('goes on after an upgrade: it has lost nothing that it promised', async () => {
+  it('continues after an upgrade without losing acknowledged entries', async () => {
     const lone = await met()
     lone.table = new Map([...commands, [unheardOf.name, unheardOf]])
     await lone.restart()
@@ -370,12 +370,12 @@ describe('a replica that meets what it can not apply', () => {
 })
 
 describe('a host', () => {
-  it('writes nothing any more of a replica that it destroys', async () => {
+  it('writes nothing more for a replica that it destroys', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
     await lone.put(7, 'k', 'v')
-    // One batch hangs on the disk; the next one fills meanwhile and is the one to be dropped.
+    // One batch hangs on the disk. The next one fills meanwhile and must be dropped.
     lone.disk.stall()
     const first = lone.propose(7, 'SET', 'k', 'w')
     await lone.run(10)
@@ -395,14 +395,14 @@ describe('a host', () => {
     assert.equal(lone.host.knows(7), false)
   })
 
-  it('makes a replica once, however often it is asked at the same time', async () => {
+  it('creates a replica once despite concurrent requests', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.waitFor(Promise.all([lone.host.create(3, 7), lone.host.create(3, 7)]))
     assert.equal([...lone.host.all()].length, 1)
   })
 
-  it('makes no replica because a message came', async () => {
+  it('does not create a replica in response to a message', async () => {
     const lone = new LoneHost()
     lone.start()
     lone.host.receive('n2', [{ group: 3, message: draft('MsgHeartbeat', 1, 9, 7) }])
@@ -424,7 +424,7 @@ describe('a host', () => {
     assert.deepEqual([told.length, lone.get(7, 'k')], [1, 'w'])
   })
 
-  it('writes many callers at once: what waits while a write is under way is the next one', async () => {
+  it('batches the writes that arrive during a write into the next one', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -437,7 +437,7 @@ describe('a host', () => {
     assert.ok(lone.disk.counts.commits - before <= 4, `${lone.disk.counts.commits - before} syncs`)
   })
 
-  it('ends the node when a sync fails once, and acknowledges nothing of it', async () => {
+  it('stops the node after a single failed sync, and acknowledges nothing from it', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -450,7 +450,7 @@ describe('a host', () => {
     assert.equal(lone.get(7, 'k'), 'v')
   })
 
-  it('begins no write after it was stopped, and waits for the one under way', async () => {
+  it('starts no write after it is stopped, and waits for the one in flight', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -480,7 +480,7 @@ describe('a host', () => {
 })
 
 describe('a node', () => {
-  it('bounds what its groups together keep uncommitted, and takes more when that is committed', async () => {
+  it('bounds the uncommitted data of all groups together, and accepts more once it commits', async () => {
     const lone = new LoneHost()
     lone.uncommittedBytesMax = 1_000
     lone.start()
@@ -499,7 +499,7 @@ describe('a node', () => {
 })
 
 describe('a sweep', () => {
-  it('goes on at once while there is more to take than one entry may', async () => {
+  it('continues at once while more has expired than one entry may delete', async () => {
     const lone = new LoneHost()
     lone.start()
     await lone.found(3, 7)
@@ -512,15 +512,15 @@ describe('a sweep', () => {
     const rows = () => [...lone.host.replica(7)!.state.range('', '\u00ff'.repeat(8))].length
     assert.ok(rows() > 2_500, `${rows()} rows`)
     lone.propose(7, 'DEL', 'h')
-    // Who calls it once each cleanup_interval calls it once here.
+    // This stands in for the call that is made once per cleanup_interval.
     await lone.run(100)
     lone.host.sweep()
     assert.ok(await lone.run(2_000, () => rows() < 20), `${rows()} rows are left`)
   })
 })
 
-describe('a committed entry that rots between the start and its apply', () => {
-  it('quarantines its replica, and the node goes on', async () => {
+describe('a committed entry that is corrupted between startup and apply', () => {
+  it('quarantines its replica while the node keeps running', async () => {
     const lone = await lived()
     const marked = Buffer.from('the entry that rots')
     await lone.write({
@@ -540,7 +540,7 @@ describe('a committed entry that rots between the start and its apply', () => {
 })
 
 describe('a leader that is deposed before its writes are replicated', () => {
-  it('refuses them all for certain once the next leader has committed, however short that log is', async () => {
+  it('definitely rejects them all once the next leader has committed, however short its log is', async () => {
     const lone = new LoneHost()
     lone.open()
     const empty = entries(1, 2, 11).map(entry => ({ ...entry, data: new Uint8Array() }))
@@ -575,7 +575,7 @@ describe('a leader that is deposed before its writes are replicated', () => {
 })
 
 describe('a follower that has just started', () => {
-  it('is not fresh by a heartbeat from before its start, for it may have shown all of its log', async () => {
+  it('is not made fresh by a heartbeat from before its start, because it may have exposed its whole log', async () => {
     const lone = new LoneHost()
     lone.open()
     const empty = entries(1, 2, 11).map(entry => ({ ...entry, data: new Uint8Array() }))

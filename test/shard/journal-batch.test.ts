@@ -6,7 +6,7 @@ import { draft, type Entry } from '../../src/raft/types.ts'
 import { JournalBatch } from '../../src/shard/journal-batch.ts'
 import type { JournalRecord } from '../../src/shard/ports.ts'
 
-/** Entries at these indexes, of one term. */
+/** Returns entries of one term at these indexes. */
 const entries = (term: number, ...indexes: readonly number[]): Entry[] =>
   indexes.map(index => ({ term, index, kind: 'normal', data: emptyBytes }))
 const record = (changed: Partial<JournalRecord>): JournalRecord => ({
@@ -17,7 +17,7 @@ const record = (changed: Partial<JournalRecord>): JournalRecord => ({
 })
 const hardState = (term: number) => ({ term, vote: 1, commit: 3 })
 
-/** What is written when these went into one batch. */
+/** The records that are written when these are merged into one batch. */
 function merged(...records: readonly Partial<JournalRecord>[]): readonly JournalRecord[] {
   const batch = new JournalBatch()
   for (const each of records) batch.add(record(each), [])
@@ -25,7 +25,7 @@ function merged(...records: readonly Partial<JournalRecord>[]): readonly Journal
 }
 
 describe('a journal batch', () => {
-  it('holds one record a replica, in the order of their ids', () => {
+  it('holds one record per replica, in ID order', () => {
     const [a, b, c] = [9, 7, 8].map(replica => record({ replica, hardState: hardState(replica) }))
     const batch = new JournalBatch()
     for (const each of [a!, b!, c!]) batch.add(each, [])
@@ -33,19 +33,19 @@ describe('a journal batch', () => {
     assert.equal(batch.size, 3)
   })
 
-  it('joins entries that follow each other', () => {
+  it('joins consecutive entries', () => {
     assert.deepEqual(merged({ entries: entries(1, 4, 5) }, { entries: entries(1, 6) }), [
       record({ entries: entries(1, 4, 5, 6) }),
     ])
   })
 
-  it('lets later entries replace what stands at and after their first index', () => {
+  it('lets later entries replace those at and after their first index', () => {
     assert.deepEqual(merged({ entries: entries(1, 4, 5, 6) }, { entries: entries(2, 5) }), [
       record({ entries: [...entries(1, 4), ...entries(2, 5)] }),
     ])
   })
 
-  it('lets later entries replace all when they begin before them', () => {
+  it('lets later entries replace all earlier ones if they start before them', () => {
     assert.deepEqual(merged({ entries: entries(1, 4, 5) }, { entries: entries(2, 3) }), [
       record({ entries: entries(2, 3) }),
     ])
@@ -57,7 +57,7 @@ describe('a journal batch', () => {
     ])
   })
 
-  it('keeps the last hard state, and an earlier one behind a record that changes none', () => {
+  it('keeps the last hard state, even if a later record has none', () => {
     assert.deepEqual(merged({ hardState: hardState(1) }, { hardState: hardState(2) }, {}), [
       record({ hardState: hardState(2) }),
     ])
@@ -70,7 +70,7 @@ describe('a journal batch', () => {
     ])
   })
 
-  it('forgets the entries before a reset, keeps those after it', () => {
+  it('drops the entries before a reset and keeps those after it', () => {
     const reset = { index: 20, term: 3 }
     assert.deepEqual(merged({ entries: entries(1, 4, 5) }, { reset }, { entries: entries(3, 21) }), [
       record({ reset, entries: entries(3, 21) }),
@@ -87,7 +87,7 @@ describe('a journal batch', () => {
     ])
   })
 
-  it('leaves the records that went into it as they are', () => {
+  it('does not modify its input records', () => {
     const first = record({ entries: entries(1, 4, 5) })
     const batch = new JournalBatch()
     batch.add(first, [])
@@ -95,7 +95,7 @@ describe('a journal batch', () => {
     assert.deepEqual(first, record({ entries: entries(1, 4, 5) }))
   })
 
-  it('hands out the answers that wait for it in the order in which they came', () => {
+  it('returns the waiting responses in arrival order', () => {
     const batch = new JournalBatch()
     const [vote, ack] = [draft('MsgVoteResp', 1, 7, 2), draft('MsgAppResp', 1, 8, 2)]
     batch.add(record({}), [vote])
@@ -107,7 +107,7 @@ describe('a journal batch', () => {
     ])
   })
 
-  it('writes nothing of a replica that was dropped', () => {
+  it('writes nothing for a dropped replica', () => {
     const batch = new JournalBatch()
     batch.add(record({ entries: entries(1, 4) }), [])
     batch.add(record({ replica: 8 }), [])
@@ -115,13 +115,13 @@ describe('a journal batch', () => {
     assert.deepEqual(batch.recordsInOrder(), [record({ replica: 8 })])
   })
 
-  it('says the same as its records written one by one', () => {
+  it('is equivalent to its records written one by one', () => {
     const appended = fc.record({ kind: fc.constant('append' as const), at: fc.nat(5), count: fc.nat(4) })
     const reset = fc.record({ kind: fc.constant('reset' as const), ahead: fc.nat(5) })
     fc.assert(
       fc.property(fc.array(fc.oneof(appended, reset), { minLength: 1, maxLength: 8 }), steps => {
         const records: JournalRecord[] = []
-        // What a log is after the records, read one by one: where it begins, and its terms.
+        // The log that results from reading the records one by one: its first index and its terms.
         let log = { first: 10, terms: [] as number[] }
         const next = () => log.first + log.terms.length
         const write = ({ reset, entries: written }: JournalRecord, from: typeof log): typeof log => {

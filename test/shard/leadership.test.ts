@@ -7,7 +7,7 @@ import type { Replica } from '../../src/shard/replica.ts'
 import { SimCluster, type SimMachine } from '../sim/sim-cluster.ts'
 import { defaultRaftSettings } from './raft-settings.ts'
 
-/** A cluster of three with one shard, whose replicas a test talks to directly. */
+/** A three-node cluster with one shard, whose replicas the test calls directly. */
 async function three(seed: number): Promise<SimCluster> {
   const cluster = new SimCluster(seed, { shardCount: 1 })
   assert.ok(await cluster.boot(3), JSON.stringify(cluster.describe()))
@@ -18,7 +18,7 @@ const replicaOf = (machine: SimMachine): Replica => machine.node!.host.group(0)!
 const run = (cluster: SimCluster, ms: number, isDone?: () => boolean) =>
   cluster.world.run(cluster.world.nowMs + ms, isDone)
 
-/** Who leads the shard in the highest term that anybody knows. */
+/** The shard's leader in the highest term that any node knows. */
 function leaderOf({ machines }: SimCluster): SimMachine | undefined {
   const running = machines.filter(machine => machine.node?.host.group(0) !== undefined)
   const term = Math.max(...running.map(machine => replicaOf(machine).raft.term))
@@ -34,7 +34,7 @@ async function newLeader(cluster: SimCluster, not: SimMachine): Promise<SimMachi
 const outcome = (settled: Settled) =>
   settled.ok ? 'done' : settled.isDefinite ? 'refused' : (settled.error as { code?: string }).code
 
-/** Proposes SET key value; the list gets every outcome that its caller is told. */
+/** Proposes SET key value. The returned list receives every outcome that the caller gets. */
 function put(machine: SimMachine, key: string, value = 'v'): Settled[] {
   const told: Settled[] = []
   replicaOf(machine).enqueueWrite({
@@ -64,8 +64,8 @@ const textOf = (settled: Settled | undefined) => {
   return reply?.kind === 'value' ? Buffer.from(reply.value).toString() : (reply?.kind ?? 'no answer')
 }
 
-describe('a leader that is cut off', () => {
-  it('settles each of its callers once, and none of them as done', async () => {
+describe('a partitioned leader', () => {
+  it('settles each call once, and none successfully', async () => {
     const cluster = await three(3)
     const old = leaderOf(cluster)!
     cluster.network.isolate(old.address)
@@ -80,7 +80,7 @@ describe('a leader that is cut off', () => {
     }
   })
 
-  it('settles each once also when it leads again and proposes at the same indexes', async () => {
+  it('settles each call once even if it leads again and proposes at the same indexes', async () => {
     for (const seed of [3, 4, 5]) {
       const cluster = await three(seed)
       const old = leaderOf(cluster)!
@@ -110,7 +110,7 @@ describe('a leader that is cut off', () => {
     }
   })
 
-  it('answers no read: it can not know whether another one leads', async () => {
+  it('serves no read, because it cannot know whether another replica leads', async () => {
     const cluster = await three(6)
     const old = leaderOf(cluster)!
     await settledBy(cluster, put(old, 'k', 'old'))
@@ -122,7 +122,7 @@ describe('a leader that is cut off', () => {
     assert.deepEqual(read.map(outcome), ['refused'])
   })
 
-  it('refuses waiting reads at the tick at which it steps down', async () => {
+  it('rejects waiting reads on the tick at which it steps down', async () => {
     const cluster = await three(6)
     const old = leaderOf(cluster)!
     await settledBy(cluster, put(old, 'k'))
@@ -133,7 +133,7 @@ describe('a leader that is cut off', () => {
     assert.deepEqual(read.map(outcome), ['refused'])
   })
 
-  it('says what it was told to write is unknown when nobody can tell any more', async () => {
+  it('reports an unknown outcome for a write whose fate can no longer be determined', async () => {
     const cluster = await three(7)
     const old = leaderOf(cluster)!
     cluster.network.isolate(old.address)
@@ -148,8 +148,8 @@ async function settledBy(cluster: SimCluster, told: Settled[]): Promise<Settled 
   return told[0]
 }
 
-describe('a leader that has been heard of by nobody', () => {
-  it('is elected by a voter that lags behind the configuration which brought it in', async () => {
+describe('a leader that no other replica knows yet', () => {
+  it('is elected by a voter that has not applied the configuration that added it', async () => {
     const cluster = await three(11)
     const { network } = cluster
     const fourth = cluster.add()
@@ -178,8 +178,8 @@ describe('a leader that has been heard of by nobody', () => {
   })
 })
 
-describe('a node that stops', () => {
-  it('leaves no write it took undecided, and is given nothing back', async () => {
+describe('a stopping node', () => {
+  it('leaves no accepted write undecided, and does not get leadership back', async () => {
     for (const seed of [3, 4, 5, 6]) {
       const cluster = await three(seed)
       const old = leaderOf(cluster)!
@@ -217,7 +217,7 @@ describe('a node that stops', () => {
   })
 })
 
-/** What a stale read of a key answers, or its refusal. */
+/** The result of a stale read of a key, or its error. */
 function stale(machine: SimMachine, key: string): string {
   const replica = machine.node?.host.group(0)
   if (replica === undefined) return 'NOT_READY'
@@ -229,15 +229,15 @@ function stale(machine: SimMachine, key: string): string {
   }
 }
 
-describe('a follower that answers', () => {
-  it('counts as caught up at every moment, just after its leader counted who is there too', async () => {
+describe('a responsive follower', () => {
+  it('always counts as caught up, even right after its leader’s quorum check', async () => {
     const cluster = await three(5)
     const leader = leaderOf(cluster)!
     await settledBy(cluster, put(leader, 'k'))
     await run(cluster, 2_000)
     const others = replicaOf(leader).configuration.confState.voters.filter(id => id !== replicaOf(leader).id)
     assert.equal(others.length, 2)
-    // A hand-over that comes to nothing: from then on the leader counts between two heartbeats.
+    // After a failed handover, the leader's quorum check falls between two heartbeats.
     for (const { node } of cluster.machines) {
       const receive = node!.receive.bind(node)
       node!.receive = (from, frame) =>
@@ -260,14 +260,14 @@ describe('a stale read', () => {
   const lagOf = (machine: SimMachine) =>
     replicaOf(machine).readStale(commands.get('GET')!, [fromUtf8('k')]).lagMs
 
-  it('is as old as the last word of the leader, at the most', async () => {
+  it('is at most as stale as the leader’s last message', async () => {
     const cluster = await three(13)
     await settledBy(cluster, put(leaderOf(cluster)!, 'k', 'v'))
     await run(cluster, 2_000)
     for (const machine of cluster.machines) assert.ok(lagOf(machine) <= 500, `${lagOf(machine)} ms`)
   })
 
-  it('grows older while the leader is not heard', async () => {
+  it('grows staler while the leader is silent', async () => {
     const cluster = await three(13)
     const follower = cluster.machines.find(machine => machine !== leaderOf(cluster))!
     await run(cluster, 2_000)
@@ -289,7 +289,7 @@ describe('a stale read', () => {
     assert.ok(lagOf(first) >= 10_000 && lagOf(first) < 11_000, `${lagOf(first)} ms`)
   })
 
-  it('grows older though an early word of the leader comes late', async () => {
+  it('grows staler even if an old message from the leader arrives late', async () => {
     const cluster = await three(15)
     const leader = leaderOf(cluster)!
     const follower = cluster.machines.find(machine => machine !== leader)!
@@ -311,7 +311,7 @@ describe('a stale read', () => {
     assert.ok(lagOf(follower) >= 9_000, `${lagOf(follower)} ms`)
   })
 
-  it('grows older while heartbeats come and entries do not', async () => {
+  it('grows staler while heartbeats arrive but entries do not', async () => {
     const cluster = await three(14)
     const leader = leaderOf(cluster)!
     const follower = cluster.machines.find(machine => machine !== leader)!
@@ -331,8 +331,8 @@ describe('a stale read', () => {
   })
 })
 
-describe('a replica that starts again', () => {
-  it('answers stale reads only when it has applied a commit index that a leader told it since', async () => {
+describe('a restarted replica', () => {
+  it('serves stale reads only after applying a commit index that a leader sent since the restart', async () => {
     const cluster = await three(8)
     const leader = leaderOf(cluster)!
     await settledBy(cluster, put(leader, 'k', 'v'))
@@ -349,16 +349,16 @@ describe('a replica that starts again', () => {
     assert.ok(await run(cluster, 10_000, () => stale(follower, 'k') === 'w'))
   })
 
-  it('answers no stale read with less than it has answered before', async () => {
+  it('never serves a stale read that is older than one that it served before', async () => {
     const cluster = await three(2)
     const leader = leaderOf(cluster)!
     const follower = cluster.machines.find(machine => machine !== leader)!
     await settledBy(cluster, put(leader, 'k', 'v'))
     await run(cluster, 2_000)
-    // The leader hears nothing of it any more, and so does not know what it has.
+    // The leader receives nothing more from the follower, and so does not know which entries it has.
     cluster.network.cut(follower.address, leader.address)
     await settledBy(cluster, put(leader, 'k', 'w'))
-    // The next entry tells how far those before it are committed; heartbeats only say so of what was acknowledged.
+    // The next entry carries the commit index of those before it. Heartbeats commit only what was acknowledged.
     await settledBy(cluster, put(leader, 'other', 'x'))
     assert.ok(await run(cluster, 2_000, () => stale(follower, 'k') === 'w'))
     follower.crash()
@@ -371,7 +371,7 @@ describe('a replica that starts again', () => {
     assert.equal(seen.has('v'), false)
   })
 
-  it('has what was acknowledged, when all three lose power at once', async () => {
+  it('has all acknowledged writes after all three nodes lose power at once', async () => {
     const cluster = await three(9)
     const told = Array.from({ length: 20 }, (_, i) => put(leaderOf(cluster)!, `k${i}`))
     await run(cluster, 2_000, () => told.filter(each => each.length > 0).length >= 10)
@@ -386,7 +386,7 @@ describe('a replica that starts again', () => {
 })
 
 describe('an idle node', () => {
-  it('sends the heartbeats of all groups that it leads in one frame a peer and heartbeat interval', async () => {
+  it('sends the heartbeats of all groups that it leads in one frame per peer and interval', async () => {
     const cluster = new SimCluster(4, { shardCount: 16 })
     assert.ok(await cluster.boot(3), JSON.stringify(cluster.describe()))
     await run(cluster, 30_000)
@@ -401,7 +401,7 @@ describe('an idle node', () => {
     assert.equal(frames.size, 3, 'not everybody leads something')
     for (const sizes of frames.values()) {
       assert.ok(Math.max(...sizes) > 1)
-      // Two peers; a read index that is asked for may add a few.
+      // There are two peers. A read index request may add a few frames.
       assert.ok(sizes.length <= 2 * intervals * 1.3, `${sizes.length} frames`)
     }
   })

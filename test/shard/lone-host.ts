@@ -15,11 +15,11 @@ import { ProcessClock, World } from '../sim/world.ts'
 import { MemoryDisk, MemoryStateStore } from '../storage/memory-state.ts'
 import { defaultRaftSettings } from './raft-settings.ts'
 
-/** The journal's segments are small here, so that a test can make it turn them. */
+/** Journal segments are small here, so that a test can make the journal recycle them. */
 const segmentBytes = 64 * 1024
 export const firstSegment = 'journal/segment-000001'
 
-/** One process on one machine: what a start opens. */
+/** One run of the process: everything that a start opens. */
 export interface Life {
   readonly clock: ProcessClock
   readonly journal: Journal
@@ -30,7 +30,7 @@ export interface Life {
   readonly fatal: Error[]
 }
 
-/** A node's host alone with its disk, on simulated time: the real journal, the twin of the state, nobody to talk to. */
+/** A node's host with its disk, on simulated time: the real journal, an in-memory state store, and no peers. */
 export class LoneHost {
   readonly world: World
   readonly disk: SimDisk
@@ -39,9 +39,9 @@ export class LoneHost {
   uncommittedBytesMax = 1 << 28
   memtablesBytesMax = Number.POSITIVE_INFINITY
   limits: Partial<HostLimits> = {}
-  /** What the next life knows of room on disks; null: there always is. */
+  /** What the next run knows about free disk space. Null means that there is always enough. */
   freeSpace: FreeSpace | null = null
-  /** Lives started, this one included. */
+  /** The number of runs started, including this one. */
   private lives = 0
   private clock: ProcessClock
   private current: Life | null = null
@@ -61,7 +61,7 @@ export class LoneHost {
     return this.life.host
   }
 
-  /** A process that has opened what is on disk and looked at nothing yet. */
+  /** Opens what is on disk without recovering any replica yet. */
   open(): Life {
     const clock = new ProcessClock(this.world)
     this.clock = clock
@@ -111,7 +111,7 @@ export class LoneHost {
     return this.current
   }
 
-  /** A process that goes on where the last one was, and ticks. */
+  /** Starts a process that recovers the previous state and ticks. */
   start(): Life {
     const life = this.open()
     life.host.recover(life.recovered)
@@ -123,7 +123,7 @@ export class LoneHost {
     return life
   }
 
-  /** kill -9: what was synced stays. */
+  /** Simulates kill -9. Synced data survives. */
   kill(): void {
     this.clock.isAlive = false
     this.disk.crashWith({
@@ -147,7 +147,7 @@ export class LoneHost {
     return this.world.run(this.world.nowMs + ms, isDone)
   }
 
-  /** Makes a group of one and waits until it is led. */
+  /** Creates a single-replica group and waits until it has a leader. */
   async found(group: number, replica: number): Promise<void> {
     await this.waitFor(this.host.found(group, replica))
     await this.led(replica)
@@ -158,7 +158,7 @@ export class LoneHost {
     if (!(await this.run(10_000, leads))) throw new Error(`replica ${replica} does not lead`)
   }
 
-  /** The first segment of the journal as it is. */
+  /** The current bytes of the journal's first segment. */
   journalBytes(): Bytes {
     if (!this.disk.exists(firstSegment)) return new Uint8Array(0)
     const file = this.disk.open(firstSegment)
@@ -177,7 +177,7 @@ export class LoneHost {
     return promise
   }
 
-  /** Writes straight to the journal, as a former life would have left it. */
+  /** Writes directly to the journal, as an earlier run would have left it. */
   async write(...records: readonly (Partial<JournalRecord> & { readonly replica: number })[]): Promise<void> {
     const batch = records.map(record => ({ hardState: null, entries: [], ...record }))
     await this.waitFor(
@@ -187,7 +187,7 @@ export class LoneHost {
     )
   }
 
-  /** Proposes an operation at a replica; the list gets what its caller is told, each time it is told something. */
+  /** Proposes an operation on a replica. The returned list receives every outcome that the caller gets. */
   propose(replica: number, command: string, ...args: readonly string[]): Settled[] {
     const told: Settled[] = []
     const found = this.host.replica(replica)
@@ -208,7 +208,7 @@ export class LoneHost {
     return told[0]!
   }
 
-  /** What a key holds at a replica, as it is. */
+  /** Reads a key from a replica's local state. */
   get(replica: number, key: string): string | null {
     const reply = this.host.replica(replica)?.peek(commands.get('GET')!, [fromUtf8(key)])
     return reply?.kind === 'value' ? Buffer.from(reply.value).toString() : null

@@ -4,7 +4,7 @@ import { gapMsMax, PullPace, restFactor, wholeChunkBytes } from '../../src/shard
 
 const mebibyte = 1024 * 1024
 
-/** Pulls chunks one after another, each of which takes `chunkMs`, and says when each was asked for. */
+/** Pulls chunks in sequence, each taking `chunkMs`, and records when each was requested. */
 class Puller {
   nowMs = 0
   readonly askedMs: number[] = []
@@ -33,45 +33,45 @@ class Puller {
     }
   }
 
-  /** Between the last two questions. */
+  /** The time between the last two requests. */
   get gapMs(): number {
     return this.askedMs.at(-1)! - this.askedMs.at(-2)!
   }
 }
 
 describe('the pace of pulls', () => {
-  it('is that of the setting where a chunk costs nothing', async () => {
+  it('matches the setting if chunks take no time', async () => {
     const puller = new Puller(64 * mebibyte)
     await puller.pull(65, 0)
     assert.equal(puller.askedMs.at(-1), 1_000)
   })
 
-  it('rests as many times as long as a chunk took', async () => {
+  it('pauses for a multiple of the time that a chunk took', async () => {
     const puller = new Puller(1024 * mebibyte)
     await puller.pull(40, 10)
     assert.ok(Math.abs(puller.gapMs - (1 + restFactor) * 10) < 0.1, `${puller.gapMs}`)
   })
 
-  it('is never slower than a chunk each gapMsMax, so that every move ends', async () => {
+  it('is never slower than one chunk per gapMsMax, so that every move finishes', async () => {
     const puller = new Puller(1024 * mebibyte)
     await puller.pull(20, gapMsMax - 1)
     assert.equal(puller.gapMs, gapMsMax)
   })
 
-  it('rests less after less', async () => {
+  it('pauses less after a smaller chunk', async () => {
     const puller = new Puller(1024 * mebibyte)
     await puller.pull(40, 10, wholeChunkBytes / 2)
     assert.ok(Math.abs(puller.gapMs - ((1 + restFactor) * 10) / 2) < 0.1, `${puller.gapMs}`)
   })
 
-  it('is at its full speed again some chunks after they are quick again', async () => {
+  it('returns to full speed a few chunks after they become fast again', async () => {
     const puller = new Puller(64 * mebibyte)
     await puller.pull(20, 200)
     await puller.pull(12, 0)
     assert.equal(puller.gapMs, 1_000 / 64)
   })
 
-  it('is that of all pulls together', async () => {
+  it('applies to all pulls together', async () => {
     const puller = new Puller(mebibyte)
     await Promise.all([puller.pull(2, 0), puller.pull(2, 0)])
     assert.equal(puller.askedMs.length, 4)

@@ -8,7 +8,7 @@ import { noConfState } from '../../src/shard/configuration.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 import { SnapshotReceiver } from '../../src/shard/snapshot-receiver.ts'
 
-/** A replica that takes every snapshot, whose parts are there at once. */
+/** A replica that accepts every snapshot, and whose parts arrive at once. */
 class Bench {
   readonly staged: number[] = []
   readonly discarded: number[] = []
@@ -51,15 +51,15 @@ class Bench {
 
 const settled = () => new Promise(resolve => setImmediate(resolve))
 
-describe('a snapshot that comes', () => {
-  it('gives way to that of a later leader while it is pulled', () => {
+describe('an incoming snapshot', () => {
+  it('is superseded by that of a later leader while it is being pulled', () => {
     const bench = new Bench()
     bench.offer(1, 10)
     bench.offer(2, 12)
     assert.deepEqual([bench.staged, bench.discarded], [[10, 12], [10]])
   })
 
-  it('is installed once Raft has taken it, whoever offers another one', async () => {
+  it('is installed once Raft has accepted it, even if another one is offered', async () => {
     const bench = new Bench()
     bench.offer(1, 10)
     await settled()

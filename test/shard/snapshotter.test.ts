@@ -11,7 +11,7 @@ import { pinnedBytesMax, Snapshotter } from '../../src/shard/snapshotter.ts'
 const receiver = 8
 const minutes = 60_000
 
-/** A replica that is asked for a snapshot, and a copy that takes as long as the test likes. */
+/** A replica that must provide a snapshot, with a copy that takes as long as the test chooses. */
 class Bench {
   nowMs = 0
   bytesAfter = 0
@@ -76,7 +76,7 @@ class Bench {
     return this.snapshotter.pinnedIndex(this.replica)
   }
 
-  /** A second goes by, and what else there was. */
+  /** Advances the time, by default one second, and runs what is due. */
   tick(ms = 1_000): void {
     this.nowMs += ms
     this.snapshotter.tick()
@@ -93,8 +93,8 @@ function configuration() {
 
 const soon = () => new Promise(resolve => setImmediate(resolve))
 
-describe('the journal behind a snapshot that is being made', () => {
-  it('is kept, and while its receiver pulls it', async () => {
+describe('the journal after a snapshot that is being created', () => {
+  it('is retained, also while the receiver pulls the snapshot', async () => {
     const bench = new Bench()
     assert.equal(bench.ask(), false)
     bench.tick()
@@ -120,7 +120,7 @@ describe('the journal behind a snapshot that is being made', () => {
     ],
   ]
   for (const [what, pass] of bounds)
-    it(`is kept ${what} and no longer`, () => {
+    it(`is retained ${what} and no longer`, () => {
       const bench = new Bench()
       bench.ask()
       pass(bench)
@@ -128,7 +128,7 @@ describe('the journal behind a snapshot that is being made', () => {
       assert.equal(bench.pinned, null)
     })
 
-  it('is kept for as long as a slow pull gets on', async () => {
+  it('is retained as long as a slow pull makes progress', async () => {
     const bench = new Bench()
     bench.ask()
     bench.copies[0]!.finish()
@@ -143,7 +143,7 @@ describe('the journal behind a snapshot that is being made', () => {
     assert.deepEqual([bench.pinned, bench.copies[0]!.isReleased], [null, true])
   })
 
-  it('may be gone when it is made: then it goes, and another is taken', async () => {
+  it('may be gone when the snapshot is ready, in which case a new snapshot replaces it', async () => {
     const bench = new Bench()
     bench.ask()
     bench.tick(11 * minutes)
@@ -164,7 +164,7 @@ describe('the journal behind a snapshot that is being made', () => {
     assert.equal(bench.ask(), true)
   })
 
-  it('is of use though it was kept no longer, as long as it is there', async () => {
+  it('is still used after its retention has ended, as long as it exists', async () => {
     const bench = new Bench()
     bench.ask()
     bench.tick(11 * minutes)

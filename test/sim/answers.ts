@@ -1,10 +1,11 @@
 /**
- * What callers are told, judged where they are told it:
+ * Checks results at the point where callers receive them:
  *
- * - a linearizable answer is no older than any commit before its question (Raft §6.4, thesis), and no replica answers older rows
- *   than it has shown, over restarts too
- * - a read is confirmed by a quorum that answered heartbeats sent after it came: earlier ones say nothing of who leads now
- * - a write that was called refused is never committed, whoever leads next
+ * - A linearizable read reflects every commit that preceded it (Raft thesis §6.4). No replica serves older rows than it
+ *   has served before, even across restarts.
+ * - A read is confirmed by a quorum that responded to heartbeats sent after it arrived. Earlier heartbeats do not prove
+ *   current leadership.
+ * - A write that was reported as rejected is never committed, whichever replica leads next.
  */
 import { toLatin1 } from '../../src/lib/bytes.ts'
 import type { Message } from '../../src/raft/types.ts'
@@ -13,15 +14,15 @@ import type { Replica } from '../../src/shard/replica.ts'
 import type { Books } from './books.ts'
 import { isQuorum } from './ledger.ts'
 
-/** The rounds of heartbeats that confirm a leader's reads, in the order in which things happened. */
+/** The heartbeat rounds that confirm a leader's reads, in event order. */
 class Rounds {
   private term = 0
   private order = 0
-  /** When a read was asked, by its context. */
+  /** When each read was requested, by its context. */
   private readonly asked = new Map<string, number>()
-  /** When the first heartbeat of a round left, by the number that it carries. */
+  /** When the first heartbeat of each round was sent, by round number. */
   private readonly begun = new Map<string, number>()
-  /** The latest round that a voter has answered: when that began. */
+  /** For each voter, the start of the latest round that it has responded to. */
   private readonly answered = new Map<number, number>()
 
   ask(context: string): void {
@@ -44,7 +45,7 @@ class Rounds {
       this.answered.set(from, Math.max(begun, this.answered.get(from) ?? 0))
   }
 
-  /** Who has answered a round that began after the read was asked. */
+  /** Tests whether a voter has responded to a round that started after the read was requested. */
   confirm(context: string): (voter: number) => boolean {
     const asked = this.asked.get(context) ?? Number.POSITIVE_INFINITY
     this.asked.delete(context)
@@ -52,28 +53,28 @@ class Rounds {
   }
 }
 
-/** What a replica keeps to itself. */
+/** The private fields of a replica. */
 interface ReplicaInside {
   noteProposed: (index: number, write: Write | null) => void
 }
 
 export class Answers {
   private readonly books: Books
-  /** By replica; of its process. */
+  /** The rounds of each replica in its current process. */
   private readonly rounds = new Map<number, Rounds>()
 
   constructor(books: Books) {
     this.books = books
   }
 
-  /** Once a replica: what callers ask of it goes by here. */
+  /** Intercepts the calls to a replica. Called once per replica. */
   watch(node: string, replica: Replica): void {
     this.watchReads(node, replica)
     this.watchRounds(node, replica)
     this.watchWrites(node, replica)
   }
 
-  /** A leader's heartbeat leaves. */
+  /** Called when a leader sends a heartbeat. */
   beating(message: Message): void {
     if (message.context.byteLength > 0) this.rounds.get(message.from)?.begin(message)
   }
@@ -83,7 +84,7 @@ export class Answers {
     const enqueue = replica.enqueueRead.bind(replica)
     const stale = replica.readStale.bind(replica)
     replica.enqueueRead = read => {
-      // All that was ever answered was committed by then.
+      // Everything that was acknowledged so far is committed up to this index.
       const due = this.books.group(group).commit
       const { log, term } = replica.raft.raft
       if (replica.isLeader && log.term(log.committed) !== term)
@@ -152,7 +153,7 @@ export class Answers {
       if (write === null) return note(index, null)
       const { term } = replica.raft
       const settle: Write['settle'] = result => {
-        // What the state machine refuses is committed, and changes nothing.
+        // An entry that the state machine rejects is committed but changes nothing.
         const isApplied = replica.appliedIndex === index && replica.appliedTerm === term
         if (!result.ok && result.isDefinite && !isApplied) {
           group.refused.add(group.place(index, term))

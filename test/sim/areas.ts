@@ -1,17 +1,20 @@
 /**
- * Where things of a simulation are saved, and areas around them. All places lie next to the equator, at five longitudes; an area has
- * some neighbouring ones of them. So what is inside is known without geometry.
+ * The points at which the simulation saves geo objects, and areas around them. All points are near the equator, at five
+ * longitudes, and an area covers some adjacent ones. Containment is therefore known without any geometry.
  */
 import type { Shape } from '../../src/geometry/area.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 
 export interface DrawnArea {
   readonly shape: Shape
-  /** `place`: latitude and longitude, with a space between them. */
+  /** `place` is a latitude and a longitude, separated by a space. */
   has(place: string): boolean
 }
 
-/** Where cells of all sizes meet, smaller ones, none, and the antimeridian under both of its names. */
+/**
+ * Longitudes on the boundary of cells of all sizes, of small cells only, and of none, and the antimeridian in both
+ * forms.
+ */
 const middles = [0, 11.25, -112.375, 180, -180]
 const steps = [-1.5, -0.5, 0, 0.5, 1.5]
 const metersADegree = 111_226
@@ -20,7 +23,7 @@ const turned = (longitude: number) =>
   Math.abs(longitude) > 180 ? longitude - 360 * Math.sign(longitude) : longitude
 
 export class Road {
-  /** From west to east, on past the antimeridian. */
+  /** Ordered from west to east, continuing past the antimeridian. */
   private readonly longitudes: readonly number[]
 
   constructor(random: Prng) {
@@ -32,7 +35,7 @@ export class Road {
     return turned(this.longitudes[random.below(steps.length)]!)
   }
 
-  /** Edges of boxes and polygons go right through places. One in five has no width. */
+  /** The edges of boxes and polygons pass exactly through points. One area in five has zero width. */
   drawArea(random: Prng): DrawnArea {
     const ends = [random.below(steps.length), random.below(steps.length)]
     const inside = this.longitudes.slice(Math.min(...ends), Math.max(...ends) + 1)

@@ -1,6 +1,7 @@
 /**
- * Shards that are backed up and restored while nodes fail. A backup has all that was acknowledged before it began, as of one moment,
- * and nothing twice. What is restored, beside what is there, is the same and goes on, also where a restore was run again.
+ * Backs up and restores shards while nodes fail. A backup is a point-in-time copy that has everything acknowledged
+ * before it started, without duplicates. A restore alongside the existing data has the same contents and stays
+ * writable, even if it was rerun.
  */
 
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
@@ -22,12 +23,12 @@ import type { SimCluster } from './sim-cluster.ts'
 const tag = '{backup}'
 const partition = 98
 const place = [`${tag}s`, '1', String(partition)] as const
-/** A run has so many that end well, and no more: they cost more than other calls. */
+/** The maximum number of successful backups per run. They cost more than other calls. */
 const backupsMax = 2
 const backupMsMax = 4_000
 const readBytesMax = 64 * 1024
 
-/** A restore breaks off there; it can be run again. */
+/** Interrupts a restore, which can then be rerun. */
 class BrokenOff extends Error {}
 
 export class Backups {
@@ -48,7 +49,7 @@ export class Backups {
     this.violated = violated
   }
 
-  /** One thing that a client may do. */
+  /** Performs one random client action. */
   async act(client: Client): Promise<void> {
     const draw = client.random.next()
     if (draw < 0.15 && this.made < backupsMax) await this.backUp(client)
@@ -82,7 +83,7 @@ export class Backups {
     const { count } = this.acknowledged
     const [elements, records] = [[...this.acknowledged.elements], [...this.acknowledged.records]]
     const rows = await this.withinTime(this.copyOf(node)).catch(() => null)
-    // Whoever gets none from a node that fails asks again.
+    // If a failing node returns no copy, a later action tries again.
     if (rows === null) return
     this.made++
     const lines = linesOf(rows).filter(line => isOurs(JSON.parse(line) as Line))
@@ -99,7 +100,7 @@ export class Backups {
     await this.restore(client, lines)
   }
 
-  /** As somebody does it who runs the command again when it breaks off, and perhaps when it does not. */
+  /** Restores like an operator who reruns the command after an interruption, and sometimes after a success. */
   private async restore(client: Client, lines: readonly string[]): Promise<void> {
     const number = ++this.restores
     const isRepeated = client.random.next() < 0.5
@@ -131,7 +132,7 @@ export class Backups {
     this.cluster.sightings.see('shardRestored')
   }
 
-  /** As `backup` does it: a copy of the shard, read in pieces from the node that made it, and installed here. */
+  /** Copies a shard as `backup` does: reads it in chunks from the node that made the copy, and installs it locally. */
   private async copyOf({ copies }: Node): Promise<RowStore> {
     const shard = shardOfSlot(slotOf(fromUtf8(tag)), this.cluster.settings.shardCount)
     const { node, id, index, term, parts } = await copies.make(shard, null)
@@ -155,7 +156,7 @@ export class Backups {
     return rows
   }
 
-  /** A process that dies never settles its promises. */
+  /** Adds a timeout, because a process that dies never settles its promises. */
   private withinTime<Result>(work: Promise<Result>): Promise<Result> {
     return new Promise((resolve, reject) => {
       work.then(resolve, reject)
@@ -169,7 +170,7 @@ function isOurs(line: Line): boolean {
   return 'key' in line && typeof line.key === 'string' && line.key.startsWith(tag)
 }
 
-/** Values by the names of keys without their tag, and of records by offset. */
+/** The values of keys by name, without their hash tag, and of records by offset. */
 function contentOf(lines: readonly string[]): Map<string | number, unknown> {
   return new Map(
     lines.flatMap((text): [string | number, unknown][] => {
@@ -180,7 +181,7 @@ function contentOf(lines: readonly string[]): Map<string | number, unknown> {
   )
 }
 
-/** What a client writes back, under a tag of its own. */
+/** The data that a client restores, under its own hash tag. */
 class Restored {
   readonly tag: string
   private readonly client: Client
@@ -228,7 +229,7 @@ class Restored {
     )
   }
 
-  /** null: nobody answers. */
+  /** Returns null if no node responds. */
   async read(name: string | number): Promise<unknown> {
     const key = `${this.tag}${tag}${name}`
     if (typeof name === 'number') {

@@ -1,10 +1,11 @@
 /**
- * A leader that is left so far behind that only a snapshot helps, when all is well otherwise. What it has committed is not applied
- * yet, and the last that it wrote reaches the others, but no answer comes back. They go on without it and drop their logs. While it
- * installs their snapshot, they change their leader, whose first entry follows the snapshot at once.
+ * In an otherwise healthy cluster, a leader falls so far behind that it needs a snapshot. Its committed entries are not
+ * yet applied, and its last writes reach the others, but no response returns. The others continue without it and
+ * compact their logs. While it installs their snapshot, they elect a new leader, whose first entry directly follows the
+ * snapshot.
  *
- * Nothing that waited may be applied to the new rows, what the snapshot passed over has an unknown outcome, and the entry behind it
- * must not be lost in the journal (shard/ready.ts). The invariants judge all that.
+ * No pending entry may be applied to the new rows, writes that the snapshot skipped have an unknown outcome, and the
+ * entry after the snapshot must not be lost in the journal (shard/ready.ts). The invariants check all of this.
  */
 import type { Prng } from '../../src/lib/prng.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
@@ -17,10 +18,10 @@ const electMs = 60_000
 const compactMs = 5_000
 const pullMs = 5_000
 const installMs = 10_000
-/** Of the disk that installs, ms: the others have changed their leader before it is done. */
+/** The latency of the installing disk, so that the others change their leader before it finishes. */
 const slowMs = 60
 
-/** What went wrong, or null; nothing is wrong where there are too few voters to play it. */
+/** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
 export async function leaveBehind(
   cluster: SimCluster,
   _trouble: Trouble,
@@ -58,7 +59,7 @@ export async function leaveBehind(
     (of(machine)?.raft.firstIndex ?? 0) > replica.raft.lastIndex + 1
   await world.run(world.nowMs + compactMs, () => others.every(isCompacted))
 
-  // Nothing new is written: the snapshot ends where the log does.
+  // Nothing new is written, so the snapshot ends where the log does.
   for (const each of others) each.node?.host.hold(pullMs + installMs)
   const { meanMs } = old.diskDelay
   old.diskDelay.meanMs = slowMs
@@ -78,7 +79,7 @@ export async function leaveBehind(
   return null
 }
 
-/** It checkpoints at once, and keeps no entry that is in a checkpoint. */
+/** Makes the node checkpoint at once and retain no checkpointed entry. */
 function stopThrottling({ node }: SimMachine): () => void {
   if (node === null) return () => {}
   const { limits } = node.host as unknown as { readonly limits: HostLimits }

@@ -1,13 +1,13 @@
-/** The books of all replicas and groups (ledger.ts), and what was found wrong by them. */
+/** The ledgers of all replicas and groups (ledger.ts), and the violations that they revealed. */
 import { bornHash, GroupTruth, ReplicaLedger } from './ledger.ts'
 import type { Sightings } from './sometimes.ts'
 
-/** A violation that is told once is enough: what follows from it is noise. */
+/** Only the first violations are reported, because their consequences are noise. */
 const violationsMax = 20
 
 export class Books {
   readonly violations: string[] = []
-  /** When the first was seen, ms of simulated time. */
+  /** The simulated time of the first violation. */
   firstViolationMs: number | null = null
   readonly groups = new Map<number, GroupTruth>()
   readonly ledgers = new Map<number, ReplicaLedger>()
@@ -49,7 +49,7 @@ export class Books {
     return ledger
   }
 
-  /** Of the replicas that a node has or had. */
+  /** The ledgers of the replicas that a node has or had. */
   on(node: string): Iterable<ReplicaLedger> {
     return this.byNode.get(node) ?? []
   }

@@ -1,10 +1,10 @@
 /**
- * Memory and queues stay within their named limits, whatever happens: looked at after every event, on the node where it
- * happened. A queue that grows without a limit is an outage that waits for a bad day; no answer would ever show it.
+ * Checks that memory and queues always stay within their named limits, after every event and on the node where it
+ * happened. An unbounded queue is a latent outage that no response would ever reveal.
  *
- * Limits that a small run can reach are shrunk by its seed (swarm.ts) and checked as closely as they are meant: one proposal
- * may always go (a limit must not stop progress), the window counts what it lets in, a checkpoint takes its time. The others
- * are those of production.
+ * The seed shrinks the limits that a small run can reach (swarm.ts), and they are checked exactly as specified: one
+ * proposal may always pass (a limit must not stop progress), the window counts what it admits, and a checkpoint takes
+ * time. The other limits have their production values.
  */
 import { changeLimits } from '../../src/keyspace/watch/changes.ts'
 import type { Node } from '../../src/node/node.ts'
@@ -16,10 +16,10 @@ import { nodeUncommittedBytesMax, queuedMax, type Replica, sendersMax } from '..
 import { incomingMax } from '../../src/shard/snapshot-receiver.ts'
 import { ownEntryBytesMax } from './journal-rules.ts'
 
-/** A checkpoint that is due is made in this time, ms, on a disk that works. */
+/** A due checkpoint completes within this time on a healthy disk. */
 const checkpointMsMax = 4_000
 
-/** What is counted, and not for everybody to see. */
+/** The private counters of a replica. */
 interface ReplicaInside {
   readonly queuedWrites: { readonly length: number }
   readonly queuedReads: { readonly length: number }
@@ -54,9 +54,9 @@ interface RouterInside {
 export class Bounds {
   private readonly violated: (text: string) => void
   private readonly nowMs: () => number
-  /** Since when a replica's memtable is larger than it should be, with a disk that works and no checkpoint begun. */
+  /** Since when a replica's memtable has been over its limit, with a healthy disk and no checkpoint started. */
   private readonly over = new WeakMap<Replica, { readonly sinceMs: number; readonly lastMs: number }>()
-  /** Bytes of the largest entry that any leader took in; at the start, of the changes that a boot makes. */
+  /** The size of the largest entry that any leader accepted. It starts at the size of the changes made during boot. */
   private largestProposal = 128
 
   constructor(violated: (text: string) => void, nowMs: () => number) {
@@ -64,7 +64,7 @@ export class Bounds {
     this.nowMs = nowMs
   }
 
-  /** Once a replica. */
+  /** Called once per replica. */
   watch({ raft }: Replica): void {
     const counted =
       <Proposal>(propose: (proposal: Proposal) => ReturnType<typeof raft.propose>) =>
@@ -87,7 +87,7 @@ export class Bounds {
     if (count > max) this.violated(`${node}: ${what}: ${count}, the limit is ${max}`)
   }
 
-  /** After an event on it. */
+  /** Checks a node after an event on it. */
   look(node: Node): void {
     const { host, router, nodeId } = node
     const inside = host as unknown as HostInside
@@ -109,8 +109,8 @@ export class Bounds {
       if (replica.isLeader) own += ownEntryBytesMax
       this.lookAt(nodeId, replica)
     }
-    // What each group's own limit lets through is checked above; all together one proposal may pass it, and the clock
-    // entry or sweep of each leader, which waits for no room.
+    // The limit of each group is checked above. The node's total may be exceeded by one proposal, plus each leader's
+    // clock entry or sweep, which does not wait for capacity.
     const max = inside.options.uncommittedBytesMax ?? nodeUncommittedBytesMax
     this.within(nodeId, 'uncommitted bytes of all groups', uncommitted, max + this.largestProposal + own)
   }
@@ -119,7 +119,7 @@ export class Bounds {
     const { queuedWrites, queuedReads, senders } = replica as unknown as ReplicaInside
     const { raft } = replica.raft
     const { uncommittedBytes, config } = raft
-    // A first one may always go, however large.
+    // The first proposal may always pass, however large it is.
     const uncommittedMax = Math.max(config.maxUncommittedEntriesSize, this.largestProposal)
     if (uncommittedBytes > uncommittedMax)
       this.within(node, `uncommitted bytes of replica ${replica.id}`, uncommittedBytes, uncommittedMax)
@@ -138,7 +138,7 @@ export class Bounds {
     for (const { inflights } of raft.tracker.progress.values()) this.lookAtWindow(node, replica, inflights)
   }
 
-  /** What entries did to keys is kept for watches: the newest entry whole, however much it did. */
+  /** Checks the change ring for watches, which always keeps the newest entry whole, however large it is. */
   private lookAtRing(node: string, { id, changes }: Replica): void {
     const { bytesMax } = changes as unknown as RingInside
     if (changes.size <= changeLimits.changesMax && changes.byteSize <= bytesMax) return
@@ -151,7 +151,7 @@ export class Bounds {
     )
   }
 
-  /** The last append may pass the limit of bytes; none comes behind it. */
+  /** The last append may exceed the byte limit, but none may follow it. */
   private lookAtWindow(node: string, { id }: Replica, inflights: Inflights): void {
     const { count, bytes, messagesMax, bytesMax } = inflights
     if (count > messagesMax) this.within(node, `appends under way of replica ${id}`, count, messagesMax)
@@ -163,8 +163,8 @@ export class Bounds {
   }
 
   /**
-   * Now and then. Rows and records that only memory has wait for a checkpoint: not for long, while the disk works. How much
-   * comes in meanwhile the journal bounds.
+   * Called periodically. While the disk is healthy, rows and records that are only in memory must not wait long for a
+   * checkpoint. The journal bounds how much arrives meanwhile.
    */
   lookAtMemtables(node: Node, isDiskWell: boolean): void {
     const { limits } = node.host as unknown as HostInside

@@ -17,36 +17,38 @@ import { drawSwarm, type Fault, type FaultKind, type Swarm } from './swarm.ts'
 import { duplicationOf, Trouble } from './trouble.ts'
 import { Workload } from './workload.ts'
 
-/** What one seed showed. */
+/** The result of one seed. */
 export interface RunResult {
   readonly seed: number
   readonly hash: string
   readonly events: number
   readonly simulatedMs: number
   readonly swarm: Swarm
-  /** Faults that really happened, by kind. */
+  /** The number of faults that were actually injected, by kind. */
   readonly faults: Readonly<Record<string, number>>
   readonly workload: CallCounters
   readonly elections: number
   readonly seen: ReadonlyMap<Sometimes, number>
-  /** Empty when all that was promised held. */
+  /** Empty if all guarantees held. */
   readonly violations: readonly string[]
-  /** When the first one was seen, ms after trouble began; null: at the end, or never. */
+  /**
+   * The time from the start of the faults to the first violation. Null if it was found at the end or there was none.
+   */
   readonly violatedAtMs: number | null
 }
 
 export interface RunOptions {
   readonly seed: number
-  /** Of faults and load; then everything heals. Drawn if not given. */
+  /** The duration of faults and load, after which everything heals. Random by default. */
   readonly chaosMs?: number
-  /** Only these kinds of faults, all of them. */
+  /** Enables exactly these kinds of fault. */
   readonly only?: readonly FaultKind[]
-  /** Of the plan's faults only these, by id: a failure with fewer of them is easier to read. */
+  /** Injects only the plan's faults with these IDs. A failure with fewer faults is easier to read. */
   readonly faults?: readonly number[]
   readonly logs?: (cluster: SimCluster) => (node: string) => Logger
 }
 
-/** What makes clocks wrong, or what is heard of others' clocks old. */
+/** Faults that make clocks wrong, or make the readings of other nodes' clocks stale. */
 const timingFaults: ReadonlySet<FaultKind> = new Set([
   'pause',
   'clog',
@@ -56,7 +58,7 @@ const timingFaults: ReadonlySet<FaultKind> = new Set([
   'wall-step',
   'clock-steps',
 ])
-/** What makes a process slow, for as long as it lives. */
+/** Faults that slow a process down for its whole lifetime. */
 const slowness: ReadonlySet<FaultKind> = new Set([
   'clock-drift',
   'late-ticks',
@@ -64,26 +66,31 @@ const slowness: ReadonlySet<FaultKind> = new Set([
   'slow-disk',
   'slow-apply',
 ])
-/** So that steps of all clocks are followed while a run lasts. What a silent node showed is forgotten sooner than that, as always. */
+/**
+ * Short enough that the cluster follows a step of all clocks within a run. As in production, a silent node's reading
+ * expires sooner than that.
+ */
 const quickClock = { holdMs: 6_000, catchUpMs: 20_000, freshMs: 3_000 }
-/** So that sessions are forgotten while a run lasts, and nobody who still writes is refused. */
+/** Short enough that sessions expire within a run, and long enough that no active writer is rejected. */
 const shortSessions = { sessionIdleMs: 10_000, sessionAheadMs: 2_000 }
 const areClocksRight = (faults: readonly Fault[]) => !faults.some(({ kind }) => timingFaults.has(kind))
-/** After healing, everything has to be in order within this time. */
+/** After healing, the cluster must recover within this time. */
 const healMs = 60_000
-/** A busy run ends sooner: more seeds show more than longer ones. */
+/** A busy run ends sooner, because more seeds find more than longer runs do. */
 const eventsOfTroubleMax = 30_000
-/** … and one that never ends shows nothing: in the time that healing may take, two nodes asking each other in vain. */
+/** Ends a run that would never finish, such as two nodes calling each other in vain for the whole healing time. */
 const eventsOfHealingMax = 1_500_000
 const pollMs = 250
 /** One seed in this many also plays an operator accident (accidents.ts). */
 const seedsPerAccident = 4
-/** Elections a minute and group while nothing but one-way cuts happens (PreVote and CheckQuorum are to see to that). */
+/**
+ * The elections per minute and group under one-way partitions alone. PreVote and CheckQuorum must keep them this low.
+ */
 const electionsAMinuteMax = 60
 
 /**
- * One seed: a cluster, clients, and faults whose kinds and rates the seed draws. Then all heals, and everything
- * acknowledged must be there.
+ * Runs one seed: a cluster, clients, and faults whose kinds and rates the seed draws. Then everything heals, and all
+ * acknowledged data must be present.
  */
 export async function runSeed(options: RunOptions): Promise<RunResult> {
   const { seed, logs } = options
@@ -138,7 +145,7 @@ async function run(
     workload: workload?.counters ?? { writes: 0, reads: 0, acknowledged: 0, unknown: 0, refused: 0 },
     elections: cluster.invariants?.elections ?? 0,
     seen: sightings.counts,
-    // What was seen first comes first: that nothing went on afterwards only follows.
+    // The earliest violations come first, because a later lack of progress is only their consequence.
     violations: [
       ...(cluster.invariants?.violations ?? []),
       ...(workload?.violations ?? []),
@@ -151,7 +158,7 @@ async function run(
   cluster.clockSteps.isRemembered = faults.some(({ kind }) => kind === 'clock-steps')
   if (faults.some(({ kind }) => kind === 'joint-trouble')) trouble.disturbJoints(world.random.fork())
   if (faults.some(({ kind }) => kind === 'copy-trouble')) trouble.crashCopies(world.random.fork())
-  // A cluster that begins moves more than it ever will again: copies of messages are met there, too.
+  // A cluster moves more data while it forms than ever after, so messages are duplicated during boot as well.
   const copies = faults.find(({ kind }) => kind === 'duplication')
   if (copies !== undefined) cluster.network.faults.duplication = duplicationOf(copies)
   const older = faults.find(({ kind }) => kind === 'older-release')
@@ -161,7 +168,7 @@ async function run(
   const rolling = faults.find(({ kind }) => kind === 'rolling-upgrade')
   if (rolling !== undefined) trouble.newest = nextRelease
   const beforeStart = (machine: SimMachine, i: number) => {
-    // The founder is of this release: the level of a cluster begins with its founder's.
+    // The bootstrap node runs this release, because it sets the cluster's initial feature level.
     const isNew = rolling !== undefined && i > rolling.pick % swarm.nodes
     if (isNew) machine.release = nextRelease
     if (i === olderIndex) trouble.makeOlder(machine, isVersion ? null : swarm.newCommand)
@@ -181,7 +188,7 @@ async function run(
   trouble.onStart = machine => workload?.greet(machine)
   trouble.onStranded = (machine, forMs) => workload?.readThrough(machine, forMs)
   trouble.begin(faults)
-  // What follows from a broken promise is noise, and may have no end.
+  // The consequences of a violation are noise and may never end.
   const isBroken = () =>
     cluster.invariants!.violations.length + cluster.violations.length + workload!.violations.length > 0
   world.isOver = isBroken
@@ -204,7 +211,7 @@ async function run(
     if (trouble.isMending || cluster.levelEverywhere !== trouble.newest.level) return false
     return cluster.isSettled(cluster.machines.length - left)
   }
-  /** Says what is wrong where the cluster is not well in time. */
+  /** Reports a violation if the cluster does not settle in time. */
   const settle = async (after: string) => {
     const eventsMax = world.eventCount + eventsOfHealingMax
     const isLong = () => world.eventCount > eventsMax
@@ -212,7 +219,7 @@ async function run(
     const wait = (ms: number) => world.runPatiently(world.nowMs + ms, () => isLong() || isHealthy())
     let isEnded = await wait(healMs)
     const pullMs = (1_000 * (pulledBytes(cluster) - pulledBefore)) / cluster.settings.rebalanceBytesPerSecond
-    // Moves are as slow as they were told to be, and clients write faster: they must end once the clients do.
+    // Throttled moves may be slower than the clients' writes. They must finish once the clients stop.
     if (!isEnded && !isBroken() && pullMs > healMs / 4) {
       workload!.stop()
       isEnded = await wait(4 * healMs)
@@ -221,10 +228,10 @@ async function run(
     const what = isLong() ? `${eventsOfHealingMax} events` : `${healMs} ms`
     violations.push(`not settled ${what} after ${after}: ${JSON.stringify(cluster.describe())}`)
   }
-  // What was still to come when all was healed may come now; all is over when it stays well.
+  // Events that were pending when the faults healed may still occur, so the cluster must stay settled.
   await settle('healing')
   if (isBroken()) return finish()
-  // Damage that nobody has met yet would be met in the play, and one copy more is hurt then than a group can do without.
+  // A final scenario would hit damage that is still undetected, and so lose one more copy than a group can tolerate.
   const isWhole = !cluster.machines.some(machine => machine.isDamaged)
   if (swarm.isForked && isWhole && violations.length === 0) {
     const random = world.random.fork()
@@ -257,7 +264,7 @@ async function run(
   )
   if (!(await world.run(world.nowMs + 120_000, () => isChecked)))
     violations.push('the final reads did not end')
-  // Followers hear of the last commit index with a heartbeat.
+  // Followers learn the last commit index from a heartbeat.
   await world.run(world.nowMs + 1_000)
   cluster.compareReplicas()
   return finish()

@@ -10,7 +10,7 @@ import type { Prng } from '../../src/lib/prng.ts'
 import type { Call, CallResult } from '../../src/node/ports.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
-/** What a client knows of a call in the end. */
+/** What a client finally knows about a call. */
 export type Outcome =
   | {
       readonly kind: 'done'
@@ -19,9 +19,9 @@ export type Outcome =
       readonly revision: number
       readonly lagMs: number
     }
-  /** It certainly had no effect. */
+  /** The call definitely had no effect. */
   | { readonly kind: 'refused'; readonly error: RoundhouseError | RemoteError | null }
-  /** It may have had one. */
+  /** The call may have had an effect. */
   | { readonly kind: 'unknown' }
 
 export interface CallCounters {
@@ -32,15 +32,15 @@ export interface CallCounters {
   refused: number
 }
 
-/** A client gives up after this long, ms. */
+/** A client abandons a call after this time. */
 export const patienceMs = 5_000
-/** … and does not wait longer for one node. */
+/** The longest wait for one node. */
 const attemptMsMax = 2_000
 const pauseMs = 20
-/** For the answer of a node whose time for a call has just run out. */
+/** Extra time for the response of a node whose own timeout has just expired. */
 const graceMs = 50
 
-/** What clients see, for the checker: every call gets its place among all calls and returns. */
+/** The history that clients observe, for the checker. Every call and return gets a position in one total order. */
 export class History {
   readonly operations: Operation[] = []
   private place = 0
@@ -49,13 +49,13 @@ export class History {
     return ++this.place
   }
 
-  /** `result` undefined where the answer says nothing; a refused call is not noted at all. */
+  /** `result` is undefined if the response carries no information. Rejected calls are not recorded. */
   end(
     call: Pick<Operation, 'process' | 'f' | 'key' | 'args' | 'calledAt'>,
     outcome: Outcome,
     result: Value | undefined,
   ): void {
-    // A read without an answer says nothing, and would stand beside all that comes after it.
+    // A read without a response carries no information, and would be concurrent with everything after it.
     if (outcome.kind === 'refused' || (outcome.kind === 'unknown' && call.f === 'get')) return
     const returnedAt = outcome.kind === 'done' ? ++this.place : Number.POSITIVE_INFINITY
     this.operations.push({
@@ -68,10 +68,10 @@ export class History {
   }
 }
 
-/** Text stands for its UTF-8. */
+/** A string stands for its UTF-8 bytes. */
 export type Argument = string | Bytes
 
-/** A write that was done. */
+/** A completed write. */
 interface Written {
   readonly command: string
   readonly args: readonly Argument[]
@@ -79,21 +79,21 @@ interface Written {
   readonly outcome: Outcome & { kind: 'done' }
 }
 
-/** Of those a client remembers so many, to send them again. */
+/** The number of completed writes that a client remembers in order to resend them. */
 const recentMax = 6
-/** … and so many of sessions that it has given up: a copy may come after the shard has forgotten the session. */
+/** The same for abandoned sessions, since a duplicate may arrive after the shard has forgotten the session. */
 const formerMax = 20
 
-/** Numbers the writes of one program, whose calls may overlap: each of its clients sends one after the other. */
+/** Numbers the writes of one program. Its calls may overlap, although each of its clients is sequential. */
 export class Session {
   private id: Bytes | null = null
   private sequence = 0
   private renewAtMs = 0
-  /** Sequences whose outcome nobody knows yet. */
+  /** The sequence numbers whose outcome is still unknown. */
   private inFlight = new Set<number>()
   private readonly cluster: SimCluster
   private readonly random: Prng
-  /** How many sequences it leaves unacknowledged. */
+  /** How many sequence numbers it leaves unacknowledged. */
   private readonly ackLag: number
 
   constructor(cluster: SimCluster, ackLag: number) {
@@ -110,7 +110,7 @@ export class Session {
     return { id: this.id!, sequence, ackedBelow: Math.max(0, Math.min(...this.inFlight) - this.ackLag) }
   }
 
-  /** The outcome is known, and the write is not sent again but as a copy. */
+  /** Called once the outcome is known. The write is then resent only as a duplicate. */
   end(use: SessionUse): void {
     if (this.isOf(use)) this.inFlight.delete(use.sequence)
   }
@@ -119,7 +119,7 @@ export class Session {
     return id === this.id
   }
 
-  /** 6 bytes of time, 10 of chance. */
+  /** Starts a new session, whose ID is 6 bytes of time and 10 random bytes. */
   renew(): void {
     const { world } = this.cluster
     const id = this.random.bytes(16)
@@ -135,23 +135,25 @@ export class Session {
   }
 }
 
-/** Sends one call after the other, each through a random node, and again through others with the same sequence. */
+/**
+ * Sends calls sequentially, each through a random node, and retries through other nodes with the same sequence number.
+ */
 export class Client {
   readonly name: string
   readonly random: Prng
   private readonly cluster: SimCluster
   private readonly counters: CallCounters
   private readonly violations: string[]
-  /** null: like programs that speak HTTP or Redis's protocol, nothing tells a repeated write from a new one. */
+  /** Null for a client like those of HTTP or RESP, whose retries are indistinguishable from new writes. */
   readonly session: Session | null
-  /** Takes the first refusal for an answer: what is refused must not be done later either. */
+  /** Treats the first rejection as final. A rejected write must not be applied later either. */
   private readonly asksOnce: boolean
   private epoch = 0
-  /** What the last try that failed was told. */
+  /** The error of the last failed attempt. */
   lastTrouble = ''
   private readonly recent: Written[] = []
   private readonly former: Written[] = []
-  /** The only node to ask; null: any. */
+  /** The only node to call, or null for any node. */
   through: string | null = null
 
   constructor(
@@ -173,7 +175,7 @@ export class Client {
     this.asksOnce = options.asksOnce ?? false
   }
 
-  /** A process of a history ends with a call of unknown outcome: another one goes on. */
+  /** In a history, a call with an unknown outcome ends its process, and the client continues as a new one. */
   get process(): string {
     return `${this.name}.${this.epoch}`
   }
@@ -197,23 +199,24 @@ export class Client {
     if (outcome.kind === 'unknown') this.epoch++
     const isFull = outcome.kind === 'refused' && outcome.error?.code === 'SESSION_FULL'
     if (isFull) sightings.see('sessionRowFull')
-    // A write of unknown outcome may be applied at any time: it is under way for good.
+    // A write with an unknown outcome may be applied at any time, so it stays in flight forever.
     if (outcome.kind !== 'unknown' && !isFull) numbers.end(session)
     else if (numbers.isOf(session)) numbers.renew()
-    // A copy of a write that was answered, as a network that repeats itself would bring it.
-    // One that goes to each shard for itself carries no session there.
+    // Resends a completed write, as a duplicating network would. Commands that go to each shard separately are
+    // excluded, because they carry no session there.
     if (outcome.kind === 'done' && commands.get(command)?.keys !== 'shard-by-shard') {
       this.recent.push({ command, args, session, outcome })
       if (this.recent.length > recentMax) this.former.push(this.recent.shift()!)
       if (this.former.length > formerMax) this.former.splice(this.random.below(formerMax), 1)
-      // The last one most often, but one before it as well: a session remembers a window of sequences.
+      // Usually resends the last write, but also earlier ones, because a session remembers a window of sequence
+      // numbers.
       if (this.random.next() < 0.07) {
         const early = this.recent[this.random.below(this.recent.length)]!
         const again = this.random.next() < 0.5 ? early : this.recent.at(-1)!
         if (numbers.isOf(again.session)) await this.repeat(again)
       }
       const late = this.former[this.random.below(formerMax * 4)]
-      // Whatever it is answered: it was done, and is not done again.
+      // Whatever the response, the write was applied once and must not be applied again.
       if (late !== undefined && !numbers.isOf(late.session)) {
         const again = await this.call(late.command, late.args, late.session, 'linearizable', true)
         if (again.kind === 'unknown') sightings.see('sessionForgotten')
@@ -239,7 +242,7 @@ export class Client {
       sightings.see('sessionStale')
   }
 
-  /** One try at one node; rejects as the node answers, or with OUTCOME_UNKNOWN where none comes. */
+  /** Makes one attempt on one node. Rejects with the node's error, or with OUTCOME_UNKNOWN if there is no response. */
   private try(
     command: string,
     args: readonly Bytes[],
@@ -262,7 +265,7 @@ export class Client {
       shard: null,
       timeoutMs,
     }
-    // A process that dies never settles its promises: the client's own patience ends the wait.
+    // A process that dies never settles its promises, so the client's own timeout ends the wait.
     return new Promise((resolve, reject) => {
       const served = servedBy(machine)
       const key = toUtf8(args[0] ?? emptyBytes)
@@ -270,9 +273,9 @@ export class Client {
       const shard = shardOfSlot(slotOf(args[0] ?? emptyBytes), this.cluster.settings.shardCount)
       const own = node.host.group(shard)
       node.execute(call).then(result => {
-        // Without a replica of its own it asks another node each time.
+        // A node without its own replica may call a different node each time.
         if (read === 'stale' && own?.halted === null && own === node.host.group(shard)) {
-          // However old, never older than what this node has answered before, also before its last start.
+          // A stale read is never older than one that this node served before, even before its last restart.
           if (result.revision < before)
             this.violations.push(
               `${machine.nodeId} answers a stale read of ${key} as of ${result.revision}, after one as of ${before}`,
@@ -332,7 +335,7 @@ export class Client {
   }
 }
 
-/** By machine and key: the latest revision that a stale read answered. */
+/** The latest revision that a stale read returned, by machine and key. */
 const revisionsServed = new WeakMap<object, Map<string, number>>()
 
 function servedBy(machine: object): Map<string, number> {
@@ -341,17 +344,17 @@ function servedBy(machine: object): Map<string, number> {
   return known
 }
 
-/** Another node, or the same one later, may answer otherwise. */
+/** Whether a retry, on this or another node, may succeed. */
 function isTransient({ code, kind }: RoundhouseError | RemoteError): boolean {
   if (code === 'SESSION_FULL') return false
-  // A node of an older release; another one may know it.
+  // The node runs an older release. Another node may know the command.
   if (code === 'UNKNOWN_COMMAND') return true
   return kind === 'unavailable' || kind === 'exhausted' || kind === 'data_loss'
 }
 
 const noResponse = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'no answer' })
 
-/** A reply as one line; null for a missing value. */
+/** Formats a reply as one line, or returns null for a missing value. */
 export function textOf(reply: Reply): string | null {
   switch (reply.kind) {
     case 'nil':

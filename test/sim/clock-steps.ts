@@ -1,33 +1,36 @@
 /**
- * All wall clocks step at once, and what the cluster may make of it (node/cluster-clock.ts). A step that is taken back before it is
- * believed must leave no trace: no stamp, and no node's idea of the time, is ahead of the true time. One that lasts is followed no
- * faster than is promised.
+ * Steps all wall clocks at once and checks the cluster's reaction (node/cluster-clock.ts). A step that is reverted
+ * before it is accepted must leave no trace: no timestamp and no node's cluster time may be ahead of the true time. A
+ * lasting step is followed no faster than documented.
  */
 import { clockLimits } from '../../src/node/cluster/cluster-clock.ts'
 
-/** Clocks in order are this far apart, greetings and steering included. */
+/** The maximum skew between correct clocks, including heartbeat delay and steering. */
 const slackMs = 750
-/** A node steers its clock about once a second, and later where its process is held up: then by as much as it has missed. */
+/** A node steers its clock about once per second. A delayed process steers later and makes up for the missed time. */
 const lateMs = 6_000
 
 export class ClockSteps {
   private step: { readonly offMs: number; readonly atMs: number } | null = null
   private followedMs = 0
-  /** Machines remember the time over restarts. Otherwise the nodes that run tell it, and where none does, wall clocks. */
+  /**
+   * Whether machines remember the time across restarts. Otherwise it comes from running nodes or, without any, from
+   * wall clocks.
+   */
   isRemembered = false
 
-  /** All clocks are off by so much from now on; 0: they are right again, which a node that is cut off learns later. */
+  /** Offsets all clocks by `offMs` from now on. Zero corrects them, which a partitioned node learns only later. */
   set(offMs: number, nowMs: number): void {
     this.followedMs = this.aheadMsMax(nowMs + clockLimits.freshMs)
     this.step = offMs === 0 ? null : { offMs, atMs: nowMs }
   }
 
-  /** How far all wall clocks are off now. */
+  /** The current offset of all wall clocks. */
   get offMs(): number {
     return this.step?.offMs ?? 0
   }
 
-  /** How far ahead of the true time the cluster's may be for what was done to the clocks; 0: not at all. */
+  /** How far the steps so far allow the cluster time to be ahead of the true time. */
   aheadMsMax(nowMs: number): number {
     const { holdMs, catchUpMs, stepMs } = clockLimits
     if (this.step === null) return this.followedMs
@@ -37,7 +40,7 @@ export class ClockSteps {
     return Math.max(this.followedMs, Math.min(offMs, (offMs * (sinceMs + lateMs)) / catchUpMs + stepMs))
   }
 
-  /** What is wrong with a node's idea of the time, which is so far ahead of the true one; null: nothing. */
+  /** Returns the violation if a node's cluster time must not be `aheadMs` ahead of the true time, or null. */
   judge(aheadMs: number, nowMs: number): string | null {
     const most = this.aheadMsMax(nowMs) + slackMs
     return aheadMs <= most

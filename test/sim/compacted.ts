@@ -1,6 +1,6 @@
 /**
- * A partition that is compacted under load, by whoever comes by, from what any replica says. Never to be seen: an offset with
- * two contents, offsets that do not rise, and a record that is gone though none of its key came after it.
+ * A partition that arbitrary clients compact under load, based on what any replica reports. An offset must never have
+ * two contents, offsets must increase, and a record may disappear only if a later one has the same key.
  */
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
@@ -16,7 +16,7 @@ export class CompactedStream {
   private readonly cluster: SimCluster
   private readonly violated: (text: string) => void
   private readonly begun = new Set<string>()
-  /** By offset, what was acknowledged or seen there: `<key>=<token>`. */
+  /** The `<key>=<token>` that was acknowledged or read at each offset. */
   private readonly content = new Map<number, string>()
   private readonly acknowledged = new Set<number>()
   private tokens = 0
@@ -26,7 +26,7 @@ export class CompactedStream {
     this.violated = violated
   }
 
-  /** One thing that a client may do. */
+  /** Performs one random client action. */
   async act(client: Client): Promise<void> {
     const draw = client.random.next()
     if (draw < 0.5) await this.append(client)
@@ -60,7 +60,7 @@ export class CompactedStream {
     this.content.set(offset, text)
   }
 
-  /** As a leader does it, and as one that leads no more may still do. */
+  /** Compacts as a leader does, and as a deposed leader still might. */
   private async compact(client: Client): Promise<void> {
     const kind = client.random.next() < 0.5 ? 'stale' : 'linearizable'
     const args = [...place, String(Number.MAX_SAFE_INTEGER), '0']
@@ -109,7 +109,7 @@ export class CompactedStream {
     if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND') this.violated(`${what}: ${message}`)
   }
 
-  /** When all is quiet: what was acknowledged is there, or superseded, through this client's node. */
+  /** After healing, checks through this client's node that every acknowledged record is present or superseded. */
   async finish(client: Client): Promise<void> {
     if (!(await this.readAll(client)))
       this.violated(`a compacted partition can't be read at the end: ${client.lastTrouble}`)

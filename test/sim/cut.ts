@@ -1,7 +1,7 @@
 /**
- * A leader whose connections are cut and left open, when all is well otherwise: nobody is told, and what was on its way stays
- * there. What can be repeated goes to the next leader as soon as there is one, and the old one says that it reaches nobody; neither
- * lets callers wait for their deadlines.
+ * In an otherwise healthy cluster, a leader is partitioned while its connections stay open. No node is notified, and
+ * data in flight never arrives. Repeatable calls must go to the next leader as soon as there is one, and the old leader
+ * must report that it has no quorum. Neither may make callers wait for their deadlines.
  */
 import { fromUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
@@ -10,18 +10,18 @@ import { keyIn } from './fork.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 
 const cutMs = 10_000
-/** The longest that a node allows. */
+/** The longest timeout that a node allows. */
 const callMs = 5_000
-/** From the moment at which the next leader can answer, and the node that was asked knows it. */
+/** Measured from when the next leader can respond and the called node knows it. */
 const responseMsMax = 1_500
-/** Until the one that was cut off takes the others for suspect: seven heartbeats, and one to look. */
+/** The time until the partitioned node suspects the others: seven heartbeats, plus one to check. */
 const noticeMs = 8_500
 const refusalMsMax = 500
 
-/** What went wrong, or null; nothing is wrong where there are too few voters to play it. */
+/** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
 export async function cutLeader(cluster: SimCluster, random: Prng): Promise<string | null> {
   const { world, network, machines, settings, sightings } = cluster
-  // A greeting that was held up until now would say that somebody can be reached.
+  // A heartbeat that was delayed until now would make a node look reachable.
   await world.run(network.clearAtMs + 100)
   const group = random.below(settings.shardCount)
   const of = (machine: SimMachine) => machine.node?.host.group(group)
@@ -48,7 +48,7 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
   }
   const askedNode = asked.node
   const inFlight = read(asked)
-  // It answers from its first commit on.
+  // A new leader serves calls after its first commit.
   const isElected = () => {
     const leader = machines.find(each => each !== old && each.nodeId === of(asked)?.leaderNode)
     const replica = leader === undefined ? undefined : of(leader)
@@ -56,7 +56,7 @@ export async function cutLeader(cluster: SimCluster, random: Prng): Promise<stri
   }
   await world.run(beganMs + callMs, () => isElected() || inFlight.isOver)
   await world.run(world.nowMs + responseMsMax, () => inFlight.isOver)
-  // A process that was still stopping took the call with it.
+  // A process that was still stopping may have dropped the call.
   if (!inFlight.isOver && asked.node === askedNode)
     return `a read at ${asked.nodeId} waits for ${old.nodeId}, which is cut off, though group ${group} has another leader`
 

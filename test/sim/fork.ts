@@ -1,7 +1,7 @@
 /**
- * The case that Raft §5.4.1 is about, made on purpose when all is well: an old leader, cut off, writes a long tail that
- * nobody else has; the others elect another one, which commits in its term and dies. Of the two that are left the one
- * with the shorter log must win, and one of them must win soon: its log ends in the later term.
+ * Stages the case of Raft §5.4.1 in a healthy cluster. A partitioned old leader writes a long tail that no other
+ * replica has. The others elect a new leader, which commits in its term and dies. Of the two remaining replicas, the
+ * one with the shorter log must win, and soon, because its log ends in the later term.
  */
 
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
@@ -14,13 +14,13 @@ import { textOf } from './client.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import type { Trouble } from './trouble.ts'
 
-/** A process may be late for seconds where the seed has drawn that. */
+/** Some seeds delay a process by seconds. */
 const electMs = 20_000
-/** Longer: a follower may be pulling a snapshot from the one that is gone, and gives up after 45 s. */
+/** This is longer, because a follower may be pulling a snapshot from the dead node, which it aborts after 45 s. */
 const commitMs = 60_000
 const tailMax = 12
 
-/** Writes that no quorum gets; nobody waits for them. */
+/** Proposes writes that reach no quorum, without waiting for them. */
 export function writeTail(
   machine: SimMachine,
   replica: Replica,
@@ -28,7 +28,7 @@ export function writeTail(
   count = 1 + random.below(tailMax),
   forMs = 1_000,
 ): void {
-  // Sometimes a change of configuration (that changes nothing) is lost with the tail.
+  // Sometimes a no-op configuration change is lost with the tail.
   if (random.next() < 0.5) {
     const { operation, index } = replica.configuration
     const context = encodeChange({ operation, expectedIndex: index, added: [] })
@@ -52,7 +52,7 @@ export function writeTail(
   machine.node?.host.touch(replica)
 }
 
-/** What went wrong, or null; nothing is wrong where there are too few voters to play it. */
+/** Returns what went wrong, or null. The scenario is skipped if there are too few voters. */
 export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Prng): Promise<string | null> {
   const { world, network, machines } = cluster
   const group = random.below(cluster.settings.shardCount)
@@ -66,7 +66,7 @@ export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Pr
   const { term } = replica.raft
   network.isolate(old.address)
   writeTail(old, replica, random)
-  // Stopped, it will not know that time has passed: it takes itself for the leader when it goes on.
+  // A paused process does not notice that time has passed, so it still considers itself the leader when it resumes.
   await world.run(world.nowMs + 20)
   if (old.node === null) {
     network.mend([old.address])
@@ -99,7 +99,7 @@ export async function forkLogs(cluster: SimCluster, trouble: Trouble, random: Pr
   return `no leader of group ${group} ${electMs} ms after ${next.nodeId} crashed, though a majority runs`
 }
 
-/** A read through the old leader, which knows of nothing, must not miss what the next one has acknowledged. */
+/** A read through the unaware old leader must not miss what the new leader has acknowledged. */
 async function readAtOld(
   cluster: SimCluster,
   old: SimMachine,
@@ -134,16 +134,16 @@ async function readAtOld(
   return `${old.nodeId}, cut off and deposed, answers ${textOf(reply)} for ${key}: ${value} was acknowledged before`
 }
 
-/** A key that lives in that shard. */
+/** Returns a key of that shard. */
 export function keyIn(group: number, shardCount: number): string {
   for (let i = 0; ; i++)
     if (shardOfSlot(slotOf(fromUtf8(`fork${i}`)), shardCount) === group) return `fork${i}`
 }
 
 /**
- * Writes that are under way when they are replaced: the disk of a follower hangs with entries of a leader that dies and
- * loses them; another leader puts its own in their places, and commits them. Then the disk comes back, and the first
- * acknowledgement speaks of entries that are no more.
+ * Replaces entries while their write is in flight. A follower's disk hangs with entries from a leader that then dies
+ * and loses them. A new leader puts its own entries at those indexes and commits them. When the disk recovers, its
+ * first acknowledgment refers to entries that no longer exist.
  */
 export async function stallFollower(
   cluster: SimCluster,

@@ -1,8 +1,12 @@
 /**
- * Consumer groups under load, and what is never to be seen of them: two members with one partition in one generation, a
- * commit of a member that has acknowledged that its partition goes, a committed offset that goes back, or that nobody
- * committed, a generation that was there before, a member that is taken out before its time. Each client is a member,
- * and says now and then what it must not say any more.
+ * Consumer groups under load. Each client is a member and occasionally sends requests that are no longer allowed. These
+ * are violations:
+ *
+ * - Two members own one partition in one generation.
+ * - A member commits after acknowledging that its partition was revoked.
+ * - A committed offset decreases, or was never committed by any member.
+ * - A generation repeats.
+ * - A member is evicted before its timeout.
  */
 
 import type { Membership } from '../../src/keyspace/groups/groups.ts'
@@ -15,33 +19,33 @@ const streamId = '1'
 const partitionCount = 4
 const stepsMax = 4
 const timeoutsMs = [1_500, 6_000, 30_000] as const
-/** Stamps may be half a second ahead of the median clock. */
+/** Timestamps may be half a second ahead of the median clock. */
 const stampSlackMs = 700
 
 interface Member {
   readonly group: Group
   readonly id: string
   timeoutMs: number
-  /** The last membership that it was told; null: it has to join. */
+  /** The last membership that it received, or null if it must join. */
   membership: Membership | null
-  /** The generation that it acknowledged last, as it knows for certain. */
+  /** The last generation that it definitely acknowledged. */
   acknowledged: number
-  /** When its last heartbeat began that was taken; NaN: it may be out. */
+  /** The start of its last accepted heartbeat, or NaN if it may have been evicted. */
   beatMs: number
 }
 
 interface Group {
   readonly name: string
-  /** Somebody deletes it now and then: its offsets begin anew, its generations do not. */
+  /** Whether the group is deleted occasionally. That resets its offsets but not its generations. */
   readonly isDeleted: boolean
   readonly members: Map<string, Member>
-  /** The highest one that anybody was told. */
+  /** The highest generation that any member received. */
   generation: number
-  /** By generation and partition: whose commits were taken. */
+  /** The member whose commits were accepted, by generation and partition. */
   readonly owners: Map<string, string>
-  /** By partition: the last generation under which a commit was taken, and of whom. */
+  /** The generation and the member of the last accepted commit, by partition. */
   readonly last: Map<number, { readonly generation: number; readonly member: string }>
-  /** By partition: acknowledged or seen, and what was ever begun. */
+  /** The offsets that were acknowledged or read, and all that were ever sent, by partition. */
   readonly committed: Map<number, number>
   readonly begun: Map<number, Set<number>>
 }
@@ -59,7 +63,7 @@ export class ConsumerGroups {
     this.groups = [groupOf('g', false), groupOf('d', true)]
   }
 
-  /** Some things that a member does one after the other. */
+  /** Performs a short sequence of member actions. */
   async act(client: Client): Promise<void> {
     const { random } = client
     const group = this.groups[random.next() < 0.7 ? 0 : 1]!
@@ -107,13 +111,13 @@ export class ConsumerGroups {
       Object.assign(member, { timeoutMs, membership, beatMs: begunMs, acknowledged: membership.generation })
       this.cluster.sightings.see('groupJoined')
     } else {
-      // It may have begun anew, or not: it has to join again to know.
+      // The group may or may not have been reset. The member must rejoin to find out.
       member.membership = null
       this.refused(member, outcome, 'a join', begunMs)
     }
   }
 
-  /** What a member is told of its partitions. */
+  /** Checks the partition assignment that a member received. */
   private told(group: Group, outcome: Outcome & { kind: 'done' }, before: number): Membership {
     const items = itemsOf(outcome.reply).map(({ key, value }) => [key ?? '', value ?? ''] as const)
     const membership = readMembership(items)
@@ -140,13 +144,13 @@ export class ConsumerGroups {
     if (membership.revoked.length > 0) this.cluster.sightings.see('partitionRevoked')
   }
 
-  /** Mostly further on; now and then what comes late, which changes nothing. */
+  /** Usually commits a higher offset, and occasionally a late one that changes nothing. */
   private async commit(client: Client, member: Member, membership: Membership): Promise<void> {
     const { random } = client
     const mine = [...membership.assigned, ...membership.revoked]
     const partition = mine[random.below(Math.max(1, mine.length))]?.partition
     if (partition === undefined) return this.heartbeat(client, member, membership.generation)
-    // Until it has acknowledged what the last answer said it commits under the generation before.
+    // Until the member has acknowledged the last response, it commits under the previous generation.
     const isNew = random.next() < 0.5
     const generation = isNew ? membership.generation : member.acknowledged
     await this.commitUnder(client, member, partition, generation, random.next() < 0.2)
@@ -188,7 +192,7 @@ export class ConsumerGroups {
     this.cluster.sightings.see('offsetCommitted')
   }
 
-  /** What it said it would not do any more: a process that was stopped in the middle of a commit. */
+  /** Commits for a partition that the member has released, like a process that was paused in mid-commit. */
   private async commitLate(client: Client, member: Member): Promise<void> {
     const { acknowledged } = member
     if (acknowledged < 2) return
@@ -213,7 +217,7 @@ export class ConsumerGroups {
     if (outcome.kind === 'refused' && outcome.error !== null) this.unexpected(outcome, 'a delete')
   }
 
-  /** Refusals that a member must expect; whatever it was, it joins again. */
+  /** Checks that a rejection is one that a member must expect. The member then rejoins in any case. */
   private refused(member: Member, outcome: Outcome, what: string, begunMs: number): void {
     if (outcome.kind !== 'refused' || outcome.error === null) return
     const { code, message } = outcome.error
@@ -227,10 +231,10 @@ export class ConsumerGroups {
       this.unexpected(outcome, what)
       return
     }
-    // Its time counts from its last heartbeat, by the log clock.
+    // The timeout counts from its last heartbeat, by the log clock.
     const silentMs = world.nowMs - beatMs
     const isEarly = !Number.isNaN(beatMs) && beatMs <= begunMs && silentMs < timeoutMs - stampSlackMs
-    // A group that somebody deletes is gone with all its members, and a delete without an answer may come later.
+    // A deleted group loses all of its members, and a delete without a response may take effect later.
     if (isEarly && this.isTimely && !group.isDeleted)
       this.violated(
         `${group.name}: ${id} is out ${Math.round(silentMs)} ms after a heartbeat, its time-out is ${timeoutMs} ms: ${message}`,
@@ -245,7 +249,7 @@ export class ConsumerGroups {
     if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND') this.violated(`${what}: ${message}`)
   }
 
-  /** What is committed: no less than before, and nothing that nobody committed. */
+  /** Checks that committed offsets have not decreased and were committed by some member. */
   private async look(client: Client, group: Group): Promise<void> {
     const before = new Map(group.committed)
     const outcome = await client.read('GROUP.OFFSETS', [group.name])
@@ -265,7 +269,7 @@ export class ConsumerGroups {
       group.committed.set(partition, Math.max(group.committed.get(partition) ?? 0, offset))
   }
 
-  /** When all is quiet: what was committed is there, through this client's node. */
+  /** After healing, checks through this client's node that the committed offsets are present. */
   async finish(client: Client): Promise<void> {
     for (const group of this.groups) await this.look(client, group)
   }

@@ -1,15 +1,17 @@
 /**
- * What must hold after every event. It is checked where the event happened, against books that are kept beside the program
- * (books.ts), so that a check costs some comparisons of numbers:
+ * The invariants that must hold after every event. They are checked on the node of the event, against ledgers that are
+ * kept alongside the program (books.ts), so that a check costs only a few integer comparisons:
  *
- * - one leader a term (Raft §5.2), which has all that was committed before (§5.4); nothing is committed that no durable quorum has
- * - commit indexes never go back; the same applied index means the same rows and the same configuration, in every replica and
- *   after every restart (§5.4.3)
- * - no answer to an append or a vote leaves before what it promises is durable
- * - consecutive quorums meet (§6); nobody campaigns by a configuration that it knows to be replaced; ids that left never come back
- * - a quarantined replica is mute
- * - journals keep what they confirmed (journal-rules.ts); what callers are told stays true (answers.ts); memory and queues are
- *   bounded (bounds.ts)
+ * - Each term has one leader (Raft §5.2), which has everything committed before it (§5.4). Nothing is committed without
+ *   a durable quorum.
+ * - Commit indexes never decrease. The same applied index means the same rows and the same configuration, in every
+ *   replica and after every restart (§5.4.3).
+ * - No response to an append or a vote is sent before what it promises is durable.
+ * - Consecutive quorums intersect (§6). No replica campaigns under a configuration that it knows to be replaced.
+ *   Removed IDs never return.
+ * - A quarantined replica is silent.
+ * - Journals keep what they confirmed (journal-rules.ts), results stay true (answers.ts), and memory and queues are
+ *   bounded (bounds.ts).
  */
 import { metaGroup } from '../../src/metadata/metadata.ts'
 import type { Node } from '../../src/node/node.ts'
@@ -24,13 +26,13 @@ import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './le
 import type { Sightings } from './sometimes.ts'
 import { rowsDigestOf } from './watched.ts'
 
-/** A group's log may be this long while one who votes has nothing of it: it is being born. */
+/** A new group's log may grow this long while a voter still has none of it. */
 const emptyLogMax = 16
 
 export class Invariants extends Books {
-  /** A group has just entered a joint configuration. */
+  /** Called when a group has entered a joint configuration. */
   onJoint: ((group: number) => void) | null = null
-  /** Leaders seen, all groups together: what elections are counted by. */
+  /** The number of leaders seen across all groups, which serves as the election count. */
   elections = 0
   readonly journal: JournalRules
   readonly bounds: Bounds
@@ -39,13 +41,13 @@ export class Invariants extends Books {
   private readonly owners = new Map<number, string>()
   /** Whether no process runs on a node that is still a member. */
   private readonly isDown: (node: string) => boolean
-  /** Whether something was done to a node's disk that no replica of it need survive. */
+  /** Whether a node's disk suffered damage that its replicas need not survive. */
   private readonly isDamaged: (node: string) => boolean
   /** Whether entries that it does not understand may reach this node. */
   private readonly mayMisread: (node: string) => boolean
-  /** How long a replica puts off applying what is committed, ms; null: it does not. */
+  /** How long a replica delays applying committed entries, in milliseconds. Null disables the delay. */
   holdApply: ((node: string, replica: Replica) => number) | null = null
-  /** Entries were carried forward in the journal of that node. */
+  /** Called when entries were copied forward in that node's journal. */
   onCopied: ((node: string) => void) | null = null
 
   constructor(
@@ -82,8 +84,8 @@ export class Invariants extends Books {
       switch (message.kind) {
         case 'MsgAppResp':
           if (message.reject) this.sightings.see('probeRefused')
-          // In a later term its entries may have been replaced before they were written: whoever still counts in the
-          // term before can't commit them, since a majority has voted without them (Raft §5.4.3).
+          // In a later term, its entries may have been replaced before they were written. A leader of the earlier term
+          // cannot commit them, because a majority has voted without them (Raft §5.4.3).
           else if (ledger.durableTerm > message.term) break
           else if (message.index > ledger.durableLast || message.term > ledger.durableTerm)
             this.violated(
@@ -135,11 +137,12 @@ export class Invariants extends Books {
 
   private readonly watched = new WeakSet<Replica>()
 
-  /** Once a replica: what its host and its callers ask of it goes by here. */
+  /** Intercepts the calls from a replica's host and callers. Called once per replica. */
   private watch(node: string, replica: Replica): void {
     if (this.watched.has(replica)) return
     this.watched.add(replica)
-    // It may have acknowledged what is now neither in its log nor in its rows. Harm would follow only from a second fault.
+    // It may have acknowledged entries that are now in neither its log nor its rows. Only a second fault would cause
+    // harm.
     const damagedTo = this.ledgers.get(replica.id)?.damagedTo ?? 0
     if (replica.halted === null && damagedTo > replica.appliedIndex + 1)
       this.violated(`${node}: replica ${replica.id} goes on without the entries before ${damagedTo}`)
@@ -147,7 +150,7 @@ export class Invariants extends Books {
     this.answers.watch(node, replica)
     this.bounds.watch(replica)
     const apply = replica.applyCommitted.bind(replica)
-    // Whoever puts it off sees to it that the replica is looked at again.
+    // The code that delays the apply also schedules the replica again.
     replica.applyCommitted = (untilMs, budget) => {
       const heldMs = this.holdApply?.(node, replica) ?? 0
       if (heldMs === 0) return apply(untilMs, budget)
@@ -156,7 +159,7 @@ export class Invariants extends Books {
     }
   }
 
-  /** Ticks that a stalled process missed must not be made up for: a burst starts elections by itself. */
+  /** A stalled process must not make up for missed ticks, because a burst of them would start elections. */
   private countTicks(node: string, replica: Replica): void {
     const last = { atMs: -1, times: 0 }
     const { raft } = replica
@@ -192,7 +195,7 @@ export class Invariants extends Books {
       this.violated(`${node}: the term of replica ${replica.id} went back to ${raft.term}`)
     if (raft.role !== ledger.seenRole || raft.term !== ledger.seenTerm)
       this.lookAtRole(replica, ledger, group)
-    // The configuration that was in force when the commit index rose is the one before, if both changed.
+    // If both changed, the commit index rose under the previous configuration.
     const before = group.configurations.get(ledger.seenConfiguration)
     if (raft.log.committed !== ledger.seenCommit) this.lookAtCommit(node, replica, ledger, group, before)
     if (replica.configuration.index !== ledger.seenConfiguration)
@@ -206,17 +209,17 @@ export class Invariants extends Books {
       )
     if (replica.appliedIndex !== ledger.seenApplied) this.lookAtRows(node, replica, ledger, group)
     ledger.seenTerm = raft.term
-    // What the checkpoint brings is committed without being written again.
+    // Entries that the checkpoint covers are committed without being written again.
     if (ledger.seenCommit === -1) ledger.commit = Math.max(ledger.commit, raft.log.committed)
     ledger.seenCommit = raft.log.committed
-    // What a snapshot says to be committed is written when it is installed.
+    // A snapshot's commit index is written when the snapshot is installed.
     if (!replica.raft.hasPendingSnapshot) ledger.shownCommit = raft.log.committed
     ledger.seenApplied = replica.appliedIndex
     ledger.seenRole = raft.role
     ledger.seenConfiguration = replica.configuration.index
   }
 
-  /** What a member does not understand is not written: that is what the feature level is for. */
+  /** Nothing may be written that a member does not understand. The feature level ensures that. */
   private lookAtHalted(node: string, why: string, ledger: ReplicaLedger): void {
     if (!why.startsWith('unsupported log entry') || ledger.hasMisread) return
     ledger.hasMisread = true
@@ -231,7 +234,7 @@ export class Invariants extends Books {
       for (const each of this.ledgers.values())
         if (each.group === group.id && each.isPulling) this.sightings.see('snapshotInElection')
       const { applied, committed } = raft.log
-      // It would ask the voters of a configuration that two others may have followed: majorities need not meet.
+      // It would canvass a configuration that two others may have replaced since, so the majorities need not intersect.
       if (ledger.changes.some(index => index > applied && index <= committed))
         this.violated(
           `replica ${replica.id} campaigns as of ${applied}; it knows a change of configuration to be committed up to ${committed}`,
@@ -246,12 +249,12 @@ export class Invariants extends Books {
       this.violated(`group ${group.id} has two leaders in term ${raft.term}: ${other} and ${replica.id}`)
       return
     }
-    // A leader that crashed could come back, be elected in this term again and write another log in it (§5.3).
+    // Otherwise a crashed leader could return, win this term again and write a different log in it (§5.3).
     if (ledger.durableTerm !== raft.term || ledger.durableVote !== replica.id)
       this.violated(
         `replica ${replica.id} leads term ${raft.term} of group ${group.id}; durable is a vote for ${ledger.durableVote} in ${ledger.durableTerm}`,
       )
-    // Who has gone on to a later term, or has lost its disk, can't be asked any more.
+    // A voter that has moved to a later term or lost its disk can no longer be checked.
     const voted = (id: number) => {
       const voter = this.ledgers.get(id)
       if (voter === undefined || voter.isLost || voter.durableTerm > raft.term) return true
@@ -266,8 +269,8 @@ export class Invariants extends Books {
     group.leaders.set(raft.term, replica.id)
     this.elections++
     if (group.leaders.size === 5) this.sightings.see('electionAgain')
-    // Leader completeness: all that was committed in earlier terms. Whose last vote comes late may begin to lead when a later
-    // leader has committed more already; it never commits anything.
+    // Leader completeness covers everything committed in earlier terms. A candidate whose last vote arrives late may
+    // start leading after a later leader has committed more, but it never commits anything.
     for (let index = group.commit; index > 0; index--) {
       const term = group.committedTerms[index]
       if (term === undefined) break
@@ -309,7 +312,7 @@ export class Invariants extends Books {
       )
     if (committed <= group.commit) return
     for (let index = committed; index > group.commit; index--) {
-      // What the journal was handed last may be a tail that Raft has replaced in memory already.
+      // The journal's latest entries may be a tail that Raft has already replaced in memory.
       const term = raft.log.term(index) ?? ledger.termAt(index)
       const its = place(index) ?? (ledger.termAt(index) === term ? ledger.hashAt(index) : undefined)
       if (its === undefined || term === undefined) break
@@ -401,7 +404,7 @@ export class Invariants extends Books {
       this.violated(`${node}: the applied index of replica ${replica.id} went back to ${appliedIndex}`)
     if (appliedIndex > raft.raft.log.committed)
       this.violated(`${node}: replica ${replica.id} applied ${appliedIndex}, which is not committed`)
-    // A state machine ahead of its own log would remember, after a crash, what its log does not.
+    // A state machine that is ahead of its own log would remember more than its log after a crash.
     const isOfSnapshot = (state.checkpointed?.index ?? 0) >= appliedIndex
     if (!isOfSnapshot && !ledger.isLost && appliedIndex > ledger.durableLast && appliedIndex > ledger.base)
       this.violated(

@@ -1,10 +1,10 @@
 /**
- * What a node's journal is handed, what it confirms, and what it gives back after a crash:
+ * Checks what a node's journal is given, what it confirms, and what it returns after a crash:
  *
- * - terms and votes never go back, not over a crash either; entries follow each other without a gap
- * - one log: the same index and term name the same entries everywhere (Raft §5.3); committed entries are never replaced
- * - what was confirmed survives; no member of a group is destroyed, and what was destroyed is never made again
- * - one uncommitted change of configuration; no stamp is far off the voters' clocks
+ * - Terms and votes never regress, even across a crash. Entries have no gaps.
+ * - The same index and term identify the same entries everywhere (Raft §5.3). Committed entries are never replaced.
+ * - Confirmed data survives. No member of a group is destroyed, and a destroyed replica is never recreated.
+ * - At most one configuration change is uncommitted. No timestamp is far from the voters' clocks.
  */
 import { decodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { clock } from '../../src/commands/server/clock.ts'
@@ -17,10 +17,10 @@ import type { Books } from './books.ts'
 import { bornHash, entryHash, type GroupTruth, type ReplicaLedger } from './ledger.ts'
 import { asRead } from './releases.ts'
 
-/** A clock entry or a sweep takes less. */
+/** A clock entry or a sweep is smaller than this. */
 export const ownEntryBytesMax = 64
 
-/** How far a stamp may be ahead of the median of the voters' clocks, and what a heartbeat may be late. */
+/** How far a timestamp may be ahead of the voters' median clock, plus the delay of a heartbeat. */
 const stampOffMsMax = 500 + 250
 
 const isQuarantineNote = ({ configuration, hardState, entries }: JournalRecord) =>
@@ -30,10 +30,10 @@ const isQuarantineNote = ({ configuration, hardState, entries }: JournalRecord) 
   decodeConfiguration(configuration).quarantined !== undefined
 
 export class JournalRules {
-  /** A leader on that node writes a change of configuration; its appends are on their way. */
+  /** Called when a leader on that node writes a configuration change, while its appends are in flight. */
   onChange: ((node: string) => void) | null = null
   private readonly books: Books
-  /** The latest time that any right clock shows; NaN where nobody can say which are right. */
+  /** The latest time on any correct clock, or NaN if it is unknown which clocks are correct. */
   private readonly latestWallMs: () => number
 
   constructor(books: Books, latestWallMs: () => number) {
@@ -45,7 +45,8 @@ export class JournalRules {
     for (const record of batch) {
       const ledger = this.books.ledger(record.replica, node)
       ledger.isWriteInFlight = true
-      // Where its tombstone has rotted, a start finds the replica again, as damaged: it may note its quarantine, and no more.
+      // If its tombstone is corrupt, a start finds the replica again as damaged. It may then record only its
+      // quarantine.
       if (ledger.isRemoved && !(ledger.isLost && isQuarantineNote(record)))
         this.books.violated(`replica ${ledger.id} is made again after it was destroyed`)
       const { hardState, configuration, reset, entries } = record
@@ -63,7 +64,7 @@ export class JournalRules {
         ledger.vote = hardState.vote
         ledger.commit = hardState.commit
       }
-      // Configurations count from their apply on: a restart must know how far to apply before it may campaign.
+      // Configurations take effect when applied, so a restarted replica must know how far to apply before it campaigns.
       if (entries.length > 0 && ledger.commit < ledger.shownCommit)
         this.books.violated(
           `replica ${ledger.id} writes entries with commit ${ledger.commit} and knows of ${ledger.shownCommit}`,
@@ -93,7 +94,7 @@ export class JournalRules {
       if (group !== null && ledger.changes.some(index => index >= first && index > group.commit))
         this.books.sightings.see('changeOverwritten')
     }
-    // What was committed and is here stays. (A leader that is cut off may append to an older tail: that is no harm.)
+    // Committed entries that the replica has must stay. A partitioned leader may harmlessly append to an older tail.
     const had = ledger.hashes.slice(Math.max(0, first - ledger.base))
     ledger.truncate(first - 1)
     ledger.durableLast = Math.min(ledger.durableLast, first - 1)
@@ -121,7 +122,9 @@ export class JournalRules {
       )
   }
 
-  /** Of three clocks and more the one that is off decides nothing: TTLs and sessions of everybody hang on the stamps. */
+  /**
+   * With three or more clocks, a wrong one must have no effect, because all TTLs and sessions depend on the timestamps.
+   */
   private noteStamp(ledger: ReplicaLedger, group: GroupTruth, { index, kind, data }: Entry): void {
     if (kind !== 'normal' || data.byteLength === 0) return
     const { timestampMs } = decodeEnvelope(asRead(data))
@@ -136,7 +139,7 @@ export class JournalRules {
       )
   }
 
-  /** Entries that a cluster gives itself are seen by their names. */
+  /** Recognizes the cluster's internal entries by their command names. */
   private noteOwn(data: Uint8Array): void {
     const text = Buffer.from(data.buffer, data.byteOffset, data.byteLength)
     if (text.includes(sweep.name)) this.books.sightings.see('swept')
@@ -177,7 +180,7 @@ export class JournalRules {
       if (ledger.isWriteInFlight) this.books.sightings.see('crashInFlight')
   }
 
-  /** A process begins: what its journal gives back must be all that it had confirmed. */
+  /** Called when a process starts. Its journal must return everything that it had confirmed. */
   recovered(node: string, { journal, recovered, damage, torn }: OpenedJournal): void {
     if (torn !== null) this.books.sightings.see('tornTail')
     if (damage.length > 0) this.books.sightings.see('rotFound')
@@ -190,7 +193,7 @@ export class JournalRules {
       if (configuration !== null) ledger.group ??= decodeConfiguration(configuration).group
       if (damaged !== null) {
         ledger.isLost = true
-        // Where its checkpoint covers the damage it goes on, with what has survived of a write that was under way.
+        // If its checkpoint covers the damage, the replica continues with what survived of the write in flight.
         if (ledger.isWriteInFlight && damaged.to <= lastIndex + 1) {
           ledger.durableLast = Math.max(ledger.durableLast, Math.min(lastIndex, ledger.last))
           if (hardState.term >= ledger.durableTerm) {
@@ -200,7 +203,7 @@ export class JournalRules {
         }
         continue
       }
-      // What it promised may be lost, and the damage that told so be written over: it is mute for good, see `sent`.
+      // Acknowledged data may be lost and the evidence overwritten, so the replica is silent forever. See `sent`.
       if (ledger.isQuarantineNoted) continue
       if (damage.length > 0) this.books.sightings.see('rotHarmless')
       if (hardState.term < ledger.durableTerm)
@@ -242,7 +245,7 @@ export class JournalRules {
     }
   }
 
-  /** The log as it is on disk, entry by entry; then the books go on from it. */
+  /** Reads the log from disk entry by entry, and continues the ledger from it. */
   private reread(
     ledger: ReplicaLedger,
     journal: OpenedJournal['journal'],
@@ -263,7 +266,7 @@ export class JournalRules {
       if (last > point.index)
         entries = journal.entries(ledger.id, point.index + 1, last + 1, Number.MAX_SAFE_INTEGER)
     } catch {
-      // Damaged since it was opened, or a disk that fails for a moment: the replica will find out when it reads.
+      // The log was damaged since it was opened, or the disk failed briefly. The replica will find out when it reads.
       ledger.isLost = true
       return
     }
@@ -282,7 +285,7 @@ export class JournalRules {
     }
   }
 
-  /** Its disk is gone. */
+  /** Called when the node's disk is lost. */
   lost(node: string): void {
     for (const ledger of this.books.on(node)) {
       ledger.isLost = true

@@ -1,7 +1,7 @@
 /**
- * What a replica has promised, and what a group has agreed on: the simulator's own books, kept beside the program by
- * watching its journal and its messages. A log is remembered as a rolling hash: two logs that have the same hash at an
- * index are the same up to it, so that a prefix is compared in one step (log matching, Raft §5.3).
+ * The simulator's own record of what each replica has promised and each group has agreed on, built by observing
+ * journals and messages. A log is stored as a rolling hash. Two logs with the same hash at an index are equal up to it,
+ * so a prefix is compared in one step (log matching, Raft §5.3).
  */
 import { crc32 } from '../../src/lib/crc.ts'
 import type { Entry } from '../../src/raft/types.ts'
@@ -11,7 +11,7 @@ export function mix(hash: number, value: number): number {
   return (mixed ^ (mixed >>> 15)) >>> 0
 }
 
-/** Every group is born with a log that ends at (1, 1); a log without entries has this hash. */
+/** The hash of a log without entries. Every group starts with a log that ends at (1, 1). */
 export function bornHash(index: number, term: number): number {
   return mix(mix(0x811c9dc5, index), term)
 }
@@ -20,53 +20,53 @@ export function entryHash(previous: number, { term, kind, data }: Entry): number
   return mix(mix(mix(previous, term), kind === 'normal' ? 1 : 2), crc32(data))
 }
 
-/** The books of one replica. They outlive its process. */
+/** The ledger of one replica, which outlives its process. */
 export class ReplicaLedger {
   readonly id: number
   readonly node: string
   group: number | null = null
-  /** The log begins after this; its hash there is the first of `hashes`. */
+  /** The log starts after this index, whose hash is the first of `hashes`. */
   base = 0
   hashes: number[] = [bornHash(0, 0)]
   terms: number[] = [0]
-  /** Indexes of changes of configuration, ascending. */
+  /** The indexes of configuration changes, in ascending order. */
   changes: number[] = []
-  /** What the journal was last handed, durable or not. */
+  /** The state that was last given to the journal, durable or not. */
   term = 0
   vote = 0
   commit = 0
-  /** What the journal has confirmed. Entries up to `durableLast` must survive whatever happens. */
+  /** The state that the journal has confirmed. Entries up to `durableLast` must always survive. */
   durableTerm = 0
   durableVote = 0
   durableLast = 0
   isWriteInFlight = false
-  /** Its disk was taken away or damaged: nothing can be asked of it. */
+  /** Whether its disk was removed or damaged, so that no guarantee applies. */
   isLost = false
-  /** How much of it was durable before that: an acknowledgement may be on its way still. */
+  /** The last durable index before that loss. An acknowledgment of it may still be in flight. */
   lostLast = 0
   isRemoved = false
-  /** … or may be: its tombstone is on its way. */
+  /** Whether it may be removed, because its tombstone is being written. */
   isRemoving = false
-  /** Its node keeps it mute. */
+  /** Whether its node keeps it silent. */
   isQuarantined = false
-  /** … and has noted that, durably: no later process may forget it. */
+  /** Whether the quarantine is durably recorded, so that no later process may forget it. */
   isQuarantineNoted = false
-  /** Entries before this one were damaged when its journal was opened last; 0: none. */
+  /** Entries before this index were damaged when the journal was last opened. Zero if none were. */
   damagedTo = 0
-  /** As the process showed it last; -1 where it has shown nothing since its start. */
+  /** The values last observed in the process, or -1 if none were since it started. */
   seenTerm = -1
   seenVote = 0
   seenCommit = -1
-  /** … without what a snapshot says that is not installed yet. */
+  /** The observed commit index, excluding that of a snapshot that is not installed yet. */
   shownCommit = -1
   seenApplied = -1
   seenConfiguration = -1
   seenRole = ''
-  /** The applied index as of which it last answered a read, in whatever life. */
+  /** The applied index of the last read that it served, in any process. */
   shownApplied = 0
-  /** A snapshot is on its way to it. */
+  /** Whether it is receiving a snapshot. */
   isPulling = false
-  /** It met an entry that its release does not understand. */
+  /** Whether it hit an entry that its release does not understand. */
   hasMisread = false
 
   constructor(id: number, node: string) {
@@ -108,7 +108,7 @@ export class ReplicaLedger {
     return hash
   }
 
-  /** The process ended; another one may follow. */
+  /** Resets the state of a process that has ended. */
   forgetProcess(): void {
     this.seenTerm = -1
     this.seenCommit = -1
@@ -124,26 +124,26 @@ export class ReplicaLedger {
 /** What is known of a group as a whole. */
 export class GroupTruth {
   readonly id: number
-  /** Hashes and terms of committed entries by index; holes where a watcher came late. */
+  /** The hashes and terms of committed entries by index, with holes where observation started late. */
   readonly committed: number[] = []
   readonly committedTerms: number[] = []
-  /** By index: the term of the leader that counted it, which may be a later one than the entry's. */
+  /** The term of the leader that committed each index, which may be later than the entry's term. */
   readonly countedTerms: number[] = []
   commit = 0
-  /** By term: the replica that led it. */
+  /** The leader of each term. */
   readonly leaders = new Map<number, number>()
-  /** By `index * 2^20 + term`: the one hash that a log may have there. */
+  /** The only hash that a log may have at each `index * 2^20 + term`. */
   readonly places = new Map<number, number>()
-  /** By applied index: the digest of all rows. */
+  /** The digest of all rows at each applied index. */
   readonly digests = new Map<number, { readonly digest: number; readonly by: string }>()
-  /** By index: who the replicas are. */
+  /** The configuration at each index. */
   readonly configurations = new Map<number, { readonly text: string; readonly voters: VoterSets }>()
   lastConfiguration = 0
-  /** The latest stamp that a leader has given. */
+  /** The latest timestamp that a leader has assigned. */
   stampMs = 0
-  /** Places of writes whose callers were told that they were refused. */
+  /** The log positions of writes that were reported as rejected. */
   readonly refused = new Set<number>()
-  /** Replicas that were in the configuration once and are not any more. */
+  /** Replicas that have been removed from the configuration. */
   readonly removed = new Set<number>()
 
   constructor(id: number) {
@@ -168,10 +168,10 @@ export function isQuorum({ voters, votersOutgoing }: VoterSets, have: (id: numbe
   return isMajority(voters) && isMajority(votersOutgoing)
 }
 
-/** Whether every quorum of the one has a replica in common with every quorum of the other. */
+/** Whether every quorum of one configuration intersects every quorum of the other. */
 export function doIntersect(one: VoterSets, other: VoterSets): boolean {
   const ids = [...new Set([one, other].flatMap(each => [...each.voters, ...each.votersOutgoing]))]
-  // A quorum of one that holds nobody of a quorum of the other: the rest of all would have to be one there.
+  // Two quorums are disjoint if a set is a quorum of one configuration and its complement a quorum of the other.
   for (let some = 0; some < 1 << ids.length; some++) {
     const isIn = (id: number) => ((some >> ids.indexOf(id)) & 1) === 1
     if (isQuorum(one, isIn) && isQuorum(other, id => !isIn(id))) return false

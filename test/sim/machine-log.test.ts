@@ -6,7 +6,7 @@ import { SimCluster, type SimMachine } from './sim-cluster.ts'
 import { ProcessClock, World } from './world.ts'
 
 describe('the log of a simulated machine', () => {
-  it('tells of each line, or how many are missing, whatever became of its disk', async () => {
+  it('has every line or the number of missing ones, whatever happens to its disk', async () => {
     const world = new World(1)
     const wrong: string[] = []
     let gaps = 0
@@ -27,7 +27,7 @@ describe('the log of a simulated machine', () => {
     assert.equal(gaps, 2)
   })
 
-  it('does so through any order of troubles, restarts and lines', async () => {
+  it('accounts for every line under any sequence of faults, restarts and lines', async () => {
     const world = new World(2)
     const { random } = world
     const wrong: string[] = []
@@ -55,7 +55,7 @@ describe('the log of a simulated machine', () => {
     assert.deepEqual(wrong, [])
   })
 
-  it('stops neither the nodes of a cluster nor their restart', async () => {
+  it('blocks neither the nodes of a cluster nor their restart', async () => {
     const cluster = new SimCluster(3, { isWatched: true })
     const { world, machines, violations } = cluster
     assert.ok(await cluster.boot(3))

@@ -1,18 +1,18 @@
 /**
- * The log of a machine's processes, on a disk of its own that may be full or hang. Whoever reads it must find each line, or in
- * its place how many are missing.
+ * The log of a machine's processes, on a separate disk that may be full or hang. A reader must find every line, or the
+ * number of missing lines in their place.
  */
 import type { Clock } from '../../src/lib/clock.ts'
 import { type LogSink, LogWriter } from '../../src/lib/log-writer.ts'
 import type { Logger } from '../../src/lib/logger.ts'
 
-/** So small that a few lines do not fit. */
+/** Small enough that a few lines overflow it. */
 const queueBytes = 60
-/** Taken at a time: lines are cut anywhere. */
+/** The bytes accepted per write, so that lines are split anywhere. */
 const writeBytesMax = 37
 
 export class MachineLog {
-  /** Of the process that runs: lines logged, and as many as its log tells of. */
+  /** The lines that the running process has logged, and the number that its log accounts for. */
   private logged = 0
   private told = 0
   private text = ''
@@ -40,7 +40,7 @@ export class MachineLog {
     for (const answer of this.held.splice(0)) answer()
   }
 
-  /** For a new process. Each line goes to `logger` as well. */
+  /** Creates the logger of a new process. Each line also goes to `logger`. */
   begin(clock: Clock, logger: Logger): Logger {
     this.logged = 0
     this.told = 0
@@ -52,7 +52,7 @@ export class MachineLog {
       (log: Logger['info']): Logger['info'] =>
       (message, fields) => {
         log(message, fields)
-        // In the event in which a process dies its promises still settle: nothing of that is written any more.
+        // A process's promises still settle during the event in which it dies, but nothing they log is written.
         if (life !== this.lives) return
         writer.write(`${++this.logged} ${message.slice(0, 40)}\n`)
       }
@@ -66,7 +66,7 @@ export class MachineLog {
     return noted(logger)
   }
 
-  /** Some time after all trouble is over. */
+  /** Called some time after all faults have healed. */
   check(): void {
     if (this.told !== this.logged)
       this.violated(`its log tells of ${this.told} lines, ${this.logged} were logged`)

@@ -1,8 +1,8 @@
 /**
- * `npm run sim -- --seed 7`, `--seeds 500 [--from 1]`, `--minutes 10`: runs seeds, prints what each showed, exits 1 when
- * one failed. A failure comes with the command that repeats it, with as few faults as were found to do. A long campaign
- * fails, too, when it never met one of the states in `sometimes.ts`. `--jobs N` processes share the seeds, if not given as
- * many as there are processors: a seed is the same run wherever it runs.
+ * `npm run sim -- --seed 7`, `--seeds 500 [--from 1]` or `--minutes 10` runs seeds, prints each result, and exits with
+ * status 1 if one failed. A failure includes the command that reproduces it with the fewest faults found. A long
+ * campaign also fails if it never reached one of the states in `sometimes.ts`. `--jobs N` spreads the seeds over N
+ * processes, by default one per CPU. A seed produces the same run wherever it runs.
  */
 import { execFileSync, fork } from 'node:child_process'
 import { availableParallelism } from 'node:os'
@@ -14,9 +14,9 @@ import type { SimCluster } from './sim-cluster.ts'
 import { sometimes } from './sometimes.ts'
 import { type FaultKind, faultKinds } from './swarm.ts'
 
-/** Fewer seeds need not meet everything. */
+/** A campaign with fewer seeds need not reach every state. */
 const seedsForAllSightings = 300
-/** … and these come so seldom that it takes more. */
+/** These states are so rare that they need more seeds. */
 const seldom: readonly string[] = [
   'changeOverwritten',
   'jointFinishedByAnother',
@@ -61,7 +61,7 @@ const values = parseCommandLine(help, {
   brief: { type: 'boolean', default: false },
   shrink: { type: 'boolean', default: true },
   jobs: { type: 'string' },
-  /** Of a job: its seeds are those from its own one on, in steps. */
+  /** For a job: the stride between its seeds. */
   step: { type: 'string' },
 })
 for (const name of ['seed', 'seeds', 'from', 'jobs', 'step', 'chaos', 'minutes'] as const) {
@@ -138,7 +138,7 @@ const count =
       ? Number.POSITIVE_INFINITY
       : Number(values.seeds)
 
-/** What seeds showed, all together; jobs tell theirs to the process that began them. */
+/** The combined results of the seeds. Jobs send theirs to the parent process. */
 interface Summary {
   readonly total: { seeds: number; failed: number; events: number; simulatedMs: number; elections: number }
   readonly faults: Record<string, number>
@@ -176,7 +176,7 @@ async function runSeeds(step: number): Promise<void> {
   }
 }
 
-/** Runs every `step`th seed in a process of its own. Rejects where that ends without having told what it saw. */
+/** Runs every `step`th seed in a child process. Rejects if the child exits without sending its summary. */
 function runJob(from: number, step: number): Promise<void> {
   return new Promise((resolve, reject) => {
     const left = String(Math.max(0, count - (from - first)))
@@ -206,13 +206,13 @@ function runJob(from: number, step: number): Promise<void> {
   })
 }
 
-// Expected errors come by the thousand, and their stacks take a twentieth of a campaign. A seed that runs alone has them.
+// Expected errors occur by the thousand, and their stacks cost 5% of a campaign. A single-seed run keeps them.
 if (values.seed === undefined) Error.stackTraceLimit = 0
 const started = Date.now()
 const jobs = values.seed !== undefined ? 1 : Math.min(Number(values.jobs ?? availableParallelism()), count)
 if (jobs > 1) await Promise.all(Array.from({ length: jobs }, (_, i) => runJob(first + i, jobs)))
 else await runSeeds(Number(values.step ?? 1))
-// A job's seeds are judged by whoever began it.
+// The parent process evaluates a job's results.
 if (process.send !== undefined) process.send(summary, () => process.disconnect())
 else conclude()
 

@@ -17,25 +17,25 @@ import type { World } from './world.ts'
 export interface Endpoint {
   readonly address: string
   readonly identity: () => Identity
-  /** null while it is down. */
+  /** Null while the process is down. */
   readonly service: (Service & PeerService) | null
-  /** Runs something in the process, if it still lives then. */
+  /** Runs a callback in the process after `ms`, if it is still alive then. */
   readonly soon: (ms: number, run: () => void) => void
   readonly isPaused: boolean
 }
 
 export interface NetworkFaults {
-  /** Chance that a message is lost or comes twice. */
+  /** The probabilities that a message is lost or duplicated. */
   loss: number
   duplication: number
   delayMinMs: number
-  /** Mean of what comes on top, exponentially distributed. */
+  /** The mean of the exponentially distributed extra delay. */
   delayMeanMs: number
-  /** Frames of a lane overtake each other; streams that are whole keep their order. */
+  /** Whether the frames of a lane overtake each other. Intact streams preserve their order. */
   isReordering: boolean
-  /** Frames of a lane between two nodes that are under way; what comes on top is dropped. */
+  /** The maximum number of frames in flight per lane between two nodes. Further frames are dropped. */
   queueMax: number
-  /** Chance that a message of a kind is lost: Raft's kinds, and `ask`, `heartbeat`, `execute`, `fetchChunk`. */
+  /** The loss probability by message kind: Raft's kinds, `ask`, `heartbeat`, `execute` and `fetchChunk`. */
   lossByKind: ReadonlyMap<string, number>
 }
 
@@ -52,26 +52,26 @@ export const goodNetwork: Readonly<NetworkFaults> = {
 const copyMsMax = 4_000
 
 type Lane = 'appends' | 'control'
-/** A lane from one address to another: frames under way, and when the last of them arrives. */
+/** A lane from one address to another: the frames in flight, and when the last of them arrives. */
 interface Stream {
   inFlight: number
   lastAtMs: number
 }
 
 /**
- * A simulated network: loses, repeats, delays and reorders frames, and can be cut between any two addresses, one way too,
- * or clogged: what is sent then arrives when that is over.
+ * A simulated network that loses, duplicates, delays and reorders frames. Any two addresses can be partitioned, also in
+ * one direction only, or clogged, which delays all traffic until the clog ends.
  */
 export class SimNetwork {
   readonly faults: NetworkFaults = { ...goodNetwork }
   readonly world: World
-  /** Sees every Raft message before anything can happen to it. */
+  /** Observes every Raft message before any fault applies to it. */
   onSend: ((from: string, messages: readonly PeerMessage[]) => void) | null = null
   private readonly endpoints = new Map<string, Endpoint>()
-  /** `from>to` pairs that are cut, and until when others are clogged. */
+  /** The `from>to` pairs that are partitioned, and when the clog of others ends. */
   private readonly cuts = new Set<string>()
   private readonly clogs = new Map<string, number>()
-  /** By then all has arrived that was held up, also where the cause is gone before. */
+  /** The time by which all delayed traffic has arrived, even if the cause ended earlier. */
   clearAtMs = 0
   private readonly streams = new Map<string, Stream>()
   readonly counters = { sent: 0, lost: 0, duplicated: 0, dropped: 0, lostByKind: 0 }
@@ -84,7 +84,7 @@ export class SimNetwork {
     this.endpoints.set(endpoint.address, endpoint)
   }
 
-  /** Another one may be there by now: machines change places. */
+  /** Another endpoint may have taken the address by now, because machines swap addresses. */
   detach(endpoint: Endpoint): void {
     if (this.endpoints.get(endpoint.address) === endpoint) this.endpoints.delete(endpoint.address)
   }
@@ -97,12 +97,12 @@ export class SimNetwork {
     this.cuts.add(`${from}>${to}`)
   }
 
-  /** Cuts an address off from all others, both ways. */
+  /** Partitions an address from all others, in both directions. */
   isolate(address: string): void {
     this.partition([address])
   }
 
-  /** Cuts these off from all others, both ways. */
+  /** Partitions these addresses from all others, in both directions. */
   partition(side: readonly string[]): void {
     for (const other of this.endpoints.keys()) {
       if (side.includes(other)) continue
@@ -125,7 +125,7 @@ export class SimNetwork {
     }
   }
 
-  /** Nothing arrives from one at the other for so long; then all of it does. */
+  /** Holds all traffic from one address to the other for `ms`, and then delivers it. */
   clog(from: string, to: string, ms: number): void {
     const untilMs = this.world.nowMs + ms
     this.clogs.set(`${from}>${to}`, untilMs)
@@ -137,14 +137,14 @@ export class SimNetwork {
     this.clogs.clear()
   }
 
-  /** Until a frame sent now from one to the other arrives, ms. */
+  /** The delay of a frame that is sent now, in milliseconds. */
   delay(from: string, to: string): number {
     const { delayMinMs, delayMeanMs } = this.faults
     const clogged = this.clogs.size === 0 ? 0 : (this.clogs.get(`${from}>${to}`) ?? 0) - this.world.nowMs
     return Math.max(0, clogged) + delayMinMs - delayMeanMs * Math.log(1 - this.world.random.next())
   }
 
-  /** The same for a copy: every other one comes when its time is long over. */
+  /** The delay of a duplicate. Half of them arrive very late. */
   copyDelay(from: string, to: string): number {
     const { random } = this.world
     return this.delay(from, to) + (random.next() < 0.5 ? random.next() * copyMsMax : 0)
@@ -166,7 +166,7 @@ export class SimNetwork {
     return true
   }
 
-  /** Sends a frame on its way; `arrive` runs when it is there. */
+  /** Sends a frame and runs `arrive` on delivery. */
   carry(from: string, target: Endpoint, lane: Lane, arrive: () => void, isCopy = false): void {
     const { isReordering, queueMax } = this.faults
     const isBounded = Number.isFinite(queueMax)
@@ -191,7 +191,7 @@ export class SimNetwork {
       return
     }
     stream.inFlight++
-    // It leaves the queue also where its receiver has died meanwhile.
+    // The frame leaves the queue even if its receiver has died meanwhile.
     this.world.at(atMs - nowMs, () => {
       stream.inFlight--
       target.soon(0, arrive)
@@ -245,7 +245,7 @@ class SimPeers implements Peers {
       })
   }
 
-  /** A question and its answer, each of which may get lost. */
+  /** A request and its response, either of which may be lost. */
   private exchange<Response>(
     kind: string,
     address: string,
@@ -288,7 +288,7 @@ class SimPeers implements Peers {
           )
       }
       target.soon(network.delay(self.address, address), arrive)
-      // Heartbeats tell the time: a late one would make clocks wrong, which is a fault of its own.
+      // Heartbeats carry the time, so a late one would skew clocks, which is a separate fault.
       if (isTwice) target.soon(network[kind === 'ask' ? 'copyDelay' : 'delay'](self.address, address), arrive)
     })
   }
@@ -317,7 +317,7 @@ class SimPeers implements Peers {
   async close(): Promise<void> {}
 }
 
-/** As a peer hears it: code and text travel, facts do not. */
+/** The error as a peer receives it, with its code and text but without its details. */
 function overTheWire(error: Error): Error {
   if (!(error instanceof RoundhouseError)) return error
   return new RemoteError(error.code, error.message, leaderOf(error))

@@ -1,7 +1,7 @@
 /**
- * A connection that sends calls on one key without waiting for their answers, as Redis's clients do. The node repeats them under
- * their session. Never to be seen: acknowledged writes out of their order or twice, a refused one at all, and a read that lacks a
- * write before it or has one behind it.
+ * A connection that pipelines calls on one key, as Redis clients do. The node retries them under their session.
+ * Acknowledged writes must be applied once and in order, and rejected ones never. A read must see every earlier write
+ * and no later one.
  */
 import { hasCode } from '../../src/errors.ts'
 import { fromUtf8 } from '../../src/lib/bytes.ts'
@@ -11,10 +11,10 @@ import { isUnknown } from '../../src/node/routing/failed-calls.ts'
 import { type Client, textOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
-/** Each write appends its place, one digit. */
+/** Each write appends its position as one digit. */
 const callsMax = 10
 const timeoutMs = 2_000
-/** Some are long: where room is short, one is refused and the next would fit. */
+/** Some writes are large, so that when capacity is short one is rejected although the next would fit. */
 const padding = '.'.repeat(1_500)
 
 interface Sent {
@@ -75,11 +75,11 @@ export class Pipelines {
     // A process that dies never settles its promises.
     await Promise.race([Promise.all(answers), pause(timeoutMs + 50)])
     if (sent.some(({ isRead, outcome }) => !isRead && outcome === 'unknown')) session.renew()
-    // As they are now: an answer that comes later says nothing of what is read before it.
+    // Copies the current state, because a later response says nothing about what is read before it.
     return sent.map(each => ({ ...each }))
   }
 
-  /** `text` was read behind these calls. */
+  /** Checks `text`, which was read after these calls. */
   private check(key: string, text: string, before: readonly Sent[]): void {
     const places = [...text.replaceAll('.', '')].map(Number)
     const certain = places.filter(place => before[place]?.outcome !== 'unknown')

@@ -1,9 +1,9 @@
 /**
- * Releases that a simulated cluster mixes.
+ * The releases that a simulated cluster mixes.
  *
- * The next one has a command that this one lacks, and says so as it should: by a feature level. So nothing that a member
- * does not know may ever reach a log. Where a release forgets that (a command without `since`, an envelope in another
- * form), an older replica must stop at the first entry that it does not understand, and pass over nothing.
+ * The next release has a command that this one lacks, and declares it properly with a feature level. Nothing that a
+ * member does not know may then reach a log. If a release omits that (a command without `since`, or a new envelope
+ * format), an older replica must stop at the first entry that it does not understand, and skip nothing.
  */
 
 import type { StateMachine } from '../../src/commands/machine/machine.ts'
@@ -14,7 +14,7 @@ import type { Random } from '../../src/lib/prng.ts'
 import type { Node } from '../../src/node/node.ts'
 import type { Replica } from '../../src/shard/replica.ts'
 
-/** A counter, as INCR is, of the next level. */
+/** A counter like INCR that needs the next feature level. */
 export const nextCommand = 'NEXT.INCR'
 
 export const nextRelease: Release = {
@@ -25,7 +25,7 @@ export const nextRelease: Release = {
   ]),
 }
 
-/** It lacks a command, and ATOMIC, which could carry it. */
+/** Returns the release without the named command and without ATOMIC, which could carry it. */
 export function releaseWithout({ level, commands }: Release, name: string): Release {
   return { level, commands: new Map([...commands].filter(([each]) => each !== name && each !== 'ATOMIC')) }
 }
@@ -33,7 +33,7 @@ export function releaseWithout({ level, commands }: Release, name: string): Rele
 const nextVersion = 2
 const nextVersionRate = 0.03
 
-/** An entry's bytes as this source reads them. */
+/** Converts an entry's bytes to the format that this source reads. */
 export function asRead(data: Bytes): Bytes {
   return data[0] === nextVersion ? withVersion(data, 1) : data
 }
@@ -44,12 +44,12 @@ function withVersion(data: Bytes, version: number): Bytes {
   return copy
 }
 
-/** Makes a node one of a release that reads envelopes of version 2, and writes some while `isWriting`. */
+/** Makes a node read version 2 envelopes, and write some while `isWriting`. */
 export function teachNextVersion(node: Node, random: Random, isWriting: () => boolean): void {
   const { host } = node
   const taught = new WeakSet<Replica>()
   const touch = host.touch.bind(host)
-  // Each replica is touched when it is made, before it does anything.
+  // Each replica is touched when it is created, before it does anything.
   host.touch = replica => {
     if (!taught.has(replica)) {
       taught.add(replica)

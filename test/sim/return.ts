@@ -1,7 +1,8 @@
 /**
- * A leader that comes back: of five voters it is cut off with one follower, which acknowledges a tail that the others never get. They
- * go on without it, the tail is overwritten on both, and then it leads again, while that follower's disk hangs. What the follower
- * acknowledged in the earlier term is no more, so nothing of it may count for a quorum (Raft §5.3: a new leader knows of nobody's log).
+ * A leader returns. Out of five voters, it is partitioned with one follower, which acknowledges a tail that the others
+ * never get. They continue without it, and the tail is overwritten on both. Then it leads again while that follower's
+ * disk hangs. What the follower acknowledged in the earlier term no longer exists, so it must not count toward a quorum
+ * (Raft §5.3: a new leader assumes nothing about other logs).
  */
 import type { Prng } from '../../src/lib/prng.ts'
 import { writeTail } from './fork.ts'
@@ -12,10 +13,10 @@ const electMs = 20_000
 const catchUpMs = 5_000
 const transfersMax = 20
 const transferMs = 100
-/** Until an entry that two of five have would be committed. */
+/** Long enough for an entry on two of five replicas to be wrongly committed. */
 const countMs = 300
 
-/** What went wrong, or null: here only the invariants judge. */
+/** Returns what went wrong, or null. Only the invariants check this scenario. */
 export async function returnLeader(cluster: SimCluster, random: Prng): Promise<string | null> {
   const { world, network, machines } = cluster
   const group = random.below(cluster.settings.shardCount)
@@ -45,7 +46,7 @@ export async function returnLeader(cluster: SimCluster, random: Prng): Promise<s
   await world.run(world.nowMs + catchUpMs, () => hasFollowed(old) && hasFollowed(friend))
   if (friend.node === null) return null
   friend.disk.stall()
-  // It is refused while the leader has not heard of its follower for long enough.
+  // The transfer is rejected until the leader has been in contact with the follower for long enough.
   for (let tries = 0; tries < transfersMax && !leads(old); tries++) {
     next()?.node?.controller.transfer(group, old.nodeId)
     await world.run(world.nowMs + transferMs, () => leads(old))

@@ -1,10 +1,11 @@
 /**
- * A disk that goes back in time: after a power loss the last that it had confirmed is gone without a trace, as with a write cache
- * that nothing backs up, or a machine that is set back to an earlier image. Its own journal can't tell. The leader can: it counts on
- * entries that the replica does not have any more, which must be quarantined then, and replaced.
+ * A disk goes back in time. After a power loss, its last confirmed writes vanish without a trace, as with a volatile
+ * write cache or a machine restored from an earlier image. The journal cannot detect that, but the leader can, because
+ * it relies on entries that the replica no longer has. The replica must then be quarantined and replaced.
  *
- * No protocol survives that at any time: a forgotten vote could be cast again, a forgotten entry be missing in a majority. So all
- * others have all, and nobody votes meanwhile.
+ * No protocol survives this at arbitrary times: a forgotten vote could be cast again, and a forgotten entry could be
+ * missing from a majority. The scenario therefore requires that all other replicas are up to date and that no election
+ * happens meanwhile.
  */
 import type { Prng } from '../../src/lib/prng.ts'
 import { writeTail } from './fork.ts'
@@ -13,10 +14,10 @@ import type { Trouble } from './trouble.ts'
 
 const evenMs = 2_000
 const downMs = 100
-/** A start, and some heartbeats. */
+/** Covers a start and a few heartbeats. */
 const noticeMs = 10_000
 
-/** What went wrong, or null; nothing is wrong where it can't be played. */
+/** Returns what went wrong, or null. The scenario is skipped if its preconditions do not hold. */
 export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Prng): Promise<string | null> {
   const { world, machines, invariants, sightings } = cluster
   const group = random.below(cluster.settings.shardCount)
@@ -29,13 +30,13 @@ export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Pr
   const id = victim === undefined ? undefined : of(victim)?.id
   if (victim === undefined || id === undefined || votersOutgoing.length > 0 || voters.length < 3) return null
 
-  /** What it has promised is on its disk. */
+  /** Whether everything that the node has acknowledged is on its disk. */
   const isWritten = () =>
     [...(victim.node?.host.all() ?? [])].every(each => {
       const { isWriteInFlight, durableTerm, durableVote } = invariants.ledgers.get(each.id)!
       return !isWriteInFlight && durableTerm === each.raft.term && durableVote === each.raft.raft.vote
     })
-  /** … and everybody has all, in every group. */
+  /** Whether, in addition, all replicas of every group are up to date. */
   const isEven = () =>
     isWritten() &&
     [...invariants.groups.values()].every(({ configurations, lastConfiguration }) => {
@@ -43,7 +44,7 @@ export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Pr
       const lasts = its.map(voter => invariants.ledgers.get(voter)!)
       return lasts.every(({ last, durableLast }) => last === durableLast && last === lasts[0]!.last)
     })
-  /** What must not change meanwhile: votes, and rows that would be ahead of the journal. */
+  /** The state that must not change meanwhile: votes, and rows that would be ahead of the journal. */
   const promises = () =>
     [...(victim.node?.host.all() ?? [])]
       .map(each => [each.id, each.raft.term, each.raft.raft.vote, each.state.checkpointed?.index].join(' '))
@@ -67,7 +68,7 @@ export async function rollBack(cluster: SimCluster, trouble: Trouble, random: Pr
     invariants.ledgers.get(id)!.isQuarantined || replica.raft.progressOf(id) === undefined
   await world.run(world.nowMs + noticeMs, () => isNoticed() || !replica.isLeader)
   if (isNoticed()) sightings.see('rolledBack')
-  // Behind the beginning of the leader's log, a snapshot brings all back before anybody could notice.
+  // If it falls behind the start of the leader's log, a snapshot restores everything before the loss is noticed.
   else if (replica.isLeader && replica.raft.firstIndex <= lastIndex + 1)
     return `${victim.nodeId} has lost entries of group ${group}, and nobody noticed for ${noticeMs} ms`
   return null

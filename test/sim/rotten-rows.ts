@@ -1,8 +1,8 @@
 /**
- * Rot in the rows of a state: LMDB has no checksums of pages, so each row carries one, and whoever reads a row that does
- * not fit is told CORRUPT. The twin in memory keeps values as they are; here some of them are marked as rotten, and a
- * read that meets one fails as LMDB's does. A row that is written again is sound again. The bytes are left alone: what
- * is tried is what becomes of a replica whose rows can't be read, not the checksum.
+ * Simulates corrupt rows. LMDB has no page checksums, so each row carries one, and reading a row that does not match
+ * fails with CORRUPT. The in-memory store keeps plain values, so this file marks some as corrupt and fails their reads
+ * as LMDB's would. Rewriting a row repairs it. The bytes are not changed, because the subject is a replica with
+ * unreadable rows, not the checksum.
  */
 import { RoundhouseError } from '../../src/errors.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
@@ -13,7 +13,7 @@ type Table = MemoryDisk['tables'] extends Map<number, infer Value> ? Value : nev
 
 class CheckedTables extends Map<number, Table> {
   readonly rotten = new WeakSet<Bytes>()
-  /** The simulator itself looks: it is told all. */
+  /** True while the simulator itself reads, which never fails. */
   isLooking = false
 
   override set(replica: number, table: Table): this {
@@ -63,7 +63,7 @@ export class RottableDisk {
     }
   }
 
-  /** All rows of one replica but those that `isSpared` names by their keys. */
+  /** Corrupts all rows of one replica except those whose keys `isSpared` accepts. */
   rotAll(replica: number, isSpared: (key: string) => boolean): void {
     const rows = this.tables.get(replica)?.rows
     if (rows === undefined) return
@@ -73,14 +73,14 @@ export class RottableDisk {
   }
 
   private spoil(rows: Table['rows'], key: string, value: Bytes): void {
-    // Its own array: a value may be shared with a memtable, in which nothing rots.
+    // Copies the value, because it may be shared with a memtable, which is never corrupted.
     const copy = new Uint8Array(value)
     rows.set(key, copy)
     this.tables.rotten.add(copy)
     this.hasRotted = true
   }
 
-  /** One row of one replica; the answer is the replica, null where there is nothing to rot. */
+  /** Corrupts one row and returns its replica, or null if there are no rows. */
   rot(random: Random): number | null {
     const replicas = [...this.tables.keys()].sort((a, b) => a - b)
     const replica = replicas[random.below(Math.max(1, replicas.length))]
@@ -98,7 +98,7 @@ export class RottableDisk {
     })
   }
 
-  /** What a scrub finds: the replicas with rows that can't be read. */
+  /** The replicas with unreadable rows, as a scrub would find them. */
   broken(): number[] {
     if (!this.hasRotted) return []
     return this.look(() =>

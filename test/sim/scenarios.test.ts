@@ -1,4 +1,6 @@
-/** What campaigns found, as short stories of their own: seeds change their meaning with every draw that is added. */
+/**
+ * Regression scenarios for bugs that campaigns found. Seeds cannot serve, because every added draw changes their runs.
+ */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
@@ -17,7 +19,7 @@ describe('a rolling upgrade', () => {
       () => null,
       (error: RoundhouseError) => error,
     )
-  /** What a call ends with, once simulated time has passed. */
+  /** Runs simulated time until the call settles. */
   async function outcome<T>(world: World, call: Promise<T>): Promise<T> {
     let result: { readonly value: T } | null = null
     void call.then(value => {
@@ -62,7 +64,7 @@ describe('a rolling upgrade', () => {
     assert.deepEqual([...cluster.violations, ...invariants!.violations], [])
   })
 
-  it('lets the new command through when the last node is new, and no older node in again', async () => {
+  it('allows the new command once the last node is upgraded, and then admits no older node', async () => {
     const cluster = new SimCluster(7, { isWatched: true })
     const { world, machines, invariants } = cluster
     assert.ok(await cluster.boot(3))
@@ -89,7 +91,7 @@ describe('a rolling upgrade', () => {
     assert.equal(await outcome(world, write(third)), null)
     assert.deepEqual([cluster.level, second.node?.status().level], [next, next])
 
-    // A joiner is told at once; a member that is set back when it hears how far the others are.
+    // A joining node is rejected at once, and a downgraded member when it learns the cluster's level.
     const ended = async (machine: SimMachine) => {
       let why: string | null = null
       machine.start({ seeds: [second.address] }).catch((error: Error) => {
@@ -116,7 +118,7 @@ describe('a rolling upgrade', () => {
 })
 
 describe('a stream that keeps the last record of each key', () => {
-  it('is compacted by itself, and takes no record without a key', async () => {
+  it('is compacted automatically and rejects records without a key', async () => {
     const cluster = new SimCluster(5, { isWatched: true, shardCount: 2 })
     const { world, machines } = cluster
     const settled = async <T>(call: Promise<T>): Promise<PromiseSettledResult<T>> => {
@@ -163,8 +165,8 @@ describe('a stream that keeps the last record of each key', () => {
   })
 })
 
-describe('a cut through all shards', () => {
-  it('has no write without those that were acknowledged before it began, and holds none up for long', async () => {
+describe('a barrier across all shards', () => {
+  it('includes no write without those acknowledged before it started, and delays none for long', async () => {
     const cluster = new SimCluster(9, { isWatched: true, shardCount: 4 })
     const { world, machines } = cluster
     assert.ok(await cluster.boot(3))
@@ -209,14 +211,14 @@ describe('a cut through all shards', () => {
   })
 })
 
-describe('a cluster whose clocks all step, and back after a minute', () => {
+describe('a cluster whose clocks all step and revert after a minute', () => {
   const hourMs = 3_600_000
   for (const [nodes, offMs] of [
     [3, 2 * hourMs],
     [1, 2 * 365 * 24 * hourMs],
     [3, -2 * hourMs],
   ] as const)
-    it(`keeps what has an hour to live and takes writes: ${nodes} nodes, ${offMs / hourMs} h`, async () => {
+    it(`keeps keys with an hour to live and accepts writes: ${nodes} nodes, ${offMs / hourMs} h`, async () => {
       const cluster = new SimCluster(11, { isWatched: true, shardCount: 2 })
       const { world, machines, clockSteps } = cluster
       clockSteps.isRemembered = true
@@ -255,7 +257,7 @@ describe('a cluster whose clocks all step, and back after a minute', () => {
       assert.deepEqual((await run('EXISTS', 'k')).reply, { kind: 'count', count: 1 })
       const place = await done(first().streams.find('s', 0))
       assert.deepEqual(await done(first().streams.rangeOf(place)), { start: 0, end: 1 })
-      // By a client whose clock was right all the time.
+      // The session belongs to a client whose clock was always correct.
       const id = new Uint8Array(16)
       new DataView(id.buffer).setBigUint64(0, BigInt(Math.floor(world.wallMs)) << 16n)
       const session = { id, sequence: 1, ackedBelow: 0 }
@@ -267,14 +269,14 @@ describe('a cluster whose clocks all step, and back after a minute', () => {
 
 describe('a simulated cluster', () => {
   for (const seed of [3, 8, 12])
-    it(`never makes a replica again that it has destroyed, by an old copy of the register (seed ${seed})`, async () => {
+    it(`never recreates a destroyed replica from stale cluster metadata (seed ${seed})`, async () => {
       const cluster = new SimCluster(seed, { shardCount: 4, isWatched: true })
       const { world, network } = cluster
       const invariants = cluster.invariants!
       const first = cluster.add()
       void first.start({ isBootstrap: true })
       for (let i = 0; i < 4; i++) void cluster.add().start({ seeds: [first.address] })
-      // A founder of a shard: by its birth it would be the only voter of an empty shard.
+      // This node created a shard. Recreated from its initial state, it would be the only voter of an empty shard.
       const founder = () =>
         [...invariants.ledgers.values()].find(
           ({ node, isRemoved, group }) => node === first.nodeId && isRemoved && group !== null,
@@ -292,7 +294,7 @@ describe('a simulated cluster', () => {
       assert.deepEqual([...cluster.violations, ...invariants.violations], [])
     })
 
-  it('gives up what it had begun for a node that leaves before it has come', async () => {
+  it('abandons the operations for a node that leaves before it has finished joining', async () => {
     const cluster = new SimCluster(189, { isWatched: true })
     const { world, network } = cluster
     assert.ok(await cluster.boot(3))
@@ -316,7 +318,7 @@ describe('a simulated cluster', () => {
     assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
   })
 
-  it('finds a node again that comes back at another address, as a voter of the meta shard or not', async () => {
+  it('finds a node that returns at another address, whether or not it votes in the meta shard', async () => {
     for (const isLearner of [false, true]) {
       const cluster = new SimCluster(5, { shardCount: 2, isWatched: true })
       const { world, machines } = cluster
@@ -345,7 +347,7 @@ describe('a simulated cluster', () => {
   })
 
   for (const stays of [0, 1])
-    it(`finds itself again when ${stays === 0 ? 'all nodes' : 'two of three nodes'} come back at other addresses`, async () => {
+    it(`recovers when ${stays === 0 ? 'all nodes' : 'two of three nodes'} return at other addresses`, async () => {
       const cluster = new SimCluster(11, { shardCount: 2, isWatched: true })
       const { world, machines } = cluster
       assert.ok(await cluster.boot(3))
@@ -361,7 +363,7 @@ describe('a simulated cluster', () => {
       assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
     })
 
-  it('takes a node for dead though another one answers where it was', async () => {
+  it('declares a node dead even if another node responds at its address', async () => {
     const cluster = new SimCluster(5, { shardCount: 1 })
     const { world } = cluster
     assert.ok(await cluster.boot(3))
@@ -378,7 +380,7 @@ describe('a simulated cluster', () => {
     )
   })
 
-  it('comes together again when one was away while another joined and took the lead', async () => {
+  it('reunites after one node was away while another joined and became the leader', async () => {
     const cluster = new SimCluster(654, { isWatched: true })
     const { world } = cluster
     assert.ok(await cluster.boot(4))
@@ -400,7 +402,7 @@ describe('a simulated cluster', () => {
     assert.deepEqual([...cluster.violations, ...cluster.invariants!.violations], [])
   })
 
-  it('gives a node another replica of the meta shard when its own is found broken before the register was read', async () => {
+  it('replaces a node’s meta shard replica that is found corrupt before the cluster metadata was read', async () => {
     const cluster = new SimCluster(265, {
       isWatched: true,
       hostLimits: { entriesBetweenCheckpointsMax: 1, busySharesMax: 1 },
@@ -423,7 +425,7 @@ describe('a simulated cluster', () => {
 })
 
 describe('a node that has lost its directory', () => {
-  it('is found dead although an empty process answers under its name', async () => {
+  it('is declared dead even though an empty process responds under its name', async () => {
     const cluster = new SimCluster(7)
     assert.ok(await cluster.boot(3))
     const [first, second] = cluster.machines as [SimMachine, SimMachine]

@@ -4,7 +4,7 @@ import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { SessionTable } from '../../src/keyspace/sessions.ts'
 import { wrongSessionRow } from './session-rows.ts'
 
-/** What the simulator says to the rows of these writes, each `[sequence, ackedBelow]`, whatever the session's check says. */
+/** The simulator's verdict on the rows of these `[sequence, ackedBelow]` writes, bypassing the session's own check. */
 function judge(...writes: readonly (readonly [number, number])[]): string[] {
   const rows = new MemoryRows()
   const wrong: string[] = []
@@ -20,12 +20,12 @@ function judge(...writes: readonly (readonly [number, number])[]): string[] {
   return wrong
 }
 
-describe('rows of sessions in a simulation', () => {
-  it('are right where writes overtake each other', () => {
+describe('session rows in a simulation', () => {
+  it('are valid if writes overtake each other', () => {
     assert.deepEqual(judge([2, 1], [1, 1], [4, 3], [3, 1]), [])
   })
 
-  it('are wrong where a write is applied again', () => {
+  it('are invalid if a write is applied twice', () => {
     assert.deepEqual(judge([1, 1], [2, 1], [1, 1]), ['a write of a session is applied again'])
   })
 })

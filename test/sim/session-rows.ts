@@ -1,6 +1,7 @@
 /**
- * Rows of sessions (keyspace/sessions.ts), when they are written: within their limits, and never forgetting what was done. A write
- * whose answer is kept already was applied for the second time, and below a mark that goes back others will be.
+ * Checks session rows (keyspace/sessions.ts) as they are written: they stay within their limits and never forget an
+ * applied write. A write whose reply is already stored was applied twice, and a mark that decreases would let others be
+ * applied twice.
  */
 import { decodeResult } from '../../src/commands/shared/answer.ts'
 import { limits } from '../../src/keyspace/limits.ts'
@@ -8,12 +9,12 @@ import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.t
 import { ByteReader } from '../../src/lib/byte-reader.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 
-/** `'s' id(16)`, and with a sequence the answer to that. */
+/** A session's key is `'s' id(16)`. With a sequence number appended, it is the key of that write's reply. */
 const sessionKeyChars = 17
-/** What says how an answer ended, before the reply itself. */
+/** The size of the outcome header that precedes a stored reply. */
 const answerBytesMax = 64
 
-/** What is wrong with a row that takes the place of `before`; null: nothing. */
+/** Returns what is wrong with a row that replaces `before`, or null. */
 export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes | undefined): string | null {
   const max = countLimitOf(key)
   if (max !== null) {
@@ -51,7 +52,7 @@ function read(row: Bytes): { readonly mark: number; readonly kept: number } {
   return { mark, kept: reader.varint() }
 }
 
-/** What a write took out of the keyspace is nowhere else, so it is kept whatever it takes. */
+/** Values that a write removed from the keyspace exist nowhere else, so such a reply is stored at any size. */
 function hasValues(answer: Bytes): boolean {
   const found = decodeResult(answer)
   return found.kind === 'replies' && found.replies.some(({ kind }) => kind === 'value' || kind === 'list')

@@ -1,12 +1,12 @@
 import { type RunOptions, type RunResult, runSeed } from './campaign.ts'
 import type { Fault } from './swarm.ts'
 
-/** Runs that shrinking may take. */
+/** The maximum number of runs for shrinking. */
 const runsMax = 60
 
 /**
- * Drops faults from a failing seed's plan as long as it keeps failing (delta debugging, Zeller and Hildebrandt 2002): first
- * those after the failure, then halves, quarters and so on. What is left need not fail in the same way, only fail.
+ * Drops faults from a failing seed's plan as long as it keeps failing (delta debugging, Zeller and Hildebrandt 2002):
+ * first those after the failure, then halves, quarters and so on. The reduced plan may fail in a different way.
  */
 export async function shrink(options: RunOptions, result: RunResult): Promise<readonly Fault[]> {
   const { logs, ...silent } = options

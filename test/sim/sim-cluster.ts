@@ -40,24 +40,24 @@ export interface SimSettings {
   readonly replicationFactor: number
   readonly journalSegmentBytes: number
   readonly journalBudgetBytes: number
-  /** Entries that the journal keeps in memory; what is older is read from the disk. */
+  /** The size of the journal's entry cache. Older entries are read from the disk. */
   readonly journalCacheBytes: number
-  /** 0: never. */
+  /** Zero means never. */
   readonly nodeDownAfterMs: number
-  /** 0: never. */
+  /** Zero means never. */
   readonly verifyIntervalMs: number
-  /** Between two sweeps of what has expired, each of which tells a quiet shard the time. */
+  /** The interval between expiry sweeps, each of which also advances an idle shard's clock. */
   readonly cleanupIntervalMs: number
   readonly raftLimits: RaftLimits
-  /** Shorter timeouts: more elections in as much simulated time. */
+  /** Shorter timeouts give more elections in the same simulated time. */
   readonly raftTicks: Pick<RaftSettings, 'electionTicks' | 'heartbeatTicks'>
   readonly hostLimits: Partial<HostLimits>
-  /** All groups of a node together. */
+  /** The limit for all groups of a node together. */
   readonly uncommittedBytesMax: number
   readonly snapshotPartBytes: number
   readonly streamSegmentBytes: number
   readonly rebalanceBytesPerSecond: number
-  /** Whether the invariants are looked at after each event. */
+  /** Whether the invariants are checked after each event. */
   readonly isWatched: boolean
 }
 
@@ -80,7 +80,7 @@ export const defaultSimSettings: SimSettings = {
   isWatched: false,
 }
 
-/** What a start is told, of what a node takes. */
+/** The node options that a start may set. */
 export type StartOptions = Partial<Pick<NodeOptions, 'isBootstrap' | 'seeds' | 'discoverSeeds' | 'expected'>>
 
 interface MachineImage {
@@ -93,32 +93,34 @@ interface MachineImage {
   }
 }
 
-/** One machine: what survives a crash (disk, stateDisk, identity), and the process that runs on it, if one does. */
+/** One machine: what survives a crash (disk, stateDisk, identity), and its running process, if any. */
 export class SimMachine {
   readonly nodeId: string
   private place: string
   disk: SimDisk
   readonly endpoint: Endpoint
-  /** When the journal was last handed something, and when the process ended. */
+  /** When the journal last received a write, and when the process ended. */
   wroteAtMs = 0
   stoppedAtMs = 0
-  /** Its disk has lost or changed what it had confirmed. */
+  /** Whether its disk has lost or changed confirmed data. */
   isDamaged = false
   node: Node | null = null
   clock: ProcessClock
-  /** Set when a life ended by itself. */
+  /** The reason that the process exited on its own, if it did. */
   ended: string | null = null
   readonly log: MachineLog
   private readonly cluster: SimCluster
   private stateDisk = new RottableDisk()
-  /** What its processes run from the next start on. */
+  /** The release that it runs from the next start. */
   release: Release = thisRelease
   featureLevelMax = Number.POSITIVE_INFINITY
   /** The highest feature level that a process on it supported. */
   levelShown = 0
-  /** Its release does not know the envelopes that others write (releases.ts). */
+  /** Whether its release does not know the envelopes that others write (releases.ts). */
   lacksNextVersion = false
-  /** Entries may reach it that its release does not understand: it lags behind others that do not heed levels, or was set back. */
+  /**
+   * Whether it may get entries that its release does not understand, because others ignore levels or it was downgraded.
+   */
   mayMisread = false
   private state: MemoryStateStore | null = null
   private journal: Journal | null = null
@@ -126,17 +128,17 @@ export class SimMachine {
   private clusterId: string | null = null
   private startCount = 0
   wallOffsetMs = 0
-  /** The cluster's time as its last process knew it, and when. */
+  /** The cluster time that its last process knew, and when. */
   private rememberedMs: { readonly clusterMs: number; readonly atMs: number } | null = null
-  /** When something was last kept in its journal for somebody who gets a snapshot. */
+  /** When its journal last retained entries for the receiver of a snapshot. */
   pinnedAtMs = 0
-  /** When its journal was last seen to wait for no replica. */
+  /** When its journal was last seen not to be pinned by any replica. */
   unpinnedAtMs = 0
   /** How many frames its journal had written when it was first seen far past its budget. */
   overAtFrame = Number.POSITIVE_INFINITY
-  /** Of the clock of each process to come. */
+  /** The clock faults of each future process. */
   readonly clockFaults: ClockFaults = { ...goodClock }
-  /** How long the disk takes to sync, ms: at least, and the mean of what comes on top. */
+  /** The sync latency of the disk: a minimum, and the mean of the extra delay. */
   readonly diskDelay = { minMs: 0.1, meanMs: 0.5 }
 
   /** The row keys of the diverged replicas that its processes have saved. */
@@ -177,7 +179,7 @@ export class SimMachine {
     return new SimDisk({ schedule: run => this.clock.soon(delay(), run) })
   }
 
-  /** Starts the process. The promise of the start is the caller's to watch; it may never settle. */
+  /** Starts the process. The caller must handle the returned promise, which may never settle. */
   start(options: StartOptions = {}): Promise<void> {
     const { world, network, settings } = this.cluster
     this.clock = new ProcessClock(world, { ...this.clockFaults }, this)
@@ -331,7 +333,7 @@ export class SimMachine {
       this.end(end.kind === 'left' ? 'left' : end.error.message)
     })
     const started = node.start()
-    // A refused start is the caller's to look at; a fault of the program is everybody's.
+    // The caller handles a rejected start, but a bug in the program fails the whole run.
     started.catch((error: Error) => {
       if (error.name !== 'RoundhouseError' && error.name !== 'RemoteError')
         this.cluster.violations.push(`${this.nodeId}: ${error.stack}`)
@@ -339,7 +341,7 @@ export class SimMachine {
     return started
   }
 
-  /** kill -9 and the loss of power at once: what was not synced may be lost, kept, torn or garbled. */
+  /** Combines kill -9 with a power loss. Unsynced data may be lost, kept, torn or garbled. */
   crash(): void {
     if (this.node === null) return
     this.cluster.invariants?.journal.crashed(this.nodeId)
@@ -351,7 +353,7 @@ export class SimMachine {
     return this.place
   }
 
-  /** Its process, or the next one, knows the cluster's time by more than wall clocks. */
+  /** Whether its current or next process knows the cluster time from more than wall clocks. */
   get knowsTime(): boolean {
     return this.rememberedMs !== null && (this.node === null || clusterClockOf(this.node).greetingMs > 0)
   }
@@ -360,14 +362,14 @@ export class SimMachine {
     return (this.journal?.pinnedBy().length ?? 0) > 0
   }
 
-  /** Its node last heard of a clock that was set ahead, and not yet that it is right again. */
+  /** Whether its node still has a reading of a clock that was set ahead and has since been corrected. */
   get remembersWrongClock(): boolean {
     if (this.node === null) return false
     const { heard } = clusterClockOf(this.node) as unknown as { heard: Map<string, { wall: number }> }
     return [...heard.values()].some(({ wall }) => wall + this.clock.now() > this.clock.wall() + 500)
   }
 
-  /** While no process runs: the next one is reached there, and nobody where it was. */
+  /** Changes the address of a stopped machine. Nothing responds at the old address afterward. */
   moveTo(address: string): void {
     assert(this.node === null, `${this.nodeId}: a process runs`)
     this.cluster.network.detach(this.endpoint)
@@ -375,7 +377,7 @@ export class SimMachine {
     this.cluster.network.attach(this.endpoint)
   }
 
-  /** Power off and on while no process runs. */
+  /** Power-cycles a machine whose process is stopped. */
   powerCycle(): void {
     assert(this.node === null, `${this.nodeId}: a process runs`)
     this.disk.crash(this.cluster.world.random.fork())
@@ -383,7 +385,7 @@ export class SimMachine {
     this.state = null
   }
 
-  /** Ends the process as SIGTERM does; what the disk has not synced stays in its cache. */
+  /** Stops the process as SIGTERM does. Unsynced data stays in the disk's cache. */
   async stop(): Promise<void> {
     const { node, journal, state } = this
     if (node === null || journal === null || state === null) return
@@ -394,13 +396,13 @@ export class SimMachine {
     if (this.node === node) this.stopProcess()
   }
 
-  /** The process ended by itself, for this reason. */
+  /** Records that the process exited on its own, for this reason. */
   end(why: string): void {
     this.ended = why
     this.stopProcess()
   }
 
-  /** The process is gone, and with it everything on the disk: the machine comes back with an empty one. */
+  /** Ends the process and erases the disk. */
   wipe(): void {
     this.crash()
     this.disk = this.newDisk()
@@ -442,20 +444,20 @@ export class SimMachine {
     return clone
   }
 
-  // --- Rows that rot ----------------------------------------------------------------------------------------------------
+  // --- Corrupt rows --------------------------------------------------------------------------------------------------
 
-  /** The replica of which a row can't be read any more; null where none has rows. */
+  /** Makes one row unreadable and returns its replica, or null if no replica has rows. */
   rotRow(): number | null {
     return this.stateDisk.rot(this.cluster.world.random)
   }
 
-  /** Of this replica only the row is left that every start reads. */
+  /** Corrupts all rows of this replica except the one that every start reads. */
   rotRows(replica: number): void {
     this.isDamaged = true
     this.stateDisk.rotAll(replica, key => key === systemRows.clock)
   }
 
-  /** Reads all rows, as the scrub beside a node does, and declares lost the replicas whose rows are broken. */
+  /** Reads all rows, as a node's scrub does, and declares the replicas with corrupt rows lost. */
   scrub(): void {
     const { node } = this
     if (node === null) return
@@ -473,18 +475,20 @@ export class SimMachine {
     })
   }
 
-  /** Runs what reads rows for the simulator's own sake. */
+  /** Runs a read of rows for the simulator itself. */
   look<Seen>(run: () => Seen): Seen {
     return this.stateDisk.look(run)
   }
 
-  /** Steps the wall clock, of this process and of those to come. */
+  /** Steps the wall clock of this process and of future ones. */
   setWall(offsetMs: number): void {
     this.wallOffsetMs = offsetMs
     this.clock.wallOffsetMs = offsetMs
   }
 
-  /** Its disk takes what it is given, its process runs, and its journal does not call for other replicas' checkpoints first. */
+  /**
+   * Whether its disk accepts writes, its process runs, and its journal does not need other replicas' checkpoints first.
+   */
   get isHealthy(): boolean {
     const { disk, clock } = this
     const { stalled } = disk as unknown as { readonly stalled: unknown }
@@ -497,7 +501,7 @@ export class SimMachine {
     )
   }
 
-  /** Bytes that the journal has in use, of its budget; null while no process runs. */
+  /** The journal's usage and budget, or null while no process runs. */
   journalStats(): ReturnType<Journal['stats']> | null {
     return this.node === null || this.journal === null ? null : this.journal.stats()
   }
@@ -509,19 +513,19 @@ export class SimMachine {
   }
 }
 
-/** Nodes of a simulated cluster with all that is between them. */
+/** The nodes of a simulated cluster and the network between them. */
 export class SimCluster {
   readonly world: World
   readonly network: SimNetwork
   readonly settings: SimSettings
   readonly machines: SimMachine[] = []
-  /** Found by the cluster's own checks. */
+  /** The violations that the cluster's own checks found. */
   readonly violations: string[] = []
   readonly sightings = new Sightings()
   readonly clockSteps = new ClockSteps()
   readonly invariants: Invariants | null
   private readonly logs: ((node: string) => Logger) | null
-  /** All but some machines read envelopes of another version, and write them. */
+  /** Whether all but a few machines read and write envelopes of another version. */
   knowsNextVersion = false
   writesNextVersion = false
   /** The highest feature level that any node has seen. */
@@ -567,14 +571,14 @@ export class SimCluster {
     }
   }
 
-  /** What a snapshot's receiver will need is kept beside the journal's budget. */
+  /** Entries that a snapshot's receiver will need are retained outside the journal's budget. */
   private notePins(machine: SimMachine, { host }: Node): void {
     if ([...host.all()].some(each => host.snapshotter.pinnedIndex(each) !== null))
       machine.pinnedAtMs = this.world.nowMs
     if (!machine.isJournalPinned) machine.unpinnedAtMs = this.world.nowMs
   }
 
-  /** It rises when every member supports more: whatever is written from then on, all of them can read. */
+  /** The level rises only when every member supports it, so that all of them can read whatever is written afterward. */
   private lookAtLevel({ nodeId, controller: { metadata } }: Node): void {
     if (metadata === null || metadata.level <= this.level) return
     const { level } = metadata
@@ -594,12 +598,12 @@ export class SimCluster {
     )
   }
 
-  /** The latest time that a clock would show if nobody had stepped it, and what a step of all of them may add. */
+  /** The latest time on any unstepped clock, plus what a step of all clocks may add. */
   private latestWallMs(): number {
     return this.latestTrueMs() + this.clockSteps.aheadMsMax(this.world.nowMs)
   }
 
-  /** Where the fastest clock is gone, nobody's time goes back to that of the others. */
+  /** If the fastest clock disappears, no node's time falls back to that of the others. */
   private latestTrueMs(): number {
     const { nowMs } = this.world
     const latestMs = Math.max(...this.machines.map(({ clock }) => clock.wall() - clock.wallOffsetMs))
@@ -636,7 +640,9 @@ export class SimCluster {
     return machine
   }
 
-  /** Starts `count` nodes, the first founding the cluster, and runs until all shards have their voters and leaders. */
+  /**
+   * Starts `count` nodes, of which the first bootstraps the cluster, and runs until all shards have voters and leaders.
+   */
   async boot(
     count: number,
     beforeStart: (machine: SimMachine, i: number) => void = () => {},
@@ -651,7 +657,7 @@ export class SimCluster {
     return this.world.runPatiently(this.world.nowMs + 120_000, () => this.isSettled(count))
   }
 
-  /** For a failure's text: who leads, who votes, what is open. */
+  /** Describes the leaders, voters and open operations for a failure message. */
   describe(): unknown {
     return this.machines.map(({ nodeId, node, ended }) => {
       if (node === null) return { nodeId, ended }
@@ -679,7 +685,10 @@ export class SimCluster {
     })
   }
 
-  /** Replicas of a group with the same applied index must hold the same rows (state machine safety, Raft figure 3); and logs be whole. */
+  /**
+   * Checks that replicas with the same applied index hold the same rows (state machine safety, Raft figure 3), and that
+   * logs are intact.
+   */
   compareReplicas(): void {
     const seen = new Map<string, { readonly text: string; readonly by: string }>()
     for (const machine of this.machines) {
@@ -699,7 +708,7 @@ export class SimCluster {
     }
   }
 
-  /** What must be bounded is, and states that are looked for now and then. */
+  /** Periodically checks the bounds and records the states that a campaign must reach. */
   census(): void {
     const { invariants, sightings } = this
     if (invariants === null) return
@@ -718,9 +727,9 @@ export class SimCluster {
       this.notePins(machine, node)
       const isFree = nowMs - machine.pinnedAtMs > pinReleaseMs
       if (stats !== null && isFree && stats.usedBytes > 4 * journalBudgetBytes + 4 * journalSegmentBytes) {
-        // Segments that nobody needs go with the next frame: a journal that writes nothing keeps them.
+        // Unneeded segments are released with the next frame, so an idle journal keeps them.
         machine.overAtFrame = Math.min(machine.overAtFrame, stats.frames)
-        // When it writes again they go a few a frame, and for a moment the oldest one left is another replica's.
+        // Once it writes again, it releases a few per frame, and the oldest remaining one is briefly another replica's.
         const isHeld = nowMs - machine.unpinnedAtMs > pinReleaseMs
         if (isHeld || stats.frames > machine.overAtFrame + 1)
           invariants.violated(`${nodeId}: the journal takes ${stats.usedBytes} bytes`)
@@ -747,7 +756,7 @@ export class SimCluster {
       if (inflights.isFull()) this.sightings.see('windowFull')
   }
 
-  /** Every member alive, nothing to move, every shard with its voters and a leader that all agree on. */
+  /** Whether all members are alive, nothing has to move, and every shard has its voters and an agreed leader. */
   isSettled(members: number): boolean {
     const running = this.machines.filter(machine => machine.node !== null)
     const status = running[0]?.node?.status()
@@ -763,15 +772,15 @@ export class SimCluster {
   }
 }
 
-/** After a snapshot's pin went, so long until the journal has let go of what it held. */
+/** The time that the journal may take to release its entries after a snapshot's pin is removed. */
 const pinReleaseMs = 3_000
-/** Between two scrubs of a node's rows. */
+/** The interval between scrubs of a node's rows. */
 const scrubMs = 2_500
 
-/** Events of a simulation that wait; a few hundred a node is usual, and each client's call leaves a timer. */
+/** The limit on pending events. A few hundred per node are normal, and each client call leaves a timer. */
 const waitingMax = 100_000
 
-/** What a log says of a state that is not to be seen from outside. */
+/** Log lines that reveal states which are not visible from outside. */
 const sightingsByLine: ReadonlyMap<string, Sometimes> = new Map([
   ['snapshot pull failed', 'snapshotPullFailed'],
 ])
@@ -780,7 +789,7 @@ function clusterClockOf(node: Node): ClusterClock {
   return (node as unknown as { readonly clusterClock: ClusterClock }).clusterClock
 }
 
-/** What a disk may say at any time, as against what the program must never do. */
+/** Whether this is an error that a disk may return at any time, as opposed to a bug in the program. */
 function isFromTheDisk(error: unknown): boolean {
   if (!(error instanceof Error)) return false
   return error.name === 'RoundhouseError' || ('code' in error && error.name !== 'BrokenInvariant')

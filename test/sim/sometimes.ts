@@ -1,7 +1,7 @@
 /**
- * States that a campaign must have met ("sometimes" assertions, as FoundationDB and Antithesis have them): a simulator
- * that never sees a snapshot during an election says nothing about snapshots during elections. A run notes what it
- * sees; a long campaign in which one of these was never seen fails.
+ * States that a campaign must reach ("sometimes" assertions, as in FoundationDB and Antithesis). A simulator that never
+ * sees a snapshot during an election proves nothing about that case. Each run records the states that it reaches, and a
+ * long campaign fails if it missed one.
  */
 export const sometimes = {
   electionAfterCrash: 'a leader was elected after another one had crashed',

@@ -1,7 +1,7 @@
 /**
- * Streams under load, and what is never to be seen of them: an offset with two contents, a record at two offsets or that
- * nobody produced, an acknowledged one that is gone, a gap, an end or a start that goes back, an offset or a time that
- * decreases. One partition is written by atomic entries alone, each with a count in a key beside it: they must agree.
+ * Streams under load. These are violations: an offset with two contents, a record at two offsets, a record that was
+ * never produced, a missing acknowledged record, a gap, and a start, end, offset or timestamp that decreases. One
+ * partition is written only by atomic entries that also update a count in a key, and the two must agree.
  */
 import type { Reply } from '../../src/commands/command.ts'
 import { decodeStored, encodeRecord } from '../../src/keyspace/streams/record.ts'
@@ -10,7 +10,7 @@ import { pack } from '../../src/lib/packed.ts'
 import type { Client, Outcome } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
-/** As the catalogue would have numbered it. */
+/** The ID that the catalog would have assigned. */
 const streamId = '1'
 const readBytesMax = 600
 const recordsMax = 4
@@ -18,13 +18,13 @@ const recordsMax = 4
 interface Partition {
   readonly name: string
   readonly number: string
-  /** By offset: what anybody has seen there, and when it is said to have come. */
+  /** The value and timestamp that any client has seen at each offset. */
   readonly content: Map<number, { readonly value: string; readonly timestampMs: number }>
   readonly placeOf: Map<string, number>
-  /** Acknowledged, or seen by a linearizable read: nothing later may show less. */
+  /** The end that was acknowledged or seen by a linearizable read. No later read may show less. */
   end: number
   start: number
-  /** As far as a trim that may have been applied could have come. */
+  /** The highest offset of any trim that may have been applied. */
   trimmedTo: number
 }
 
@@ -43,7 +43,7 @@ export class Streams {
     this.guarded = partitionOf(partitions)
   }
 
-  /** One thing that a client may do. */
+  /** Performs one random client action. */
   async act(client: Client): Promise<void> {
     const { random } = client
     const partition = this.partitions[random.below(this.partitions.length)]!
@@ -77,7 +77,7 @@ export class Streams {
     this.acknowledged(partition, countIn(outcome.reply), values, endBefore)
   }
 
-  /** Of several producers, as the group commit of a node puts them together. */
+  /** Packs records as if from several producers, as a node's group commit does. */
   private packed({ random }: Client, records: readonly Bytes[]): Bytes[] {
     const split = random.below(records.length)
     const batches = split === 0 ? [records] : [records.slice(0, split), records.slice(split)]
@@ -98,7 +98,7 @@ export class Streams {
     partition.end = Math.max(partition.end, first + values.length)
   }
 
-  /** The same content at the same offset, for ever. */
+  /** Checks that an offset always has the same content. */
   private seen(partition: Partition, offset: number, value: string, timestampMs: number | null): void {
     const { content, placeOf: places, name } = partition
     if (!this.begun.has(value)) this.violated(`${name}: ${value} at ${offset}, which nobody produced`)
@@ -126,7 +126,7 @@ export class Streams {
     await this.readFrom(client, partition, from, isStale)
   }
 
-  /** Answers the offset after the last record, and the end that the replica told; null where there was no answer. */
+  /** Returns the offset after the last record and the end that the replica reported, or null without a response. */
   private async readFrom(
     client: Client,
     partition: Partition,
@@ -138,7 +138,7 @@ export class Streams {
     const outcome = await client.read('STREAM.READ', args, isStale ? 'stale' : 'linearizable')
     if (outcome.kind !== 'done') {
       if (outcome.kind === 'refused' && outcome.error?.code === 'OFFSET_OUT_OF_RANGE') {
-        // Trimmed meanwhile; or a replica that has not come so far yet.
+        // The records were trimmed meanwhile, or the replica lags.
         if (!isStale && from >= partition.trimmedTo)
           this.violated(
             `${name}: ${from} is out of range, ${endBefore} were acknowledged: ${outcome.error.message}`,
@@ -196,14 +196,14 @@ export class Streams {
       this.violated(`${partition.name}: ${timestampMs} is at ${offset}, and was looked for at ${found}`)
   }
 
-  /** A record and the count of records in a key beside it, in one entry. */
+  /** Appends a record and updates the record count in a key, in one entry. */
   private async atomic(client: Client): Promise<void> {
     const { values, records } = this.records(client)
     const one = records.slice(0, 1)
     const append = [...placeOf(this.guarded), ...one]
     const key = `{${this.guarded.name}}n`
     const args = [this.guarded.name, 'INCR', '1', key, 'STREAM.APPEND', String(append.length), ...append]
-    // Now and then a guard that is not met: then neither of the others is to be seen.
+    // Occasionally adds a guard that fails, in which case neither write may be visible.
     const isGuarded = client.random.next() < 0.3
     if (isGuarded) args.push('SET', '3', key, 'never', 'NX')
     const outcome = await client.write('ATOMIC', args)
@@ -222,7 +222,7 @@ export class Streams {
     if (!code.startsWith('SESSION_') && code !== 'UNKNOWN_COMMAND') this.violated(`${what}: ${message}`)
   }
 
-  /** When all is quiet: everything that was acknowledged and not trimmed is there, through this client's node. */
+  /** After healing, checks through this client's node that every acknowledged, untrimmed record is present. */
   async finish(client: Client): Promise<void> {
     for (const partition of [...this.partitions, this.guarded]) {
       for (let next = partition.trimmedTo, end = partition.end; next < end; ) {

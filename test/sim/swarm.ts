@@ -1,13 +1,12 @@
 /**
- * What a seed draws before anything runs: the size of the cluster, its limits, the load, and which kinds of fault come
- * how often. Many are zero in a run (swarm testing, Groce et al. 2012: a run without a kind of fault reaches states that
- * one with all kinds never does), and limits are shrunken so far that a run of seconds meets what production meets in
- * months.
+ * What a seed draws before a run: the cluster size, its limits, the load, and the rate of each kind of fault. Many
+ * rates are zero, because a run without some kind of fault reaches states that a run with all kinds never does (swarm
+ * testing, Groce et al. 2012). Limits are shrunk so far that a run of seconds hits what production hits in months.
  */
 import type { Prng } from '../../src/lib/prng.ts'
 import type { SimSettings } from './sim-cluster.ts'
 
-/** Faults that come and go, each at its time. */
+/** Faults that start and end at scheduled times. */
 export const eventKinds = [
   'crash',
   'crash-in-recovery',
@@ -40,7 +39,7 @@ export const eventKinds = [
   'hold-moves',
 ] as const
 
-/** Conditions that last as long as the faults do. */
+/** Conditions that last for the whole fault phase. */
 export const weatherKinds = [
   'loss',
   'duplication',
@@ -59,7 +58,7 @@ export const weatherKinds = [
   'rolling-upgrade',
 ] as const
 
-/** Drawn behind all others, so that what a seed had before it still has. */
+/** Drawn after all other kinds, so that it does not change a seed's other faults. */
 const logKind = 'log-stuck'
 const logStuckMsMax = 8_000
 
@@ -67,13 +66,13 @@ export const faultKinds = [...eventKinds, ...weatherKinds, logKind] as const
 export type FaultKind = (typeof faultKinds)[number]
 
 export interface Fault {
-  /** Its place in the plan: what `--faults 3,8` names. */
+  /** Its position in the plan, as used by `--faults 3,8`. */
   readonly id: number
   readonly kind: FaultKind
-  /** From the beginning of trouble. */
+  /** The time since the start of the fault phase. */
   readonly atMs: number
   readonly forMs: number
-  /** Whom it hits, and how hard: the executor makes of them what fits then. */
+  /** Select the victim and the severity. The executor interprets them when it injects the fault. */
   readonly pick: number
   readonly amount: number
 }
@@ -82,32 +81,32 @@ export interface Swarm {
   readonly nodes: number
   readonly settings: Partial<SimSettings>
   readonly sessionSequencesMax: number
-  /** Of a shard. */
+  /** The limit per shard. */
   readonly sessionsMax: number
-  /** Where clocks are right, a session is forgotten within seconds, not an hour. */
+  /** Whether sessions expire within seconds instead of an hour, if clocks are correct. */
   readonly isSessionShort: boolean
-  /** A step of all clocks is believed within seconds, not minutes. */
+  /** Whether a step of all clocks is accepted within seconds instead of minutes. */
   readonly isClockQuick: boolean
-  /** That a replica keeps for watches. */
+  /** The number of changes that a replica retains for watches. */
   readonly changesMax: number
   readonly clients: number
   readonly keys: number
-  /** Mean pause of a client between two calls, ms. */
+  /** The mean pause of a client between two calls. */
   readonly thinkMs: number
-  /** The load comes in turns of this length, with as much silence between them; 0: it never stops. */
+  /** Load and silence alternate in phases of this length. Zero means continuous load. */
   readonly lullMs: number
   readonly chaosMs: number
   readonly faults: readonly Fault[]
-  /** Commands that one node's release lacks, where a fault says that there is such a node. */
+  /** The command that one node's release lacks, if a fault calls for such a node. */
   readonly newCommand: string
   /** Whether the run ends with two logs that fork (fork.ts). */
   readonly isForked: boolean
-  /** Whether it ends with a leader whose connections are cut and left open (cut.ts). */
+  /** Whether the run ends with a leader that is partitioned while its connections stay open (cut.ts). */
   readonly isCut: boolean
 }
 
 const stepMs = 250
-/** Of a kind that a run has, at most so many a second, and how long one lasts at most. */
+/** The maximum rate per second and the maximum duration of each kind of fault, if a run has it. */
 const kinds: Readonly<Record<(typeof eventKinds)[number], readonly [perSecond: number, forMsMax: number]>> = {
   crash: [0.8, 4_000],
   'crash-in-recovery': [0.3, 2_000],
@@ -142,14 +141,14 @@ const kinds: Readonly<Record<(typeof eventKinds)[number], readonly [perSecond: n
 
 export interface SwarmOptions {
   readonly chaosMs: number | null
-  /** Only these kinds of fault; null: as drawn. */
+  /** Restricts the kinds of fault. Null means that they are drawn. */
   readonly only: readonly FaultKind[] | null
 }
 
 export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm {
   const oneOf = <T>(...from: readonly T[]): T => from[random.below(from.length)]!
   const chance = (rate: number) => random.next() < rate
-  // Draws come in one order whatever they decide, so that an option changes nothing but what it says.
+  // Draws always happen in the same order, so that an option changes only what it controls.
   const nodes = oneOf(3, 3, 3, 3, 3, 3, 3, 5, 5, 4, 2, 1, 7)
   const shardCount = oneOf(1, 1, 2, 2, 4)
   const segmentBytes = oneOf(4, 8, 32, 64, 256) * 1024
@@ -187,7 +186,7 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
   const drawnMs = oneOf(6_000, 10_000, 15_000)
   const lengthMs = chaosMs ?? (nodes > 4 ? Math.min(10_000, drawnMs) : drawnMs)
   const faults = drawFaults(random.fork(), lengthMs, only)
-  // Where elections are counted they must not be made frequent.
+  // Runs that count elections must not make them more frequent.
   const isCramped = chance(0.2) || faults.some(({ kind }) => kind === 'copy-trouble')
   const isQuick = chance(0.5) && !faults.every(({ kind }) => kind === 'one-way')
   const swarm: Swarm = {
@@ -219,7 +218,7 @@ export function drawSwarm(random: Prng, { chaosMs, only }: SwarmOptions): Swarm 
   return { ...all, faults: [...faults, ...drawLogFaults(random, lengthMs, only, faults.length)] }
 }
 
-/** In half of the runs some logs are stuck for a while: a node must not notice. */
+/** In half of the runs, some logs are stuck for a while, which must not affect a node. */
 function drawLogFaults(
   random: Prng,
   chaosMs: number,
@@ -241,10 +240,10 @@ function drawLogFaults(
   return only === null || only.includes(logKind) ? faults : []
 }
 
-/** So small that entries are carried forward before a checkpoint lets them go. */
+/** Small enough that entries are copied forward before a checkpoint releases them. */
 const crampedJournal = { journalSegmentBytes: 8_192, journalBudgetBytes: 56 * 1024 }
 
-/** Elections within a third of a second: as many in a run as production has in weeks. */
+/** Elections take a third of a second, so a run has as many as production has in weeks. */
 const quickTicks = { electionTicks: 6, heartbeatTicks: 2 }
 
 function drawFaults(random: Prng, chaosMs: number, only: readonly FaultKind[] | null): Fault[] {
@@ -265,7 +264,7 @@ function drawFaults(random: Prng, chaosMs: number, only: readonly FaultKind[] | 
     const isDrawn = random.next() < 0.2
     if (isDrawn || only?.includes(kind)) add(kind, 0, chaosMs)
   }
-  // A calm run is worth having, too: moves, load and limits by themselves.
+  // Some runs have no faults, to test moves, load and limits by themselves.
   const share = random.next() < 0.1 ? 0 : 0.1 + 0.4 * random.next()
   const rates = eventKinds.map(kind => {
     const isDrawn = random.next() < share

@@ -1,8 +1,13 @@
 /**
- * Things that move about a fence, under trouble. Never to be seen of them: a position that is not the last, an area that has a
- * thing twice, misses one or shows one that is elsewhere, and an event that does not follow from the writes, is missing, comes
- * twice or in another order; nor two things apart that every entry moves together. Each thing is written by one client at a time; one whose write is of unknown outcome is left alone
- * from then on, with what may or may not have happened at its end.
+ * Geo objects that move around a fence under faults. These are violations:
+ *
+ * - A read returns a position that is not the latest.
+ * - An area query duplicates an object, misses one, or returns one that is elsewhere.
+ * - A fence event does not follow from the writes, or is missing, duplicated or out of order.
+ * - Two objects that every entry moves together are seen apart.
+ *
+ * One client at a time writes each object. After a write with an unknown outcome, the object is no longer written, and
+ * its last events may or may not have happened.
  */
 
 import { shardOfSlot, slotOf, slotsOfShard, tagOfSlot } from '../../src/api/slot.ts'
@@ -16,39 +21,42 @@ import type { SimCluster } from './sim-cluster.ts'
 const namespace = 'things'
 const aliveMax = 12
 const readBytesMax = 2_000
-/** Until all whose time is over are swept, and their exits told. */
+/** The time until all expired objects are swept and their exit events are published. */
 const sweepMsMax = 60_000
-/** Times come in whole ms, ends as well as stamps. */
+/** Expiry times and timestamps are both whole milliseconds. */
 const roundingMs = 2
-/** So many are there before the fence. */
+/** The number of objects that exist before the fence. */
 const thingsBefore = 3
 const fencesVersion = '2'
 const pair = ['{pair}a', '{pair}b'] as const
-/** No stream of the catalogue's, and none of streams.ts. */
+/** A stream ID that neither the catalog nor streams.ts uses. */
 const stream = 1
 const partition = 90
 
 interface Thing {
   readonly id: string
-  /** null: it is nowhere. */
+  /** Null if the object does not exist. */
   place: string | null
-  /** Since when it is so; a look that sees another number afterwards says nothing. */
+  /** Identifies the current state. A read is inconclusive if this has changed by the time it returns. */
   version: number
   isBusy: boolean
-  /** Nobody knows whether the last write, or its time, has come. */
+  /** Whether it is unknown if the last write or its expiry has taken effect. */
   isUnsure: boolean
   readonly events: string[]
-  /** What may be told behind them. */
+  /** The events that may follow the certain ones. */
   readonly perhaps: string[]
 }
 
 export class Things {
   private readonly cluster: SimCluster
-  /** All clocks are right: what expires is swept in time. */
+  /** Whether all clocks are correct, so that expired objects are swept in time. */
   private readonly isTimely: boolean
   private readonly violated: (text: string) => void
   private readonly all: Thing[] = []
-  /** From the first time that it is asked for until it is there, nothing else is written: some shards may have it. */
+  /**
+   * Nothing else is written between the first request for the fence and its creation, because only some shards may have
+   * it.
+   */
   private fence: 'none' | 'asked' | 'perhaps' | 'there' = 'none'
   private isInitial: boolean | null = null
   private tokens = 0
@@ -64,7 +72,7 @@ export class Things {
     this.fenced = this.road.drawArea(random)
   }
 
-  /** One thing that a client may do. */
+  /** Performs one random client action. */
   async act(client: Client): Promise<void> {
     if (this.fence === 'none' && this.all.length < thingsBefore) return this.write(client)
     if (this.fence !== 'there') return this.makeFence(client)
@@ -80,7 +88,7 @@ export class Things {
   private async makeFence(client: Client): Promise<void> {
     if (this.fence === 'asked' || this.all.some(each => each.isBusy)) return
     this.fence = 'asked'
-    // The same each time that it is asked for: some shards may have it from the first.
+    // Every attempt uses the same value, because some shards may have the fence from the first.
     this.isInitial ??= client.random.next() < 0.5
     const { isInitial } = this
     const fence = {
@@ -94,14 +102,14 @@ export class Things {
     for (const thing of this.all) {
       const { place, events, perhaps, isUnsure } = thing
       const told = isInitial && place !== null && this.fenced.has(place) ? [`enter ${place}`] : []
-      // What nobody knows to be there may have entered, or be on its way.
+      // An object in an unknown state may have entered already, or may still do so.
       if (isUnsure)
         perhaps.push(...perhaps.splice(0).flatMap(each => [each, each.replace(/^\w+/, 'enter')]), ...told)
       events.splice(0, events.length, ...(isUnsure ? [] : told))
     }
   }
 
-  /** A copy that comes late changes nothing. */
+  /** A late duplicate must change nothing. */
   private async repeatOldFences(client: Client): Promise<void> {
     const outcome = await client.write('FENCE.SET', ['1', '[]'])
     if (outcome.kind !== 'done') this.refused(outcome, 'an old fence')
@@ -123,7 +131,7 @@ export class Things {
         this.violated(`a thing that was there is deleted, and ${outcome.text} is answered`)
       return
     }
-    // The latitude tells one write from another.
+    // The latitude identifies the write.
     const place = `${++this.tokens / 1e6} ${this.road.drawLongitude(random)}`
     const ttlMs =
       this.fence !== 'there' || random.next() < 0.8
@@ -140,8 +148,8 @@ export class Things {
   }
 
   /**
-   * Saves the thing again, without an end: long before its time is over, which then never comes, or just after it, before
-   * anybody may have swept it away.
+   * Saves the object again without an expiry, either long before it expires, which cancels the expiry, or just after,
+   * when it may not have been swept yet.
    */
   private async outlive(
     client: Client,
@@ -166,14 +174,14 @@ export class Things {
     const next = `${++this.tokens / 1e6} ${this.road.drawLongitude(client.random)}`
     const outcome = await client.write('GEO.SAVE', [namespace, thing.id, ...next.split(' ')])
     const was = isOver ? null : place
-    // Stamps may be half a second ahead of the median clock, and clocks drift.
+    // Timestamps may be half a second ahead of the median clock, and clocks drift.
     const isInTime = isOver || world.nowMs + 600 + 0.05 * world.nowMs < fromMs
     this.written(thing, next, isInTime ? outcome : { kind: 'unknown' }, this.eventsOfMove(was, next))
     if (!isOver && outcome.kind === 'refused') thing.isUnsure = true
     if (thing.isUnsure) thing.perhaps.push(...exits, ...this.eventsOfMove(null, next))
   }
 
-  /** Both at once, to one place. */
+  /** Moves both objects to one point atomically. */
   private async movePair(client: Client): Promise<void> {
     const place = [String(++this.tokens / 1e6), String(this.road.drawLongitude(client.random))]
     const saves = pair.flatMap(id => ['GEO.SAVE', '4', namespace, id, ...place])
@@ -212,7 +220,7 @@ export class Things {
     this.violated(`${thing.id} is at ${thing.place}, and ${outcome.text} is answered`)
   }
 
-  /** All of them, from the south pole. */
+  /** Queries all objects by distance from the South Pole. */
   private async nearest(client: Client): Promise<void> {
     const versions = this.all.map(({ version }) => version)
     const outcome = await client.read('GEO.NEAREST', [namespace, '-90', '0', 'COUNT', '1000'])
@@ -228,7 +236,7 @@ export class Things {
     this.compare(versions, found, () => true, 'the list of the nearest')
   }
 
-  /** All pages of an area, or of the whole earth. */
+  /** Reads all pages of an area or of the whole Earth. */
   private async ask(client: Client): Promise<boolean> {
     const { random } = client
     const area = random.next() < 0.3 ? wholeEarth : this.road.drawArea(random)
@@ -250,10 +258,10 @@ export class Things {
       }
       cursor = toUtf8(outcome.reply.cursor ?? emptyBytes)
       if (cursor === '0') break
-      // Chance seldom moves them just while one is told and the other is not.
+      // Moves the pair between their two pages, which chance alone rarely does.
       if (found.has(pair[0]) && random.next() < 0.5) await this.movePair(client)
     }
-    // A leader keeps what a long answer needs of the past; another one goes on with what there is.
+    // A leader retains the past state that a paged query needs. A different leader continues with the current state.
     const [one, other] = pair.map(id => found.get(id))
     if (one !== other && electionsBefore === this.cluster.invariants?.elections)
       this.violated(`an area has two things at ${one} and ${other}, which are always together`)
@@ -261,7 +269,7 @@ export class Things {
     return true
   }
 
-  /** `versions`: of all things before the question. Those that moved since say nothing. */
+  /** `versions` holds the version of each object before the query. Objects that have moved since are skipped. */
   private compare(
     versions: readonly number[],
     found: ReadonlyMap<string, string>,
@@ -277,7 +285,7 @@ export class Things {
     }
   }
 
-  /** After all has healed: every event is there, once and in order. */
+  /** After healing, checks that every event is present once and in order. */
   async finish(client: Client): Promise<void> {
     if (this.fence !== 'there') return
     if (!(await this.ask(client))) this.violated(`an area can't be read at the end: ${client.lastTrouble}`)
@@ -292,7 +300,7 @@ export class Things {
     for (const { id, events, perhaps } of this.all) {
       const own = told.get(id) ?? []
       const [sure, rest] = [own.slice(0, events.length), own.slice(events.length)]
-      // Of what may have come the first may be missing with all behind it, or the last alone.
+      // Any of the uncertain events may be missing.
       const isRight = sure.join() === events.join() && rest.every(each => perhaps.includes(each))
       if (!isRight || new Set(rest).size !== rest.length)
         this.violated(
@@ -335,7 +343,7 @@ export class Things {
     }
   }
 
-  /** What the fence tells when a thing is saved at `place` and was at `was`. */
+  /** The fence events for an object that moves from `was` to `place`. */
   private eventsOfMove(was: string | null, place: string): string[] {
     const wasInside = was !== null && this.fenced.has(was)
     if (this.fenced.has(place)) return [`${wasInside ? 'inside' : 'enter'} ${place}`]

@@ -1,7 +1,7 @@
 /**
- * Makes faults of a plan happen, and undoes them. What is damaged for good (rot, a misdirected write, an empty disk) only
- * ever hits one machine a run, and only while every group that it votes in has two other voters: never more copies of an
- * entry are hurt than the protocol can mend.
+ * Injects the faults of a plan and undoes them. Permanent damage (corruption, a misdirected write, an empty disk) hits
+ * only one machine per run, and only while every group in which it votes has two other voters. No more copies of an
+ * entry are ever damaged than the protocol can repair.
  */
 import { type Release, thisRelease } from '../../src/commands/machine/release.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
@@ -20,10 +20,10 @@ import { goodClock } from './world.ts'
 const machinesMax = 7
 const hourMs = 3_600_000
 const dayMs = 24 * hourMs
-/** Rot needs so long until it can't be mistaken for a torn write any more (the journal seals after 50 ms). */
+/** After this time, corruption can no longer be mistaken for a torn write. The journal seals after 50 ms. */
 const sealedMs = 400
 const supervisorMs = 1_000
-/** Raft messages whose loss hurts most by itself. */
+/** The Raft messages whose selective loss does the most harm. */
 const lossKinds = [
   ['MsgAppResp'],
   ['MsgHeartbeat', 'MsgHeartbeatResp'],
@@ -35,11 +35,11 @@ const lossKinds = [
   ['execute'],
 ] as const
 
-/** Chance that a message comes twice. */
+/** The probability that a message is duplicated. */
 export const duplicationOf = ({ amount }: Pick<Fault, 'amount'>) => amount * 0.2
 
 export class Trouble {
-  /** How often each kind really happened. */
+  /** How often each kind was actually injected. */
   readonly counts: Record<string, number> = {}
   private readonly cluster: SimCluster
   private victim: SimMachine | null = null
@@ -47,9 +47,9 @@ export class Trouble {
   /** Machines that only a `replace` brings back. */
   private readonly emptied = new Set<SimMachine>()
   private readonly stalledUntilMs = new Map<SimMachine, number>()
-  /** Not to be crashed before then. */
+  /** Machines that must not be crashed before the given time. */
   private readonly sparedUntilMs = new Map<SimMachine, number>()
-  /** Down by a plan, not by themselves: the supervisor leaves them alone until then. */
+  /** Machines that the plan took down. The supervisor leaves them alone until the given time. */
   private readonly downUntilMs = new Map<SimMachine, number>()
   private readonly fullDisks = new Map<SimMachine, () => void>()
   private readonly joiners = new Set<SimMachine>()
@@ -60,11 +60,11 @@ export class Trouble {
     this.supervise()
   }
 
-  /** From the boot on: whoever leads a group that has just entered a joint configuration crashes or is cut off. */
+  /** Starting at boot, crashes or partitions the leader of a group that has just entered a joint configuration. */
   disturbJoints(random: Prng): void {
     const { invariants, network, world } = this.cluster
     if (invariants === null) return
-    // Who hears of a change, but not that it is committed, has to finish it under another leader.
+    // A replica that gets a change but not its commit must finish it under another leader.
     invariants.journal.onChange = node => {
       const leader = this.cluster.machines.find(each => each.nodeId === node)
       if (this.isOver || leader === undefined || random.next() < 0.8) return
@@ -76,7 +76,7 @@ export class Trouble {
       const forMs = 500 + random.next() * 3_000
       const slow = random.next() < 0.3 ? this.leaderOf(group) : null
       if (slow !== null && !this.isOver) {
-        // The others may be a majority of those that come; of those that go they are none.
+        // The other replicas may be a majority of the incoming voters, but not of the outgoing ones.
         this.stall(slow, forMs / 8)
         return
       }
@@ -92,7 +92,7 @@ export class Trouble {
     }
   }
 
-  /** Some replicas apply late, as on a machine that has much to apply: reads and restarts meet them in between. */
+  /** Makes some replicas apply late, as on a busy machine, so that reads and restarts fall between commit and apply. */
   private slowApply(amount: number, random: Prng): void {
     const { invariants, world, machines } = this.cluster
     if (invariants === null) return
@@ -102,7 +102,7 @@ export class Trouble {
       const untilMs = heldUntilMs.get(replica) ?? 0
       if (untilMs > nowMs) return untilMs - nowMs
       if (this.isOver || random.next() > 0.05) return 0
-      // Most often for less than an election takes; now and then for longer than several.
+      // The delay is usually shorter than an election, and occasionally longer than several.
       const heldMs = 1 + random.next() * 80 * amount * (random.next() < 0.03 ? 40 : 1)
       heldUntilMs.set(replica, nowMs + heldMs)
       const machine = machines.find(each => each.nodeId === node)
@@ -115,7 +115,7 @@ export class Trouble {
     }
   }
 
-  /** From the boot on: nodes crash while the journal has just carried entries forward, and no checkpoint came since. */
+  /** Starting at boot, crashes nodes after the journal has copied entries forward and before the next checkpoint. */
   crashCopies(random: Prng): void {
     const { invariants, machines, sightings } = this.cluster
     if (invariants === null) return
@@ -129,8 +129,8 @@ export class Trouble {
   }
 
   /**
-   * Before the boot: one of the machines has a release that lacks a command, or what others write of a new form of the
-   * envelope (null), until it is upgraded; and nobody has thought of a feature level.
+   * Called before boot. Until it is upgraded, the machine runs a release that lacks `command` or, if that is null, the
+   * new envelope format that others write. No feature level guards the difference.
    */
   makeOlder(machine: SimMachine, command: string | null): void {
     if (command !== null) machine.release = releaseWithout(machine.release, command)
@@ -139,10 +139,10 @@ export class Trouble {
     this.older = machine
   }
 
-  /** What all machines run in the end. */
+  /** The release that all machines run in the end. */
   newest: Release = thisRelease
 
-  /** One machine after the other gets the next release; now and then one is set back, and up again at the end. */
+  /** Upgrades the machines one at a time. Occasionally one is downgraded, and upgraded again at the end. */
   private rollUpgrades(forMs: number, amount: number, random: Prng): boolean {
     if (this.newest === thisRelease) return false
     for (const machine of this.cluster.machines)
@@ -152,7 +152,7 @@ export class Trouble {
       this.later((0.5 + 0.5 * random.next()) * forMs, () => {
         const { machines } = this.cluster
         const machine = machines[random.below(machines.length)]!
-        // Of what the others write it may understand nothing: of three, two go on.
+        // A downgraded node may understand nothing that the others write, so two of three must be able to continue.
         if (machine.release !== this.newest || this.older !== null || !this.canLose(machine)) return
         this.victim = machine
         machine.mayMisread = true
@@ -161,7 +161,7 @@ export class Trouble {
     return true
   }
 
-  /** Another release, by a restart. False: not now. */
+  /** Restarts the machine with another release. Returns false if that is not possible now. */
   private change(machine: SimMachine, release: Release): boolean {
     if (machine === this.older || machine.ended === 'left' || this.isSpared(machine)) return false
     machine.release = release
@@ -170,7 +170,7 @@ export class Trouble {
     return true
   }
 
-  /** At the end: whatever is behind comes up. */
+  /** Upgrades all remaining machines at the end. */
   private changeAll(): void {
     const behind = this.behind
     for (const machine of behind) this.change(machine, this.newest)
@@ -191,7 +191,7 @@ export class Trouble {
       return
     }
     this.older = null
-    // What it did not understand it must not have passed over.
+    // It must not have skipped entries that it did not understand.
     const waiting = new Map<number, number>()
     for (const replica of older.node?.host.all() ?? [])
       if (replica.halted !== null && !older.node!.host.quarantined.has(replica.id))
@@ -214,16 +214,16 @@ export class Trouble {
 
   private older: SimMachine | null = null
 
-  /** A process begins: it may be asked things. */
+  /** Called when a process starts, so that it can be queried. */
   onStart: ((machine: SimMachine) => void) | null = null
-  /** A leader was just left with a minority, for so long. */
+  /** Called when a leader has been left with a minority for `forMs`. */
   onStranded: (machine: SimMachine, forMs: number) => void = () => {}
 
   begin(faults: readonly Fault[]): void {
     for (const fault of faults) this.cluster.world.at(fault.atMs, () => this.happen(fault))
   }
 
-  /** Everything is repaired, and nothing more breaks. */
+  /** Repairs everything and stops injecting faults. */
   end(): void {
     const { network, machines, world } = this.cluster
     this.isOver = true
@@ -238,17 +238,17 @@ export class Trouble {
       machine.log.mend()
       machine.clock.resume()
       this.downUntilMs.delete(machine)
-      // It may ask at addresses that all nodes have left since: its supervisor starts it again, with those of today.
+      // It may be calling addresses that all nodes have left, so its supervisor restarts it with the current ones.
       if (this.joiners.has(machine) && machine.node?.isServing() === false) machine.crash()
     }
     this.upgrade()
     this.changeAll()
     for (const machine of machines) machine.scrub()
-    // What is slow or late in a running process stays so until it starts again: that is no fault to wait for.
+    // A running process stays slow or late until it restarts. That is not a fault to wait for.
     world.note('healed')
   }
 
-  /** It need not wait any longer to come back. */
+  /** Lets the machine restart without further delay. */
   letUp(machine: SimMachine): void {
     this.downUntilMs.delete(machine)
   }
@@ -257,9 +257,9 @@ export class Trouble {
     return this.emptied.size > 0 || this.older !== null || this.behind.length > 0
   }
 
-  // --- Machines come up again -----------------------------------------------------------------------------------------
+  // --- Restarts ------------------------------------------------------------------------------------------------------
 
-  /** What systemd does: a process that ended is started again after a while. */
+  /** Restarts an exited process after a delay, as systemd does. */
   private supervise(): void {
     const { world, machines, sightings } = this.cluster
     world.at(supervisorMs, () => {
@@ -287,14 +287,13 @@ export class Trouble {
   }
 
   private start(machine: SimMachine): void {
-    // A process that met a failing disk is started again on a machine that was switched off and on.
+    // A process that hit a failing disk restarts after a power cycle.
     if (machine.ended !== null) machine.powerCycle()
     const seeds = this.cluster.machines.map(each => each.address)
     const started = machine.start({ seeds })
     const { node } = machine
     this.onStart?.(machine)
-    // A program that is refused ends, and the supervisor tries again; but for one that is told that it was let go before
-    // it had quite come.
+    // A rejected process exits and the supervisor retries, unless the node was removed before it had finished joining.
     started.catch((error: Error & { readonly code?: string }) => {
       if (node === null || machine.node !== node || machine.ended !== null) return
       machine.end(error.code === 'NOT_MEMBER' ? 'left' : error.message)
@@ -303,10 +302,10 @@ export class Trouble {
 
   private resumeMoves(): void {
     const via = this.serving()
-    // A pause may be done later than it was asked for: what counts is what the register says.
+    // A pause may be applied later than it was requested, so only the cluster metadata counts.
     if (via?.controller.metadata?.isPaused !== true) return
     via.rebalance('resume').catch(() => {
-      // No meta leader yet: later.
+      // The meta shard has no leader yet. This is retried later.
     })
   }
 
@@ -322,7 +321,7 @@ export class Trouble {
           this.start(machine)
         },
         () => {
-          // It is not known to be dead yet, or the meta shard has no leader: later.
+          // The node is not declared dead yet, or the meta shard has no leader. This is retried later.
         },
       )
     }
@@ -345,21 +344,21 @@ export class Trouble {
     world.note(fault.kind)
   }
 
-  /** Undoes something when the fault is over, unless all is healed by then. */
+  /** Runs `undo` when the fault ends, unless everything has healed by then. */
   private later(ms: number, undo: () => void): void {
     this.cluster.world.at(ms, () => {
       if (!this.isOver) undo()
     })
   }
 
-  /** False where the fault makes no sense now. */
+  /** Returns false if the fault does not apply now. */
   private apply({ kind, forMs, pick, amount }: Fault, machine: SimMachine): boolean {
     const { cluster } = this
     const { network, world, machines } = cluster
     const other = machines[Math.floor(pick / 1024) % machines.length]!
     const draw = world.random
     switch (kind) {
-      // Weather.
+      // Lasting conditions.
       case 'loss':
         network.faults.loss = amount * 0.15
         return true
@@ -417,7 +416,7 @@ export class Trouble {
         return this.crash(machine, forMs)
       case 'crash-in-recovery':
         if (!this.crash(machine, forMs)) return false
-        // Most of a recovery is over after some ms: the log is read, a leader heard of.
+        // Most of a recovery takes a few milliseconds: reading the log and finding a leader.
         this.later(forMs, () => {
           this.restart(machine)
           this.later(amount ** 3 * 100, () => {
@@ -474,7 +473,7 @@ export class Trouble {
         if (other === machine) return false
         network.clog(machine.address, other.address, forMs)
         return true
-      // Its connections stay open: nobody is refused, and what was on its way arrives when that is over.
+      // Its connections stay open. Nothing is refused, and data in flight arrives when the fault ends.
       case 'hang-leader': {
         const leader = this.leader(pick)
         if (leader === null) return false
@@ -487,7 +486,8 @@ export class Trouble {
 
       // Clocks.
       case 'wall-step': {
-        // One clock at a time: of three, two must be right for anybody to know the time. One voter starts with its own alone.
+        // Only one clock steps at a time, because two of three must be correct to determine the time. A sole voter
+        // starts with only its own.
         if (this.hasSingleVoters || machines.some(each => each.wallOffsetMs !== 0)) return false
         if (machines.some(each => each.remembersWrongClock)) return false
         const size = [1_000, 4_000, 30_000, dayMs, 365 * dayMs * 3][Math.floor(pick / 64) % 5]!
@@ -497,12 +497,12 @@ export class Trouble {
       }
 
       case 'clock-steps': {
-        // One machine under all of them, or one NTP server.
-        // While a cluster begins, wall clocks are all that it has.
+        // Models a shared host or a shared NTP server. While a cluster is starting, it has only wall clocks.
         if (machines.some(each => each.wallOffsetMs !== 0 || !each.knowsTime)) return false
         const { holdMs, freshMs } = clockLimits
         const isFollowed = forMs > holdMs - freshMs
-        // What is followed stays within the five minutes that a session may be ahead: clients here go by right clocks.
+        // Accepted steps stay within the five minutes that a session may be ahead, because clients here have correct
+        // clocks.
         const sizes = isFollowed ? [20_000, 60_000, 240_000] : [20_000, hourMs * 2, dayMs, 365 * dayMs * 2]
         const offMs = sizes[pick % sizes.length]! * (amount < 0.7 ? 1 : -1)
         this.stepAll(offMs)
@@ -561,7 +561,7 @@ export class Trouble {
       case 'join': {
         if (machines.length >= machinesMax) return false
         const joiner = cluster.add()
-        // Somebody may take the old one: it is refused if the cluster has gone on.
+        // Some joining nodes run the old release, and are rejected if the cluster has moved on.
         if (pick % 2 === 0) joiner.release = this.newest
         this.joiners.add(joiner)
         this.start(joiner)
@@ -581,7 +581,7 @@ export class Trouble {
     }
   }
 
-  /** The machine that leads a group; null where nobody does. */
+  /** The machine that leads a group, or null if there is none. */
   private leader(pick: number): SimMachine | null {
     const groups = [metaGroup, ...Array(this.cluster.settings.shardCount).keys()]
     return this.leaderOf(groups[Math.floor(pick / 64) % groups.length]!)
@@ -591,7 +591,7 @@ export class Trouble {
     return this.cluster.machines.find(({ node }) => node?.host.group(group)?.isLeader === true) ?? null
   }
 
-  /** False where it does not run, or must not crash now. It comes back after `downMs`. */
+  /** Returns false if the machine is not running or must not crash now. It restarts after `downMs`. */
   crash(machine: SimMachine, downMs: number): boolean {
     const { world } = this.cluster
     if (machine.node === null || this.isSpared(machine)) return false
@@ -602,8 +602,8 @@ export class Trouble {
   }
 
   /**
-   * As when pods are made anew: all machines, or all but one, come back elsewhere, or where another one was. What each is
-   * told of seeds are the places as they are when it starts.
+   * Models recreated pods: all machines, or all but one, return at new addresses or at each other's. Each gets the
+   * addresses that are current at its start as seeds.
    */
   private move(pick: number, downMs: number): boolean {
     const { machines, sightings, world } = this.cluster
@@ -620,7 +620,7 @@ export class Trouble {
     return true
   }
 
-  /** Ports given out, the first one of each machine among them. */
+  /** The number of ports assigned, including the first one of each machine. */
   private moves = 1
 
   private restartCleanly(machine: SimMachine, downMs: number): boolean {
@@ -637,7 +637,7 @@ export class Trouble {
     return true
   }
 
-  /** A journal that can't write can't seal what may have rotted either: such a disk is spared for a moment. */
+  /** A stalled journal cannot seal data that may have been corrupted, so such a disk is spared briefly. */
   private stall(machine: SimMachine, forMs: number): boolean {
     const { nowMs } = this.cluster.world
     if (this.isSpared(machine)) return false
@@ -658,9 +658,9 @@ export class Trouble {
     this.makeRoom(machine)
   }
 
-  // --- Damage for good ------------------------------------------------------------------------------------------------
+  // --- Permanent damage ----------------------------------------------------------------------------------------------
 
-  /** Whether every group with a voter on this machine has two others that are well. */
+  /** Whether every group with a voter on this machine has two other healthy voters. */
   private canLose(machine: SimMachine): boolean {
     if (this.victim !== null && this.victim !== machine) return false
     const { invariants } = this.cluster
@@ -673,7 +673,7 @@ export class Trouble {
       if (![...its.voters, ...its.votersOutgoing].some(isHere)) continue
       isVoter = true
       if (its.votersOutgoing.length > 0 || its.voters.length < 3) return false
-      // A voter goes by a joint configuration until it hears that its end is committed, and so needs the old majority.
+      // A voter uses a joint configuration until it learns that the exit is committed, and so needs the old majority.
       const heard = Math.min(...its.voters.map(id => invariants.ledgers.get(id)?.commit ?? 0))
       const isNeeded = (old: readonly number[]) => old.length < 3 && old.some(isHere)
       const from = Math.max(...[...configurations.keys()].filter(index => index <= heard))
@@ -695,7 +695,7 @@ export class Trouble {
     const { world } = this.cluster
     if (machine.clock.isPaused || this.emptied.has(machine) || !this.canLose(machine)) return false
     if ((this.stalledUntilMs.get(machine) ?? 0) > world.nowMs) return false
-    // The last frame of a process that died right behind it has no seal: rot in it can't be told from a torn write.
+    // If the process died right after its last frame, that frame has no seal, and corruption looks like a torn write.
     if (machine.node === null && machine.stoppedAtMs - machine.wroteAtMs < this.sealMs(machine)) return false
     const names = machine.disk.list('journal').map(name => `journal/${name}`)
     const path = names[where % Math.max(1, names.length)]
@@ -713,13 +713,13 @@ export class Trouble {
       for (let i = 0; i <= where % 3; i++) {
         const at = Math.floor(written * ((amount + i * 0.37) % 1))
         const isInSeal = seal !== null && at >= seal && at < seal + frameAlignment
-        // The last frame and the seal behind it rot together no more than a frame rots that has no seal yet.
+        // The last frame and its seal are never corrupted together, just as an unsealed frame never is.
         if (isInSeal && i > 0) continue
         machine.disk.flipBit(path, at, where % 8)
         if (isInSeal) break
       }
     } else {
-      // A sector lands where another one belongs.
+      // A misdirected write: one sector lands in the place of another.
       const from = Math.floor((written * amount) / 512) * 512
       const to = Math.floor((where % written) / 512) * 512
       if (from === to) return false
@@ -734,7 +734,7 @@ export class Trouble {
     return true
   }
 
-  /** So long after a write it is sealed for certain: the timer may be late. */
+  /** The time after which a write is definitely sealed, allowing for a late timer. */
   private sealMs({ clockFaults: { lateMeanMs, stallMsMax } }: SimMachine): number {
     return sealedMs + 10 * lateMeanMs + stallMsMax
   }
@@ -743,7 +743,7 @@ export class Trouble {
     return (this.sparedUntilMs.get(machine) ?? 0) > this.cluster.world.nowMs
   }
 
-  /** Rows that can't be read any more; then mostly a restart, whose replicas begin with those that are left. */
+  /** Makes rows unreadable, and then usually restarts the node so that its replicas start from the remaining rows. */
   private rotRows(machine: SimMachine, where: number, amount: number): boolean {
     if (machine.clock.isPaused || this.emptied.has(machine) || !this.canLose(machine)) return false
     if (machine.rotRow() === null) return false
@@ -762,7 +762,7 @@ export class Trouble {
     this.mendDisk(machine)
     machine.wipe()
     this.emptied.add(machine)
-    // Somebody starts it without having told the cluster: it must be refused.
+    // The operator starts it without notifying the cluster, which must reject it.
     if (pick % 3 === 0) this.later(200, () => this.start(machine))
     return true
   }
@@ -787,8 +787,8 @@ export class Trouble {
   }
 
   /**
-   * A leader that led before, gave it away and got it back, is left with as many others as are no majority: nothing of its
-   * first term may help it to take them for one.
+   * Leaves a leader that lost and regained leadership with only a minority. Nothing from its first term may make it
+   * mistake that minority for a quorum.
    */
   private strandLeader(pick: number, amount: number, forMs: number): boolean {
     const { machines, network } = this.cluster
@@ -821,7 +821,7 @@ export class Trouble {
   }
 }
 
-/** Where the seal is that ends what is in a file of the journal; null: nothing is sealed there. */
+/** The position of the final seal in a journal file, or null if it has none. */
 function sealIn(bytes: Bytes): number | null {
   let last: FrameHeader | null = null
   for (let at = 0; at < bytes.byteLength; at += frameAlignment) {

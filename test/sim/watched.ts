@@ -1,7 +1,6 @@
 /**
- * A watcher on the ports of a node's storage: what goes to the journal and what it confirms, and a digest of each
- * replica's rows that is always up to date. It stands in the objects' own methods, so that it is no wall between a port
- * and its user.
+ * Observes a node's storage ports: what the journal receives and confirms, and an always current digest of each
+ * replica's rows. It patches the objects' own methods instead of putting a wrapper between a port and its user.
  */
 
 import type { Bytes } from '../../src/lib/bytes.ts'
@@ -10,13 +9,13 @@ import type { Journal, JournalRecord, ReplicaState, StateStore } from '../../src
 import { mix } from './ledger.ts'
 
 export interface JournalWatcher {
-  /** A batch is handed to the journal. */
+  /** Called when a batch is given to the journal. */
   writing(batch: readonly JournalRecord[]): void
-  /** … and is durable. */
+  /** Called when the batch is durable. */
   written(batch: readonly JournalRecord[]): void
-  /** From here on nothing need be left of it … */
+  /** Called when a removal starts. The replica's data need not survive from here on. */
   removing(replica: number): void
-  /** … and from here on nothing is. */
+  /** Called when the removal is complete. */
   removed(replica: number): void
 }
 
@@ -41,18 +40,18 @@ export function watchJournal(journal: Journal, watcher: JournalWatcher): void {
 
 const watched = new WeakMap<ReplicaState, RowsWatch>()
 
-/** The digest of all rows of a state that was opened through a watched store; undefined: it was not. */
+/** The digest of all rows of a state, or undefined if it was not opened through a watched store. */
 export function rowsDigestOf(state: ReplicaState): number | undefined {
   return watched.get(state)?.digest
 }
 
-/** `look` runs a read of rows that nobody is to be punished for. */
+/** Runs a read of rows that is exempt from injected faults. */
 type Look = <Seen>(read: () => Seen) => Seen
 
-/** Sees each row that is written, and what stood there before. */
+/** Observes each row that is written, and its previous value. */
 export type RowWatcher = (key: string, value: Bytes, before: () => Bytes | undefined) => void
 
-/** `look` keeps what it reads from being held against anybody. */
+/** `look` exempts the observer's own reads from injected faults. */
 export function watchStates(store: StateStore, look: Look, seen: RowWatcher): void {
   const open = store.open.bind(store)
   store.open = replica => {
@@ -63,7 +62,7 @@ export function watchStates(store: StateStore, look: Look, seen: RowWatcher): vo
 }
 
 class RowsWatch {
-  /** Of all rows, whatever their order. */
+  /** An order-independent digest of all rows. */
   digest = 0
   private readonly hashes = new Map<string, number>()
 
@@ -96,7 +95,7 @@ class RowsWatch {
     }
   }
 
-  /** The rows are others now, or those of a checkpoint: the digest is made from what is really there. */
+  /** Recomputes the digest from the actual rows after they were replaced or loaded from a checkpoint. */
   private readAll(state: ReplicaState): void {
     this.hashes.clear()
     this.digest = 0
@@ -115,6 +114,6 @@ class RowsWatch {
 function rowHash(key: string, value: Bytes): number {
   let hash = 0x811c9dc5
   for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193)
-  // An empty row is not no row.
+  // An empty row differs from a missing one.
   return mix(hash, value.byteLength === 0 ? 0x5bd1e995 : crc32(value)) | 1
 }

@@ -1,7 +1,7 @@
 /**
- * A watch of all keys under trouble, and what is never to be seen of it: an entry twice or out of its shard's order, two
- * contents of one change, a cursor that goes back, or one that passes over a change which any replica applied, unless the
- * watch said that it was COMPACTED. What replicas applied is read from their own rings.
+ * A watch of all keys under faults. These are violations: an entry that is duplicated or out of its shard's order, a
+ * change with two contents, a cursor that moves backward, and a cursor that skips a change that any replica applied,
+ * unless the watch reported COMPACTED. The applied changes are read from the replicas' own rings.
  */
 import type { Change } from '../../src/keyspace/watch/changes.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
@@ -21,9 +21,9 @@ type Ended = { readonly kind: 'ended' }
 export class Watchers {
   private readonly cluster: SimCluster
   private readonly violated: (text: string) => void
-  /** Its own: a run is the same with and without its choices. */
+  /** A separate generator, so that the watcher's draws do not affect the rest of the run. */
   private readonly random = new Prng(11)
-  /** By shard, and then by the entry and its number. */
+  /** The changes seen, by shard and then by entry and number. */
   private readonly seen = new Map<number, Map<string, string>>()
   private readonly begun = new Map<number, number>()
   private readonly places = new Map<number, number>()
@@ -46,7 +46,7 @@ export class Watchers {
     }
   }
 
-  /** Watches at one node until that ends, or has had its time. */
+  /** Watches on one node until the node stops or its turn is over. */
   private async watch(machine: SimMachine, node: Node): Promise<void> {
     const { world } = this.cluster
     const untilMs = world.nowMs + 500 + this.random.below(8_000)
@@ -124,7 +124,7 @@ export class Watchers {
     }
   }
 
-  /** When all is quiet: it comes to the end, and has seen what the replicas' rings hold. */
+  /** After healing, checks that the watch reaches the end and has seen what the replicas' rings hold. */
   async finish(): Promise<void> {
     const { world, machines } = this.cluster
     const untilMs = world.nowMs + finishMs
@@ -154,7 +154,7 @@ export class Watchers {
       )
   }
 
-  /** How far each shard's replicas are. */
+  /** How far each shard's replicas have applied. */
   private ends(): (readonly [shard: number, end: number])[] {
     const ends = new Map<number, number>()
     for (const { node } of this.cluster.machines)
@@ -163,7 +163,7 @@ export class Watchers {
     return this.begun.size === 0 ? [] : [...ends]
   }
 
-  /** What it rejects with is answered; a node that dies settles nothing any more. */
+  /** Returns a rejection as a value, and stops waiting on `isOver`, because a dead node settles nothing. */
   private unless<T>(isOver: () => boolean, promise: Promise<T>): Promise<T | Error | Ended> {
     return new Promise(resolve => {
       let isSettled = false

@@ -1,8 +1,8 @@
 /**
- * What clients do to a simulated cluster, and what they may rightly expect. Registers, counters and texts go into a
- * history that is searched for an order afterwards (src/bench/linearizability); the other families have rules of their own, that need
- * no search: nothing that was acknowledged is missing, nothing is there twice or was never written, nothing that was gone
- * comes back.
+ * The client workload of a simulated cluster, and its expectations. Registers, counters and strings go into a history
+ * that is checked for linearizability afterward (src/bench/linearizability). The other families have their own rules,
+ * which need no search: nothing acknowledged is missing, nothing is duplicated or was never written, and nothing
+ * deleted reappears.
  */
 
 import { shardOfSlot, slotOf } from '../../src/api/slot.ts'
@@ -25,52 +25,52 @@ import { Things } from './things.ts'
 import { Watchers } from './watchers.ts'
 
 export interface LoadOptions {
-  /** Of each family. */
+  /** The number of keys per family. */
   readonly keys: number
   readonly clients: number
-  /** Mean pause of a client between two calls, ms. */
+  /** The mean pause of a client between two calls. */
   readonly thinkMs: number
-  /** Load and silence take turns, each so long; 0: there is always load. */
+  /** Load and silence alternate in phases of this length. Zero means continuous load. */
   readonly lullMs: number
-  /** All clocks are right, and nothing keeps the nodes from hearing what the others' show: an expiry is exact then. */
+  /** Whether all clocks are correct and all nodes receive each other's readings. Expiry is exact in that case. */
   readonly isTimely: boolean
-  /** The next release comes, with a command of its own. */
+  /** Whether the run includes the next release, which has a new command. */
   readonly hasNext: boolean
 }
 
 const isOfRedis = (name: string) => commands.get(name)?.redis !== undefined
 
-/** Stamps are whole milliseconds. */
+/** Timestamps are whole milliseconds. */
 const roundingMs = 2
 
-/** Of values of no meaning, chars. */
+/** The maximum length of a filler value, in characters. */
 const longestWord = 4_096
 
-/** Steps of the checker's search of all keys together; after that it says nothing. */
+/** The checker's search budget for all keys together. Beyond it, there is no verdict. */
 const searchStepsMax = 20_000
 
 /** A key that expires, as its owner knows it. */
 interface Lease {
   readonly value: string
   readonly begunMs: number
-  /** It may be gone from then on … */
+  /** The earliest time at which the key may be gone. */
   readonly untilMs: number
-  /** … and must be from then on, by clocks that are right. */
+  /** The time by which the key must be gone, if clocks are correct. */
   readonly lastMs: number
   readonly state: 'setting' | 'set' | 'unsure' | 'gone'
 }
 
 type Act = (client: Client) => Promise<unknown>
 
-/** Of a key that has expired, through any node. */
+/** The maximum number of stale reads of an expired key, through any node. */
 const staleReadsMax = 8
 
-/** Between two reads through a node that is watched. */
+/** The interval between reads through a node that is being probed. */
 const readEveryMs = 40
 
 export class Workload {
   readonly counters: CallCounters = { writes: 0, reads: 0, acknowledged: 0, unknown: 0, refused: 0 }
-  /** What no correct cluster answers. */
+  /** Responses that no correct cluster would give. */
   readonly violations: string[] = []
   readonly history = new History()
   private readonly cluster: SimCluster
@@ -119,7 +119,7 @@ export class Workload {
       client => this.backups.act(client),
       client => pipelines.act(client),
     ]
-    // Each run has its own mix, some families not at all; registers and counters always.
+    // Each run has its own mix and omits some families. Registers and counters are always included.
     this.families = all.map(
       (act, i) => [i < 2 || this.random.next() < 0.6 ? 0.2 + this.random.next() : 0, act] as const,
     )
@@ -129,7 +129,7 @@ export class Workload {
     for (let i = 0; i < options.clients; i++) {
       const ackLag = [0, 0, 3, 8][this.random.below(4)]!
       const draw = this.random.next()
-      // Some are two callers of one program: their writes overlap.
+      // Some clients share a session, like two callers in one program, so that their writes overlap.
       if (draw < 0.5 || session === null) session = new Session(cluster, ackLag)
       const client: Client = new Client(cluster, `c${i}`, {
         session: draw < 0.8 ? session : null,
@@ -141,7 +141,7 @@ export class Workload {
     }
   }
 
-  /** Lets the calls under way end and begins no more. */
+  /** Lets the calls in flight finish and starts no more. */
   stop(): void {
     this.isRunning = false
   }
@@ -153,7 +153,7 @@ export class Workload {
   private next(client: Client): void {
     const { world } = this.cluster
     const { thinkMs, lullMs } = this.options
-    // In a lull nothing begins: shards are quiet, and only what is under way goes on.
+    // No call starts during a lull, so shards go idle once the calls in flight finish.
     const phaseMs = lullMs === 0 ? 0 : world.nowMs % (2 * lullMs)
     const restMs = phaseMs < lullMs ? 0 : 2 * lullMs - phaseMs
     world.at(restMs + 0.5 - thinkMs * Math.log(1 - client.random.next()), () => {
@@ -181,7 +181,7 @@ export class Workload {
     this.violations.push(`${Math.round(this.cluster.world.nowMs)} ms: ${text}`)
   }
 
-  /** Each is written once, so that a read says which write it saw. */
+  /** Returns a unique value, so that a read identifies the write that it saw. */
   private token(client: Client): string {
     return `${client.name}-${++this.tokens}`
   }
@@ -190,11 +190,11 @@ export class Workload {
     return `${name}${client.random.below(this.options.keys)}`
   }
 
-  // --- A history of single keys: registers with compare-and-set chains, counters, texts ------------------------------
+  // --- Single-key history: registers with compare-and-set, counters, strings -----------------------------------------
 
-  /** Values begun by key: the only ones that a read, stale or not, may answer. */
+  /** The values that were ever sent for each key. No read, stale or not, may return any other. */
   private readonly begun = new Map<string, Set<string>>()
-  /** What clients saw last: what they compare with. */
+  /** The last value that clients saw, which they use for compare-and-set. */
   private readonly seen = new Map<string, string | null>()
 
   private async register(client: Client): Promise<void> {
@@ -235,7 +235,7 @@ export class Workload {
     } else if (answer === 'false') sightings.see('compareFailed')
   }
 
-  /** `null` for a done call that answers nothing, undefined where it was not done. */
+  /** Returns null for a completed call without a value, and undefined for a call that did not complete. */
   private async noted(
     client: Client,
     f: string,
@@ -260,7 +260,7 @@ export class Workload {
       this.violated(`a stale read of ${key} answered ${outcome.text}, which nobody wrote`)
   }
 
-  /** A process has just begun: whoever asks it now must not be told less than it told before. */
+  /** Queries a process that has just started. It must not return older data than it did before. */
   greet(machine: SimMachine): void {
     const { world, settings } = this.cluster
     const { node } = machine
@@ -269,13 +269,13 @@ export class Workload {
         if (!this.isRunning || node === null || machine.node !== node || machine.clock.isPaused) return
         for (let shard = 0; shard < settings.shardCount; shard++) {
           const call = { command: 'GET', args: [fromUtf8('x')], session: null, read: 'stale' as const }
-          // What it answers is looked at where it answers (invariants.ts).
+          // The response is checked where it is produced (invariants.ts).
           node.execute({ ...call, forward: false, hops: 1, shard, timeoutMs: 1 }).catch(() => {})
         }
       })
   }
 
-  /** Reads of registers through one node, which may lead no longer: none may miss what another leader acknowledged. */
+  /** Reads registers through one node, which may be deposed. No read may miss what another leader acknowledged. */
   readThrough({ nodeId }: SimMachine, forMs: number): void {
     for (let atMs = 0; atMs < forMs; atMs += readEveryMs)
       this.cluster.world.at(atMs, () => {
@@ -302,7 +302,7 @@ export class Workload {
     else await this.noted(client, 'incr', key, 'INCRBY', [String(client.random.below(1_000))], answered)
   }
 
-  /** A counter that only the next release has: nobody may be told that it counted before all members know how. */
+  /** A counter that only the next release has. No increment may be acknowledged before all members support it. */
   private async young(client: Client, isAsked = false): Promise<boolean> {
     const { sightings } = this.cluster
     const key = 'n'
@@ -322,12 +322,12 @@ export class Workload {
     const key = this.key(client, 't')
     const draw = client.random.next()
     if (draw < 0.35) await this.noted(client, 'get', key, 'GET', [], outcome => outcome.text)
-    // Texts stay short: a state of the search is a whole text.
+    // Strings stay short, because each search state holds a whole string.
     else if (draw < 0.5) await this.noted(client, 'set', key, 'SET', [''], () => undefined)
     else await this.noted(client, 'append', key, 'APPEND', [`${this.token(client)} `], () => undefined)
   }
 
-  /** A refusal that no family expects is a violation. */
+  /** A rejection that no family expects is a violation. */
   private async run(
     client: Client,
     command: string,
@@ -337,7 +337,7 @@ export class Workload {
     const outcome = isRead ? await client.read(command, args) : await client.write(command, args)
     if (outcome.kind !== 'refused' || outcome.error === null) return outcome
     const { code, message } = outcome.error
-    // Also later: a leader that has just started may have an old copy of the register.
+    // This may also happen later, because a leader that has just started may have stale cluster metadata.
     if (code === 'LEVEL_TOO_LOW' && command === nextCommand) this.cluster.sightings.see('levelRefused')
     else if (!isExpected(code)) this.violated(`${command} ${args.join(' ')}: ${message}`)
     return outcome
@@ -363,7 +363,7 @@ export class Workload {
     if (outcome.kind === 'done') acknowledged.add(member)
   }
 
-  // --- A queue: what goes in comes out once ---------------------------------------------------------------------------
+  // --- A queue: each element comes out once --------------------------------------------------------------------------
 
   private readonly pushed = { begun: new Set<string>(), acknowledged: new Set<string>() }
   private readonly popped = new Set<string>()
@@ -435,7 +435,7 @@ export class Workload {
     let most = sum.most
     const outcome = await this.run(client, command, args, true)
     if (outcome.kind !== 'done') return
-    // What was begun meanwhile may be in it; what was refused meanwhile is not in `most` any more, and not in it.
+    // The sum may include increments that started meanwhile. Those rejected meanwhile are in neither it nor `most`.
     most = Math.max(most, sum.most)
     const seen = Number(outcome.text ?? '0')
     if (!(seen >= least && seen <= most))
@@ -448,11 +448,11 @@ export class Workload {
 
   private async expiring(client: Client): Promise<void> {
     const { world } = this.cluster
-    // A write of unknown outcome may take effect later: then its client goes on with another key.
+    // A write with an unknown outcome may take effect later, so its client continues with another key.
     const key = `e-${client.process}`
     const lease = this.leases.get(key)
     if (lease?.state === 'gone' && client.random.next() < 0.5) {
-      // Gone is gone, under whatever leader and by whatever clock.
+      // An expired key stays gone, under any leader and any clock.
       const outcome = await this.run(client, 'GET', [key], true)
       if (outcome.kind === 'done' && outcome.text !== null && this.leases.get(key) === lease)
         this.violated(`${key} is back with ${outcome.text}, it had expired`)
@@ -471,7 +471,8 @@ export class Workload {
       const made = { ...mine, untilMs, lastMs, state: isDone ? 'set' : 'unsure' } as const
       this.leases.set(key, made)
       if (!isShort || !isDone) return
-      // Just when it expires: by the wall clock it is gone, by the log's, which only writes move, perhaps not yet.
+      // Reads right at the expiry. The key is gone by the wall clock, but perhaps not by the log clock, which only
+      // writes advance.
       await new Promise<void>(resolve => world.at(ttlMs + client.random.below(60), resolve))
       if (client.random.next() < 0.5) await this.readStaleLease(client, key, made)
       else await this.readLease(client, key, made)
@@ -487,7 +488,7 @@ export class Workload {
     const outcome = await this.run(client, 'GET', [key], true)
     if (outcome.kind !== 'done' || this.leases.get(key) !== lease) return
     if (outcome.text === null) {
-      // Stamps may be half a second ahead of the median clock, and clocks drift.
+      // Timestamps may be half a second ahead of the median clock, and clocks drift.
       const followedMs = this.cluster.clockSteps.aheadMsMax(world.nowMs)
       const slackMs = 600 + 0.05 * (world.nowMs - begunMs) + 0.05 * world.nowMs + followedMs
       if (state === 'set' && world.nowMs < untilMs - slackMs)
@@ -504,7 +505,10 @@ export class Workload {
       this.violated(`${key} holds ${outcome.text}, its owner wrote ${value}`)
   }
 
-  /** On a quiet shard nothing tells a follower that time has passed: it must know, as far back as it says that its state is. */
+  /**
+   * On an idle shard, no entry shows a follower that time has passed. It must still know the time to within the
+   * staleness that it reports.
+   */
   private async readStaleLease(client: Client, key: string, lease: Lease): Promise<void> {
     const { world, sightings } = this.cluster
     for (let i = 0; i < staleReadsMax; i++) {
@@ -521,8 +525,8 @@ export class Workload {
   }
 
   /**
-   * "Gone" was made true for everybody before it was said: rows that are no older than the answer have no such key, whoever
-   * reads them and whatever clock he has.
+   * An expiry is replicated before it is reported. Rows that are at least as new as the response have no such key,
+   * whatever the reader's clock.
    */
   private async readExpired(client: Client, key: string, revision: number): Promise<void> {
     const { machines, sightings, settings } = this.cluster
@@ -540,7 +544,7 @@ export class Workload {
       )
   }
 
-  // --- One hash tag: two keys that are always written together, and one that moves ------------------------------------
+  // --- One hash tag: two keys written together, and one that moves ---------------------------------------------------
 
   private async pair(client: Client): Promise<void> {
     const tag = `{p${client.random.below(this.options.keys)}}`
@@ -563,7 +567,7 @@ export class Workload {
     if (!this.isTokenMade) {
       this.isTokenMade = true
       const made = await this.run(client, 'SET', [places[0], 'token'], false)
-      // Of unknown outcome it might still be made later, while the other one moves.
+      // With an unknown outcome, the token might still be created later, while the other one moves.
       this.isTokenMade = made.kind !== 'refused'
       this.isMoving = made.kind === 'done'
       return
@@ -576,17 +580,17 @@ export class Workload {
       return
     }
     const [from, to] = client.random.next() < 0.5 ? places : [places[1], places[0]]
-    // A missing source is a refusal that is expected here.
+    // A rejection for a missing source is expected here.
     await client.write('RENAME', [from, to])
   }
 
   private isMoving = false
 
-  // --- Every other command: nothing is expected but that all replicas agree -------------------------------------------
+  // --- All other commands: the replicas only have to agree -----------------------------------------------------------
 
   /**
-   * Streams are left to those who know what is in them, and others' keys are not deleted. What the catalogue answers has no
-   * session: a repetition finds the fence deleted, and says so.
+   * Streams are left to the workloads that know their contents, and the keys of other families are not deleted. Catalog
+   * commands have no session, so a retry finds the fence deleted and reports that.
    */
   private readonly names = [...commands.values()].filter(
     ({ isInternal, keys, name }) =>
@@ -596,7 +600,7 @@ export class Workload {
   private async anything(client: Client): Promise<void> {
     const { random } = client
     if (random.next() < 0.5) {
-      // As programs call them, so that most are applied.
+      // Uses realistic arguments, so that most calls are applied.
       const [name, ...args] = randomCall(random, isOfRedis) as [string, ...string[]]
       if (commands.get(name)!.access === 'read') await client.read(name, args)
       else await client.write(name, args)
@@ -605,7 +609,7 @@ export class Workload {
     const command = this.names[random.below(this.names.length)]!
     const { min, max } = command.arity
     const count = Math.min(max, min + random.below(4))
-    // Now and then one that fills sectors: what is torn by a crash is torn inside of it.
+    // Occasionally a value spans several sectors, so that a crash can tear it.
     const long = random.next() < 0.1 ? 'y'.repeat(random.below(longestWord)) : null
     const word = () =>
       long ?? [String(random.below(20)), `w${random.below(4)}`, '0', '-1', '1', 'x'][random.below(6)]!
@@ -618,9 +622,9 @@ export class Workload {
     else await client.write(command.name, args)
   }
 
-  // --- The end --------------------------------------------------------------------------------------------------------
+  // --- Final checks --------------------------------------------------------------------------------------------------
 
-  /** After all has healed: what must be there is there, through every node. */
+  /** After healing, checks through every node that all expected data is present. */
   async finish(): Promise<void> {
     const client = new Client(this.cluster, 'end', {
       session: new Session(this.cluster, 0),
@@ -647,9 +651,9 @@ export class Workload {
       await this.compacted.finish(client)
       await this.things.finish(client)
       await this.groups.finish(client)
-      // Every member runs the next release now, and knows that all do.
+      // Every member now runs the next release and knows that all others do.
       const isRefused = this.options.hasNext && !(await this.young(client, true))
-      // A shard that has all the sessions it may have takes no new one, whatever is asked.
+      // A shard at its session limit accepts no new session, whatever the command.
       if (isRefused && !client.lastTrouble.startsWith('SESSION_FULL'))
         this.violated(`${nextCommand} is refused through ${nodeId} at the end: ${client.lastTrouble}`)
       if (set.kind === 'done') this.finishSet(new Set(itemsOf(set.reply).map(({ key }) => key ?? '')))
@@ -677,7 +681,7 @@ export class Workload {
   }
 
   private checkHistory(): void {
-    // Steps are counted by looks at this clock, so that a verdict does not depend on the machine.
+    // Steps are counted as readings of this clock, so that the verdict does not depend on the machine.
     let steps = 0
     const verdict = check(this.history.operations, kvModel(null), {
       now: () => steps++,
@@ -696,7 +700,7 @@ export class Workload {
   }
 }
 
-/** Refusals that any call may meet. */
+/** Rejections that any call may get. */
 function isExpected(code: string): boolean {
   return code.startsWith('SESSION_') || code === 'UNKNOWN_COMMAND'
 }

@@ -2,8 +2,8 @@ import type { Clock } from '../../src/lib/clock.ts'
 import { Prng } from '../../src/lib/prng.ts'
 
 /**
- * Time and chance of a simulated cluster. One queue of events, one seed; nothing happens but what was scheduled, so the
- * same seed gives the same run. After each event all promises settle before the next one runs.
+ * The time and randomness of a simulated cluster: one event queue and one seed. Only scheduled events happen, so the
+ * same seed gives the same run. All promises settle after each event, before the next one runs.
  */
 interface Event {
   readonly atMs: number
@@ -14,28 +14,28 @@ interface Event {
 const askAgainMs = 25
 const tickMs = 50
 
-/** Between two turns of Node's own loop, each of them a system call: signals and errors that nobody caught are seen there. */
+/** Each turn of the Node.js event loop costs a system call, but signals and uncaught errors are seen only there. */
 const eventsBetweenTurns = 100
 const turn = () => new Promise<void>(resolve => setImmediate(resolve))
-/** Resolves when all promises have settled: Node goes on with the next tick when none is left to run. */
+/** Resolves when all promises have settled, since Node.js runs the next tick only when none is left to run. */
 const settled = () => new Promise<void>(resolve => process.nextTick(resolve))
 
-/** Milliseconds since 1970 at which simulated time begins. */
+/** The Unix time at which simulated time starts. */
 const epochMs = Date.UTC(2026, 0, 1)
 
 export class World {
   readonly random: Prng
   nowMs = 0
-  /** Events run, and a rolling hash of what happened when: the run's fingerprint. */
+  /** The number of events run and a rolling hash of what happened when. Together they are the run's fingerprint. */
   eventCount = 0
   hash = 0x811c9dc5
-  /** The process in which the event that runs now happens, as it named itself; null: none. Watchers look at it after. */
+  /** The owner of the running event, or null. Observers check that process after the event. */
   current: object | null = null
   /** Called after each event, when all promises have settled. */
   onEvent: (() => void) | null = null
-  /** Called with a process that threw what nobody caught. */
+  /** Called with a process that threw an uncaught exception. */
   onCrash: ((owner: object, error: Error) => void) | null = null
-  /** Asked before each event: true ends the run, whatever it waits for. */
+  /** Called before each event. True ends the run, whatever it is waiting for. */
   isOver: (() => boolean) | null = null
   private readonly heap: Event[] = []
   private sequence = 0
@@ -48,18 +48,18 @@ export class World {
     return epochMs + this.nowMs
   }
 
-  /** Notes something observable, so that two runs can be compared. */
+  /** Records an observable event, so that two runs can be compared. */
   note(text: string): void {
     for (let i = 0; i < text.length; i++)
       this.hash = Math.imul(this.hash ^ text.charCodeAt(i), 0x01000193) >>> 0
   }
 
-  /** Events to come. */
+  /** The number of pending events. */
   get waiting(): number {
     return this.heap.length
   }
 
-  /** Runs what may end a process by an exception that nobody catches. */
+  /** Runs code whose uncaught exception crashes the owning process. */
   guard(owner: object, run: () => void): void {
     try {
       run()
@@ -73,7 +73,7 @@ export class World {
     this.push({ atMs: this.nowMs + Math.max(0, delayMs), sequence: this.sequence++, run })
   }
 
-  /** Runs events until `isDone` or until simulated `untilMs` has passed. True when done. */
+  /** Runs events until `isDone` or until simulated `untilMs` has passed. Returns true if done. */
   async run(untilMs: number, isDone: () => boolean = () => false): Promise<boolean> {
     for (;;) {
       if (isDone()) return true
@@ -95,8 +95,8 @@ export class World {
   }
 
   /**
-   * The same for a question that takes longer than an event: it is asked now and then. Events go on for a moment after that, or
-   * what follows would always meet the nodes' ticks.
+   * Like `run`, for a condition that costs more than an event and is only polled. Events continue briefly afterward, or
+   * the next step would always coincide with the nodes' ticks.
    */
   async runPatiently(untilMs: number, isDone: () => boolean): Promise<boolean> {
     let nextMs = this.nowMs
@@ -142,29 +142,29 @@ function isBefore(a: Event, b: Event): boolean {
   return a.atMs < b.atMs || (a.atMs === b.atMs && a.sequence < b.sequence)
 }
 
-/** What is wrong with a machine's clocks. */
+/** The faults of a machine's clocks. */
 export interface ClockFaults {
-  /** Local seconds a true second. */
+  /** Local seconds per true second. */
   rate: number
-  /** How much later than asked a timer fires, ms: the mean of an exponential. */
+  /** The mean of the exponentially distributed delay of a timer. */
   lateMeanMs: number
-  /** Chance that a timer comes very late, as when a process is not scheduled, and by how much at most. */
+  /** The probability that a timer is very late, as when a process is descheduled, and the maximum delay. */
   stallRate: number
   stallMsMax: number
 }
 
 export const goodClock: Readonly<ClockFaults> = { rate: 1, lateMeanMs: 0, stallRate: 0, stallMsMax: 0 }
 
-/** The clock of one life of a process: its timers die with it. `wallOffsetMs` is by how much its wall clock is wrong. */
+/** The clock of one process, whose timers die with it. `wallOffsetMs` is the error of its wall clock. */
 export class ProcessClock implements Clock {
   wallOffsetMs = 0
   isAlive = true
-  /** While true, timers that fire are put off: the process is stopped (SIGSTOP). */
+  /** While true, timers are deferred, as if the process had received SIGSTOP. */
   isPaused = false
   private readonly held: (() => void)[] = []
   private readonly world: World
   private readonly faults: Readonly<ClockFaults>
-  /** Of whom the events are: `world.current` while they run. */
+  /** The owner of its events, which is `world.current` while they run. */
   private readonly owner: object | null
   private readonly random: Prng | null
 
@@ -200,7 +200,7 @@ export class ProcessClock implements Clock {
     return this.random.next() < stallRate ? late + this.random.next() * stallMsMax : late
   }
 
-  /** Runs in this process after `ms`, if it still lives. */
+  /** Runs a callback in this process after `ms`, if it is still alive. */
   soon(ms: number, run: () => void): void {
     this.world.at(ms, () => {
       if (!this.isAlive) return

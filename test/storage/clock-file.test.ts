@@ -8,7 +8,7 @@ import { ClockFile, machineClock } from '../../src/storage/clock-file.ts'
 const nowMs = 1_700_000_000_000
 const hourMs = 3_600_000
 
-describe("the cluster's time of a process that ended", () => {
+describe('the cluster time of a process that exited', () => {
   const directory = mkdtempSync(join(tmpdir(), 'roundhouse-clock-'))
   const path = join(directory, 'clock')
   const machine = { boot: 'first', awake: 1_000_000, slept: 0 }
@@ -28,23 +28,23 @@ describe("the cluster's time of a process that ended", () => {
   })
   after(() => rmSync(directory, { recursive: true }))
 
-  it('goes on for the next one', () => {
+  it('continues in the next process', () => {
     machine.awake += 5_000
     assert.equal(open().recall(), nowMs + 5_000)
   })
 
-  it('counts the hours that the machine slept', () => {
+  it('includes the hours that the machine slept', () => {
     machine.slept = 8 * hourMs
     assert.equal(open().recall(), nowMs + 8 * hourMs)
   })
 
-  it('does not count a container’s new uptime for a sleep', () => {
+  it('does not mistake a container’s new uptime for sleep', () => {
     machine.slept = -machine.awake
     machine.awake += 5_000
     assert.equal(open().recall(), nowMs + 5_000)
   })
 
-  it('is forgotten with the machine’s boot, and where the file is damaged', () => {
+  it('is discarded after a reboot or if the file is corrupt', () => {
     machine.boot = 'second'
     assert.equal(open().recall(), null)
     machine.boot = 'first'
@@ -59,7 +59,7 @@ describe("the cluster's time of a process that ended", () => {
     }
   })
 
-  it('is written again only when it was put right', () => {
+  it('is rewritten only after a correction', () => {
     const file = open()
     const before = readFileSync(path, 'utf8')
     machine.awake += 60_000
@@ -69,7 +69,7 @@ describe("the cluster's time of a process that ended", () => {
     assert.notEqual(readFileSync(path, 'utf8'), before)
   })
 
-  it('is measured by a clock of this machine that runs', () => {
+  it('is measured by a local clock that advances', () => {
     const { awakeMs, upMs } = machineClock()
     assert.ok(awakeMs() > 0 && upMs() > awakeMs() - 2_000)
   })

@@ -5,12 +5,12 @@ import { isError } from '../../src/errors.ts'
 import { type DataDirectory, openDataDirectory } from '../../src/storage/data-directory.ts'
 
 /**
- * A process that opens data directories as it is told, a line a command, and answers with a line of JSON:
+ * A process that opens data directories on command. It reads one command per line and responds with a line of JSON:
  *
  *     open PATH     opens it as node1           {"opened": startCount} or {"refused": message}
- *     close         closes what it has open     {"closed": true}
+ *     close         closes the open directory   {"closed": true}
  *     user ID       becomes this user           {"user": ID}
- *     count PATH    opens and closes for ever   {"opened": startCount}, again and again
+ *     count PATH    opens and closes forever    {"opened": startCount}, repeatedly
  */
 const random = { next: Math.random, below: () => 0, bytes: (length: number) => randomBytes(length) }
 const say = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)

@@ -35,7 +35,7 @@ after(() => {
   rmSync(root, { recursive: true, force: true })
 })
 
-/** A path that nothing is at yet. */
+/** Returns a path that does not exist yet. */
 const newPath = () => join(root, `d${made++}`)
 const open = (path: string, nodeId: string | null = 'node1') => openDataDirectory({ path, nodeId, random })
 const nodeFile = (path: string) => join(path, 'node.json')
@@ -46,7 +46,7 @@ function newDirectory(): string {
   return path
 }
 
-/** A directory that node1 has lived in. */
+/** Returns a directory that node1 has used. */
 async function usedDirectory(): Promise<string> {
   const path = newPath()
   const directory = await open(path)
@@ -72,7 +72,7 @@ function listening(path: string): Promise<Server> {
   })
 }
 
-/** Leaves a socket that nobody listens on, as a killed process does. */
+/** Leaves a socket without a listener, as a killed process does. */
 async function leaveDeadSocket(path: string): Promise<void> {
   const server = await listening(`${path}-`)
   linkSync(`${path}-`, path)
@@ -115,7 +115,7 @@ async function start(wrapper: readonly string[] = []): Promise<Child> {
 }
 
 describe('a data directory', () => {
-  it('is made with its parents, for a node without a cluster, with a random store id', async () => {
+  it('is created with its parents, without a cluster and with a random store ID', async () => {
     const path = join(newPath(), 'a', 'b')
     const directory = await open(path)
     assert.equal(directory.path, path)
@@ -129,7 +129,7 @@ describe('a data directory', () => {
     other.close()
   })
 
-  it('keeps its ids and counts every start', async () => {
+  it('keeps its IDs and counts every start', async () => {
     const path = newPath()
     const first = await open(path)
     first.setClusterId('cluster-a')
@@ -147,7 +147,7 @@ describe('a data directory', () => {
     assert.deepEqual(readdirSync(await usedDirectory()), ['node.json'])
   })
 
-  it('is opened for whatever node lives there when no id is given, and never made then', async () => {
+  it('is opened for its current node if no ID is given, and is never created in that case', async () => {
     const path = await usedDirectory()
     const directory = await open(path, null)
     assert.equal(directory.identity.nodeId, 'node1')
@@ -158,7 +158,7 @@ describe('a data directory', () => {
     assert.equal(existsSync(absent), false)
   })
 
-  it('belongs to one cluster for ever', async () => {
+  it('belongs to one cluster forever', async () => {
     const directory = await open(await usedDirectory())
     directory.setClusterId('cluster-a')
     assert.throws(
@@ -173,7 +173,7 @@ describe('a data directory', () => {
     directory.close()
   })
 
-  it('reports a cluster id that could not be written, then and ever after', async () => {
+  it('reports a failure to write the cluster ID, then and on every later call', async () => {
     const path = newPath()
     const directory = await open(path)
     mkdirSync(join(path, 'node.json.tmp'))
@@ -185,11 +185,11 @@ describe('a data directory', () => {
     directory.close()
   })
 
-  it('of another node is refused, and both are named', async () => {
+  it('of another node is rejected, and the error names both nodes', async () => {
     await refused(await usedDirectory(), /belongs to node node1, not to node2/, 'node2')
   })
 
-  it('of a newer format is refused, and both formats are named', async () => {
+  it('of a newer format is rejected, and the error names both formats', async () => {
     const path = newDirectory()
     const text = '{"format":7,"somethingNew":true}'
     writeFileSync(nodeFile(path), text)
@@ -197,14 +197,14 @@ describe('a data directory', () => {
     assert.equal(readFileSync(nodeFile(path), 'utf8'), text)
   })
 
-  it('that is not empty and has no node.json is refused and left as it is', async () => {
+  it('that is not empty and has no node.json is rejected and left unchanged', async () => {
     const path = newDirectory()
     for (const name of ['d', 'c', 'b', 'a']) writeFileSync(join(path, name), name)
     await refused(path, /no node\.json and is not empty \(a, b, c, …\)/)
     assert.deepEqual(readdirSync(path), ['a', 'b', 'c', 'd'])
   })
 
-  it('may hold lost+found, logs and what a crash left before node.json was there', async () => {
+  it('may contain lost+found, logs and the leftovers of a crash before node.json was written', async () => {
     const path = newDirectory()
     mkdirSync(join(path, 'lost+found'))
     mkdirSync(join(path, 'logs'))
@@ -217,7 +217,7 @@ describe('a data directory', () => {
     directory.close()
   })
 
-  it('is refused with the reason when it is no directory, or lies below something else', async () => {
+  it('is rejected with the reason if it or one of its parents is not a directory', async () => {
     const file = newPath()
     writeFileSync(file, 'x')
     await refused(file, /not a directory/)
@@ -228,10 +228,10 @@ describe('a data directory', () => {
     assert.equal(readFileSync(file, 'utf8'), 'x')
   })
 
-  it('is refused with the reason when its user may not read or write it', async () => {
+  it('is rejected with the reason if its user may not read or write it', async () => {
     const path = await usedDirectory()
     const child = await start()
-    // Root may do everything: the child becomes somebody else, now that it has read its own program.
+    // Root bypasses permissions, so the child switches to another user now that it has loaded its program.
     if (process.getuid!() === 0) {
       chmodSync(root, 0o755)
       await child.ask('user 65534')
@@ -254,7 +254,7 @@ describe('a data directory', () => {
     await child.kill()
   })
 
-  it('holds a node.json that is whole after kill -9 at any moment, and a count that never falls', async () => {
+  it('has an intact node.json after kill -9 at any moment, and a start count that never decreases', async () => {
     const path = newPath()
     let counted = 0
     for (const starts of [1, 7, 20, 40]) {
@@ -270,7 +270,7 @@ describe('a data directory', () => {
     }
   })
 
-  it('draws the store id from the randomness that it is given', async () => {
+  it('draws the store ID from the injected random source', async () => {
     const paths = [newPath(), newPath()]
     const ids = []
     for (const path of paths) {
@@ -283,7 +283,7 @@ describe('a data directory', () => {
 })
 
 describe('node.json', () => {
-  it('of no kind of garbage is believed, or overwritten', async () => {
+  it('is never trusted or overwritten if it contains garbage', async () => {
     const path = await usedDirectory()
     const text = readFileSync(nodeFile(path), 'utf8')
     const cases: readonly (readonly [string | Uint8Array, RegExp])[] = [
@@ -321,7 +321,7 @@ describe('node.json', () => {
     directory.close()
   })
 
-  it('shows every flipped bit that changes what it says', async () => {
+  it('detects every flipped bit that changes its meaning', async () => {
     const bytes = readFileSync(nodeFile(await usedDirectory()))
     const whole = parseIdentity(bytes)
     assert.equal(typeof whole, 'object')
@@ -333,7 +333,7 @@ describe('node.json', () => {
     }
   })
 
-  it('is refused, never crashed on, whatever it holds', () => {
+  it('is rejected without a crash, whatever it contains', () => {
     fc.assert(
       fc.property(
         fc.oneof(
@@ -349,7 +349,7 @@ describe('node.json', () => {
 })
 
 describe('the lock of a data directory', () => {
-  it('refuses a second process, and the same one a second time', async () => {
+  it('rejects a second process, and a second open by the same process', async () => {
     const path = newPath()
     const directory = await open(path)
     const before = readFileSync(nodeFile(path))
@@ -371,7 +371,7 @@ describe('the lock of a data directory', () => {
     const child = await start()
     assert.deepEqual(await child.ask(`open ${path}`), { opened: 1 })
     child.process.kill('SIGSTOP')
-    // More callers than the kernel keeps for a process that accepts none.
+    // These are more connections than the kernel queues for a process that accepts none.
     for (let i = 0; i < 300; i++) {
       assert.deepEqual(await lockDirectory(path, random), {
         kind: 'refused',
@@ -385,7 +385,7 @@ describe('the lock of a data directory', () => {
     directory.close()
   })
 
-  it('goes to exactly one of five starters when its holder is killed, again and again', async () => {
+  it('goes to exactly one of five contenders each time its holder is killed', async () => {
     const path = newPath()
     const starters = await Promise.all(Array.from({ length: 5 }, () => start()))
     let holder = await start()
@@ -407,7 +407,7 @@ describe('the lock of a data directory', () => {
     await Promise.all(starters.map(starter => starter.kill()))
   })
 
-  it('goes to exactly one of many starters inside one process', async () => {
+  it('goes to exactly one of many contenders in one process', async () => {
     const path = newDirectory()
     for (let round = 0; round < 20; round++) {
       await leaveDeadSocket(join(path, 'LOCK'))
@@ -419,7 +419,7 @@ describe('the lock of a data directory', () => {
     }
   })
 
-  it('is not taken from a starter that came before, nor waited for without end', async () => {
+  it('is neither taken from an earlier contender nor awaited forever', async () => {
     const path = newDirectory()
     const lower = await listening(join(path, `LOCK.${'0'.repeat(32)}`))
     assert.deepEqual(await lockDirectory(path, random), {
@@ -435,7 +435,7 @@ describe('the lock of a data directory', () => {
     higher.close()
   })
 
-  it('is taken by the starter that waited when the other one gives up', async () => {
+  it('goes to the waiting contender when the other one withdraws', async () => {
     const path = newDirectory()
     const higher = await listening(join(path, `LOCK.${'f'.repeat(32)}`))
     higher.once('connection', socket => {
@@ -447,10 +447,10 @@ describe('the lock of a data directory', () => {
     if (lock.kind === 'locked') lock.release()
   })
 
-  it('is taken by the starter that waited when the other one dies, and what it left is swept', async () => {
+  it('goes to the waiting contender when the other one dies, and its leftovers are removed', async () => {
     const path = newDirectory()
     const higher = await listening(join(path, 'socket'))
-    // A second name stays behind when the socket closes, as after a kill.
+    // A hard link remains when the socket closes, as after a kill.
     linkSync(join(path, 'socket'), join(path, `LOCK.${'f'.repeat(32)}`))
     higher.once('connection', socket => {
       higher.close()
@@ -462,7 +462,7 @@ describe('the lock of a data directory', () => {
     if (lock.kind === 'locked') lock.release()
   })
 
-  it('that is not a socket is refused and kept', async () => {
+  it('that is not a socket is rejected and left in place', async () => {
     const path = await usedDirectory()
     writeFileSync(join(path, 'LOCK'), 'somebody’s')
     await refused(path, /LOCK in it is not a socket/)
@@ -479,7 +479,7 @@ describe('the lock of a data directory', () => {
     assert.ok(existsSync(join(path, 'LOCK')))
   })
 
-  it('holds below a path longer than a socket address', async () => {
+  it('works under a path that is longer than a socket address', async () => {
     const path = join(newPath(), 'x'.repeat(150), 'é'.repeat(100))
     const directory = await open(path)
     await refused(path, /another process holds it/)
@@ -493,7 +493,7 @@ describe('the lock of a data directory', () => {
     again.close()
   })
 
-  it('is one for a path by any name', async () => {
+  it('is the same for every name of a path', async () => {
     const path = newPath()
     const directory = await open(path)
     const link = newPath()
@@ -505,7 +505,7 @@ describe('the lock of a data directory', () => {
   const unshare = ['unshare', '--net', '--pid', '--ipc', '--uts', '--fork', '--kill-child']
   const canUnshare =
     process.platform === 'linux' && spawnSync(unshare[0]!, [...unshare.slice(1), 'true']).status === 0
-  it('holds between containers that share a volume', { skip: !canUnshare && 'needs unshare' }, async () => {
+  it('works across containers that share a volume', { skip: !canUnshare && 'needs unshare' }, async () => {
     const path = newPath()
     const container = await start(unshare)
     assert.deepEqual(await container.ask(`open ${path}`), { opened: 1 })
@@ -546,8 +546,8 @@ describe('the lock of a data directory', () => {
   })
 })
 
-describe('whether a data directory was left clean', () => {
-  it('is said by who closed it so, and by nobody who did not', async () => {
+describe('the clean shutdown flag of a data directory', () => {
+  it('is set only by a clean close', async () => {
     const path = newPath()
     const first = await open(path)
     assert.equal(first.wasClean, true, 'a new one holds nothing half-way')

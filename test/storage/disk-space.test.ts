@@ -9,7 +9,7 @@ import { ProcessClock, World } from '../sim/world.ts'
 const mebibyte = 2 ** 20
 const reserveBytes = 8 * mebibyte
 
-/** A disk of which `freeBytes` are free before the reserve is filled. */
+/** A disk that has `freeBytes` free before the reserve is filled. */
 function make(freeBytes: number, dataBytes?: () => number, reusableBytes = () => 0) {
   const world = new World(1)
   const clock = new ProcessClock(world)
@@ -20,8 +20,8 @@ function make(freeBytes: number, dataBytes?: () => number, reusableBytes = () =>
   return { disk, open, run }
 }
 
-describe('the room on a disk', () => {
-  it('has a reserve, filled after the start, that counts as room', async () => {
+describe('disk space', () => {
+  it('has a reserve that is filled after startup and counts as free', async () => {
     const { disk, open, run } = make(30 * mebibyte)
     const space = open()
     assert.equal(space.state, 'ok')
@@ -35,7 +35,7 @@ describe('the room on a disk', () => {
     assert.equal(open().reservedBytes, reserveBytes, 'the next start has it already')
   })
 
-  it('has a reserve that grows with the data, of bytes that do not compress', async () => {
+  it('has a reserve of incompressible bytes that grows with the data', async () => {
     let dataBytes = 0
     const { disk, open, run } = make(200 * mebibyte, () => dataBytes)
     const space = open()
@@ -50,7 +50,7 @@ describe('the room on a disk', () => {
     assert.ok(deflateSync(some).byteLength > mebibyte)
   })
 
-  it('goes from ok over nearly full to full, where the reserve is given up, and back by itself', async () => {
+  it('goes from ok to nearly full to full, which releases the reserve, and recovers automatically', async () => {
     const { disk, open, run } = make(40 * mebibyte)
     const space = open()
     await run(60_000)
@@ -73,7 +73,7 @@ describe('the room on a disk', () => {
     assert.ok(await run(120_000, () => space.reservedBytes === reserveBytes), 'the reserve is made again')
   })
 
-  it('is full while writes find none, whatever the file system counts', async () => {
+  it('is full while writes fail for lack of space, whatever the file system reports', async () => {
     const { open, run } = make(60 * mebibyte)
     const space = open()
     await run(60_000)
@@ -85,12 +85,12 @@ describe('the room on a disk', () => {
     assert.ok(await run(5_000, () => space.state === 'ok'))
   })
 
-  it('is full from the first look on when it starts so', () => {
+  it('is full at the first check if the node starts on a full disk', () => {
     const { open } = make(1 * mebibyte)
     assert.equal(open().state, 'full')
   })
 
-  it('goes on without a reserve that can not be made', async () => {
+  it('works without a reserve if none can be created', async () => {
     const { disk, open, run } = make(60 * mebibyte)
     disk.fault = (operation, path) =>
       operation === 'open' && path === 'reserve' ? Object.assign(new Error('no'), { code: 'EDQUOT' }) : null

@@ -1,6 +1,7 @@
 /**
- * earlier-release.tgz is the data directory of a node of release 0.1.0 (feature level 2) that was stopped, started again and
- * killed: a key, a hash and 20 records from before the stop, a key from after it. What it wrote must open for ever.
+ * earlier-release.tgz is the data directory of a release 0.1.0 node (feature level 2) that was stopped, restarted and
+ * killed. It holds a key, a hash and 20 records from before the stop, and a key from after it. Every later release must
+ * open it.
  */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -20,7 +21,7 @@ const path = mkdtempSync(join(tmpdir(), 'earlier-release-'))
 after(() => rmSync(path, { recursive: true }))
 
 describe('the data directory of an earlier release', () => {
-  it('opens, with all that was in it', async () => {
+  it('opens with all of its contents', async () => {
     await extractArchive(join(import.meta.dirname, 'earlier-release.tgz'), path)
     const directory = await openDataDirectory({ path, nodeId: 'node1', random: systemRandom })
     assert.deepEqual([directory.identity.startCount, directory.wasClean], [3, false])
@@ -44,7 +45,7 @@ describe('the data directory of an earlier release', () => {
         ([key, value]) => key + Buffer.from(value).toString('latin1'),
       )
     })
-    // What no checkpoint had yet is in the journal.
+    // Whatever no checkpoint covered yet is in the journal.
     const all = [...rows, ...entries.map(({ data }) => Buffer.from(data).toString('latin1'))]
     for (const [key, value] of [
       ['greeting', 'hello'],

@@ -28,7 +28,7 @@ function assertRows(state: ReplicaState, seeds: readonly (number | null)[]): voi
   for (const [row, seed] of seeds.entries()) assert.equal(state.get(key(row))?.[1] ?? null, seed)
 }
 
-/** A checkpoint of `store` that finds no room, and what comes after it. */
+/** Runs a checkpoint of `store` on a full disk, and then checks the recovery. */
 async function fullAndBack(store: LayeredStateStore, fill: () => void, empty: () => void): Promise<void> {
   const state = store.open(1)
   const seeds: (number | null)[] = Array.from({ length: rowCount }, () => 1)
@@ -41,7 +41,7 @@ async function fullAndBack(store: LayeredStateStore, fill: () => void, empty: ()
   }
   state.delete(key(10))
   const refused = state.checkpoint(meta(2))
-  // Put while the checkpoint is under way: newer than the rows that come back from it.
+  // This put happens during the checkpoint, so it is newer than the rows that the failed checkpoint returns.
   state.put(key(0), value(3))
   state.put(key(10), value(3))
   state.delete(key(2))
@@ -60,7 +60,7 @@ async function fullAndBack(store: LayeredStateStore, fill: () => void, empty: ()
 }
 
 describe('a checkpoint on a full disk', () => {
-  it('is refused, keeps its rows in memory, and is made once there is room', { skip }, async () => {
+  it('fails, keeps its rows in memory, and succeeds once there is space', { skip }, async () => {
     const store = new LmdbStateStore({ directory: disk!.path })
     await fullAndBack(
       store,
@@ -77,7 +77,7 @@ describe('a checkpoint on a full disk', () => {
     await again.close()
   })
 
-  it('is refused by the twin in the same way', async () => {
+  it('fails in the same way in the in-memory store', async () => {
     let hasCapacity = true
     const store = new MemoryStateStore({
       stateDisk: new MemoryDisk(),
@@ -96,7 +96,7 @@ describe('a checkpoint on a full disk', () => {
     )
   })
 
-  it('lets a replica be destroyed once there is room', { skip }, async () => {
+  it('lets a replica be destroyed once there is space', { skip }, async () => {
     const store = new LmdbStateStore({ directory: disk!.path })
     disk!.fill()
     let isGone = false
@@ -122,7 +122,7 @@ describe('a checkpoint on a full disk', () => {
 })
 
 describe("a node's directory on a disk that filled up while the node was down", () => {
-  it('opens by what was kept in reserve', { skip }, async () => {
+  it('opens by using the reserve', { skip }, async () => {
     const path = join(disk!.path, 'node')
     const options = { path, nodeId: 'node1', random: systemRandom }
     const first = await openDataDirectory(options)
@@ -141,7 +141,7 @@ describe("a node's directory on a disk that filled up while the node was down", 
     third.close()
   })
 
-  it('gets its lock by the reserve too, where not even a name finds room', { skip }, async () => {
+  it('also gets its lock by using the reserve, even if no inode is free', { skip }, async () => {
     // The root, the directory, node.json, its draft, LOCK, and the reserve.
     const names = SmallDisk.make(2 ** 20, 6)!
     after(() => names.remove())
@@ -149,7 +149,7 @@ describe("a node's directory on a disk that filled up while the node was down", 
     const options = { path, nodeId: 'node1', random: systemRandom }
     const first = await openDataDirectory(options)
     first.close()
-    // What a crash left of a write; it goes before the next one.
+    // node.json.tmp is the leftover of a crashed write. It is removed before the next write.
     for (const name of ['node.json.tmp', 'reserve', 'other']) writeFileSync(join(path, name), '')
     assert.throws(() => writeFileSync(join(path, 'one more'), ''), { code: 'ENOSPC' })
     const second = await openDataDirectory(options)

@@ -1,6 +1,7 @@
 /**
- * The process that journal-kill.integration.test.ts kills: writes batches to a real disk as fast as they become durable and prints
- * `batch term` for each that was acknowledged. Arguments: the directory, the first batch's number.
+ * The process that journal-kill.integration.test.ts kills. It writes batches to a real disk as fast as they become
+ * durable, and prints the number of each acknowledged one. Its arguments are the directory and the number of the first
+ * batch.
  */
 import { writeSync } from 'node:fs'
 import { systemClock } from '../../src/lib/clock.ts'
@@ -16,7 +17,7 @@ const { journal } = Journal.open({ disk: new FileDisk(root), clock: systemClock,
 const next = (number: number): void => {
   journal.write(batchOf(number), error => {
     if (error !== null) throw error
-    // Not buffered: what was printed was acknowledged, however the process ends.
+    // The output is unbuffered, so every printed batch was acknowledged, however the process ends.
     writeSync(1, `${number}\n`)
     if (number % 50 === 0) for (const replica of [1, 2, 3]) journal.compact(replica, number - 10, 1)
     next(number + 1)

@@ -26,7 +26,7 @@ const fate = (sector: CrashFate['sector'], seed = 1): CrashFate => ({
 })
 
 describe('a crash image of the journal', () => {
-  /** A journal with something synced, then one batch in flight; the models before and after it. */
+  /** A journal with synced data and one batch in flight, and the models before and after that batch. */
   const midWrite = (batch: (harness: Harness) => JournalRecord[], filled = 0): [Harness, Models, Models] => {
     const harness = new Harness(11, { segmentBytes: 8192 })
     harness.open()
@@ -57,7 +57,7 @@ describe('a crash image of the journal', () => {
   for (const [name, batch] of Object.entries(batches)) {
     for (const filled of [0, 5800]) {
       const where = filled > 0 ? ', the first of a segment,' : ''
-      it(`of ${name}${where} holds it all or nothing of it, whatever sectors arrived`, () => {
+      it(`of ${name}${where} holds all or none of it, whichever sectors were written`, () => {
         const [harness, before, after] = midWrite(batch, filled)
         const sectors = harness.disk.unsynced()
         assert.ok(sectors.length <= 14, `${sectors.length} sectors`)
@@ -72,7 +72,7 @@ describe('a crash image of the journal', () => {
         }
       })
 
-      it(`of ${name}${where} holds it all or nothing of it, wherever one sector is torn or garbled`, () => {
+      it(`of ${name}${where} holds all or none of it, whichever sector is torn or garbled`, () => {
         const [harness, before, after] = midWrite(batch, filled)
         const sectors = harness.disk.unsynced()
         for (let torn = 0; torn < sectors.length; torn++) {
@@ -93,7 +93,7 @@ describe('a crash image of the journal', () => {
     }
   }
 
-  it('is recovered once: what the first start cut stays cut, whatever happens to the second', () => {
+  it('is recovered once: what the first start truncated stays truncated, whatever happens to the second', () => {
     const [harness, before] = midWrite(batches.vote ?? batches['a vote']!)
     const sectors = harness.disk.unsynced()
     assert.equal(sectors.length, 1)
@@ -112,7 +112,7 @@ describe('a crash image of the journal', () => {
   })
 })
 
-/** `before`, or with the vote where that arrived. */
+/** Returns `before`, with the vote if that reached the disk. */
 function modelsOf(harness: Harness, before: Models): Models {
   const vote = [record(2, { hardState: { term: 9, vote: 2, commit: 0 } })]
   return holds(harness.opened, before) ? before : applyBatch(before, vote)
@@ -172,7 +172,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('reopen' as const) }) },
 )
 
-/** Runs steps against the journal and a line of models: the durable one first, then one for each frame in flight. */
+/** Runs steps against the journal and a sequence of models: the durable one, then one for each frame in flight. */
 class Run {
   readonly harness: Harness
   private timeline: Models[] = [new Map()]
@@ -212,7 +212,7 @@ class Run {
         const { index, term } = model.snapshotPoint
         const last = lastIndexOf(model)
         const to = step.beyond ? last + 3 : index + Math.round((last - index) * step.share)
-        // Only what is durable here is applied, and so checkpointed: a frame in flight must not replace it.
+        // Only locally durable entries are applied and checkpointed, so a frame in flight must not replace them.
         if (this.timeline.length > 1 && this.timeline[0]!.get(replica) !== model) break
         const termThere =
           model.entries.find(entry => entry.index === to)?.term ?? model.entries.at(-1)?.term ?? term
@@ -306,7 +306,7 @@ class Run {
 }
 
 describe('the journal under random work and crashes', () => {
-  it('holds after every crash all that was acknowledged, and nothing that was not written', () => {
+  it('holds all acknowledged data after every crash, and nothing that was not written', () => {
     const seen = { copied: 0, frames: 0 }
     fc.assert(
       fc.property(fc.array(step, { minLength: 20, maxLength: 120, size: 'max' }), fc.nat(), (steps, seed) => {

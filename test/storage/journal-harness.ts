@@ -1,6 +1,6 @@
 /**
- * A journal on a simulated disk and clock, beside a model of what it must hold. Nothing happens by itself: `settle`
- * runs the device, `advance` the clock.
+ * A journal on a simulated disk and clock, with a model of what it must hold. Nothing happens on its own: `settle` runs
+ * the device, and `advance` runs the clock.
  */
 
 import assert from 'node:assert/strict'
@@ -16,7 +16,7 @@ export interface Model {
   hardState: HardState
   configuration: Uint8Array | null
   snapshotPoint: { index: number; term: number }
-  /** Of the last snapshot that was installed: the journal is durable about that one. */
+  /** The index of the last installed snapshot, which the journal stores durably. */
   resetIndex: number
   entries: Entry[]
 }
@@ -63,7 +63,7 @@ export class Harness {
     return this.opened
   }
 
-  /** What power loss leaves is the caller's choice on `disk`; here the process and its timers go. */
+  /** Discards the process and its timers. The caller decides on `disk` what a power loss leaves. */
   restart(disk = this.disk): OpenedJournal {
     this.tasks = []
     this.timers = []
@@ -100,7 +100,7 @@ export class Harness {
     }
   }
 
-  /** Writes and waits; throws what `done` got. */
+  /** Writes a batch and waits. Throws the error that `done` receives. */
   write(...batch: JournalRecord[]): void {
     const result = this.start(...batch)
     this.settle()
@@ -175,7 +175,7 @@ export function lastIndexOf(model: Model): number {
   return model.entries.at(-1)?.index ?? model.snapshotPoint.index
 }
 
-/** `models` after `batch`; what was passed in stays as it was. */
+/** Returns `models` after `batch`, without modifying the input. */
 export function applyBatch(models: Models, batch: readonly JournalRecord[]): Models {
   const after = new Map(models)
   for (const { replica, hardState, entries, configuration, reset } of batch) {
@@ -207,7 +207,7 @@ export function compactModel(models: Models, replica: number, index: number, ter
   return after
 }
 
-/** Everything of one replica from `from` on that the journal serves. Reads the entries in pieces. */
+/** Reads, in chunks, all entries of one replica that the journal serves, starting at `from`. */
 export function entriesFrom(journal: Journal, replica: number, from: number): Entry[] {
   const last = journal.lastIndex(replica)
   const entries: Entry[] = []
@@ -218,14 +218,14 @@ export function entriesFrom(journal: Journal, replica: number, from: number): En
 }
 
 /**
- * One recovered replica is what `model` says. The journal may remember more than what was compacted: what the last
- * durable frame did not know of. It may be damaged there too; a host has it in its checkpoint.
+ * Asserts that a recovered replica matches `model`. The journal may still hold compacted entries, if the last durable
+ * frame predates the compaction. Those may be damaged, because a host has them in its checkpoint.
  */
 function assertReplica(journal: Journal, recovery: ReplicaRecovery, model: Model): void {
   const { replica, hardState, configuration, snapshotPoint, lastIndex, damaged } = recovery
   assert.deepEqual(hardState, model.hardState)
   assert.deepEqual(configuration === null ? null : new Uint8Array(configuration), model.configuration)
-  // With a message of its own: to make one, node:assert parses the whole file.
+  // This has an explicit message, because node:assert parses the whole file to generate one.
   const isBetween =
     snapshotPoint.index >= model.resetIndex && snapshotPoint.index <= model.snapshotPoint.index
   assert.ok(isBetween, `replica ${replica} begins after ${snapshotPoint.index}`)
@@ -235,12 +235,12 @@ function assertReplica(journal: Journal, recovery: ReplicaRecovery, model: Model
   assert.deepEqual(found.map(summaryOf), model.entries.map(summaryOf))
 }
 
-/** Short: node:assert takes minutes to show how two long arrays differ. */
+/** Entries are summarized because node:assert takes minutes to diff two long arrays. */
 function summaryOf({ index, term, kind, data }: Entry): string {
   return `${index} ${term} ${kind} ${createHash('sha1').update(data).digest('hex')}`
 }
 
-/** The journal, just opened, holds exactly `models`, undamaged. */
+/** Asserts that the newly opened journal holds exactly `models`, undamaged. */
 export function assertHolds({ journal, recovered, damage }: OpenedJournal, models: Models): void {
   assert.deepEqual(damage, [])
   assert.deepEqual(
@@ -260,7 +260,9 @@ export function holds(opened: OpenedJournal, models: Models): boolean {
   }
 }
 
-/** What a restarted host does: it knows from its checkpoints what may go, whatever the journal still remembers. */
+/**
+ * Compacts as a restarted host does, which knows from its checkpoints what is obsolete, whatever the journal retains.
+ */
 export function recompact(journal: Journal, models: Models): void {
   for (const [replica, { snapshotPoint }] of models) {
     journal.compact(replica, snapshotPoint.index, snapshotPoint.term)

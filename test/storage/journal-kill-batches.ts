@@ -2,10 +2,10 @@ import { Prng } from '../../src/lib/prng.ts'
 import type { Entry } from '../../src/raft/types.ts'
 import type { JournalRecord } from '../../src/shard/ports.ts'
 
-/** Small segments: the writer comes round many times before it is killed. */
+/** Segments are small, so that the writer recycles them many times before it is killed. */
 export const killOptions = { directory: 'journal', segmentBytes: 256 * 1024, budgetBytes: 2 * 1024 * 1024 }
 
-/** What batch `number` (from 1) holds: entry `number` of three replicas, made from the number alone. */
+/** Batch `number` (from 1) holds entry `number` of three replicas, derived from the number alone. */
 export function batchOf(number: number): JournalRecord[] {
   return [1, 2, 3].map(replica => ({
     replica,

@@ -15,7 +15,9 @@ import { entryOf, killOptions } from './journal-kill-batches.ts'
 const root = mkdtempSync(join(tmpdir(), 'journal-'))
 after(() => rmSync(root, { recursive: true }))
 
-/** Runs a writer from batch `from` on, kills it with -9 at about its `count`th; returns the last acknowledged batch. */
+/**
+ * Runs a writer from batch `from`, kills it with -9 after about `count` batches, and returns the last acknowledged one.
+ */
 async function writeAndKill(from: number, count: number): Promise<number> {
   const script = join(import.meta.dirname, 'journal-child.ts')
   const child = spawn(process.execPath, [...programArguments(script), root, String(from)], {
@@ -31,12 +33,12 @@ async function writeAndKill(from: number, count: number): Promise<number> {
   const ended = deferred<string | null>()
   child.on('close', (_, signal) => ended.resolve(signal))
   assert.equal(await ended.promise, 'SIGKILL')
-  // The last line may be half of one.
+  // The last line may be incomplete.
   return Number(printed.split('\n').at(-2))
 }
 
 describe('the journal on a real disk', () => {
-  it('has after kill -9 every batch that was acknowledged, bytes and all', async () => {
+  it('has every acknowledged batch byte for byte after kill -9', async () => {
     let next = 1
     for (const count of [1, 37, 400]) {
       const acknowledged = await writeAndKill(next, count)

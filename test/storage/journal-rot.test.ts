@@ -14,7 +14,7 @@ import {
 const forgotten = Number.MAX_SAFE_INTEGER
 const path = 'data/journal/segment-000001'
 
-/** Three replicas, five frames and a seal in one segment; some entries are overwritten later. */
+/** Three replicas, five frames and a seal in one segment. Some entries are overwritten later. */
 function sealed(seed = 5): { harness: Harness; models: Models; frameEnds: number[] } {
   const harness = new Harness(seed)
   harness.open()
@@ -57,7 +57,7 @@ function find(harness: Harness, needle: Uint8Array, from = 0): number {
 }
 
 describe('a replica whose last entry is damaged', () => {
-  it('takes a note of it, which is there at the next start, as the damage is', () => {
+  it('accepts a note of the damage, and both are there at the next start', () => {
     const harness = new Harness(7)
     harness.open()
     harness.settle()
@@ -83,8 +83,8 @@ describe('a replica whose last entry is damaged', () => {
   })
 })
 
-describe('a flipped bit in what the journal synced and sealed', () => {
-  it('is found wherever it is, never served, never silently cut', () => {
+describe('a flipped bit in synced and sealed journal data', () => {
+  it('is detected anywhere, never served and never silently truncated', () => {
     const { harness, models, frameEnds } = sealed()
     const end = frameEnds.at(-1)!
     let silent = 0
@@ -95,7 +95,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
       const { journal, recovered, damage, torn } = other.restart(disk)
       assert.equal(torn, null)
       if (damage.length === 0) {
-        // Padding: not a bit of it means anything.
+        // The bit is in padding, which has no meaning.
         silent++
         assertHolds(other.opened, models)
         continue
@@ -124,7 +124,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.ok(silent < end / 2, `${silent} of ${end} bytes are padding`)
   })
 
-  it('is found again by every start until later records heal it', () => {
+  it('is detected by every start until later records heal it', () => {
     const { harness, models } = sealed()
     harness.disk.flipBit(path, find(harness, models.get(2)!.entries[1]!.data))
     const first = harness.restart().damage
@@ -132,7 +132,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.deepEqual(harness.crash().damage, first)
   })
 
-  it('in an entry is placed: segment, position, replica, index', () => {
+  it('in an entry is reported with its segment, position, replica and index', () => {
     const { harness, models } = sealed()
     const position = find(harness, models.get(2)!.entries[1]!.data)
     harness.disk.flipBit(path, position + 17)
@@ -146,7 +146,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.equal(journal.entries(2, 1, 2, 1e6).length, 1)
   })
 
-  it('in an entry that was overwritten since is reported and harms nobody', () => {
+  it('in an entry that was later overwritten is reported and harmless', () => {
     const { harness, models } = sealed()
     const gone = find(harness, models.get(1)!.entries[1]!.data) + 20
     harness.disk.flipBit(path, gone)
@@ -158,7 +158,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.ok(recovered.every(found => found.damaged === null))
   })
 
-  it('in an entry is healed by an append over it and by a compaction behind it', () => {
+  it('in an entry is healed by an append over it and by a compaction past it', () => {
     for (const heal of ['append', 'compact']) {
       const { harness, models } = sealed()
       harness.disk.flipBit(path, find(harness, models.get(2)!.entries[1]!.data))
@@ -171,9 +171,9 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     }
   })
 
-  it('in a header or a directory blames only those whose later records do not clear them', () => {
+  it('in a header or a directory affects only the replicas that later records do not clear', () => {
     const { harness, frameEnds } = sealed()
-    // The fourth frame holds entries of replica 3 and nothing after it does; 1 and 2 wrote once more.
+    // The fourth frame is the last with entries of replica 3. Replicas 1 and 2 wrote once more.
     const disk = harness.disk.clone()
     disk.flipBit(path, frameEnds[2]! + 30)
     const { recovered, damage } = new Harness(1, harness.options).restart(disk)
@@ -191,7 +191,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     )
   })
 
-  it('in a vote makes the replica damaged for good, until its next record', () => {
+  it('in a vote marks the replica as damaged until its next record', () => {
     const { harness, frameEnds } = sealed()
     // The head of the last record of the fifth frame: the hard state of replica 2.
     const disk = harness.disk.clone()
@@ -209,13 +209,13 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.equal(other.crash().recovered.find(found => found.replica === 2)!.damaged, null)
   })
 
-  it('in the frame that opens a segment blames those of whom only bounds follow', () => {
+  it('in the first frame of a segment affects the replicas for which only bounds follow', () => {
     const harness = new Harness(3)
     harness.open()
     harness.write(
       record(2, { hardState: { term: 3, vote: 1, commit: 2 }, entries: harness.entriesOf(1, 2, 3) }),
     )
-    // The first segments go: what is known of replica 2 stands in the frame that opens the last one.
+    // The first segments are recycled, so all that is known of replica 2 is in the first frame of the last one.
     for (let i = 1; i <= 30; i++) {
       harness.write(record(1, { entries: [harness.entry(i, 1, 3000)] }))
       harness.journal.compact(1, i, 1)
@@ -230,7 +230,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.deepEqual(two?.damaged, { from: 3, to: forgotten })
   })
 
-  it('that comes while running is met by the read, not served', () => {
+  it('that appears at run time is detected by the read and not served', () => {
     const harness = new Harness(1, { cacheBytes: 0 })
     harness.open()
     const entries = harness.entriesOf(1, 3, 1)
@@ -241,7 +241,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
     assert.equal(harness.journal.entries(1, 1, 2, 1e6).length, 1)
   })
 
-  it('in the last frame is rot once it is sealed, and a torn tail before', () => {
+  it('in the last frame is corruption after the seal, and a torn tail before it', () => {
     for (const isSealed of [true, false]) {
       const harness = new Harness(1)
       harness.open()
@@ -257,7 +257,7 @@ describe('a flipped bit in what the journal synced and sealed', () => {
   })
 })
 
-describe('a segment of the journal that is gone or whose first frame is rotten', () => {
+describe('a journal segment that is missing or has a corrupt first frame', () => {
   const many = () => {
     const harness = new Harness(3)
     harness.open()
@@ -272,7 +272,7 @@ describe('a segment of the journal that is gone or whose first frame is rotten',
     return { harness, models }
   }
 
-  it('is reported, and those are blamed who have entries there', () => {
+  it('is reported, and affects the replicas that have entries in it', () => {
     const { harness, models } = many()
     const paths = harness.paths()
     const disk = harness.disk.clone()
@@ -289,7 +289,7 @@ describe('a segment of the journal that is gone or whose first frame is rotten',
     assert.equal(journal.entries(1, one!.damaged.to, 21, 1e9).length, 21 - one!.damaged.to)
   })
 
-  it('is reported when it was the oldest that is wanted', () => {
+  it('is reported if it was the oldest one needed', () => {
     const { harness } = many()
     const disk = harness.disk.clone()
     disk.unlink(harness.paths()[0]!)
@@ -302,7 +302,7 @@ describe('a segment of the journal that is gone or whose first frame is rotten',
     assert.deepEqual([one.lastIndex, one.damaged!.from], [20, 1])
   })
 
-  it('still says its later entries', () => {
+  it('still yields its later entries', () => {
     const { harness } = many()
     const disk = harness.disk.clone()
     disk.flipBit(harness.paths()[1]!, 20)
@@ -315,9 +315,9 @@ describe('a segment of the journal that is gone or whose first frame is rotten',
   })
 })
 
-describe('a replica whose vote was in a frame that has rotted', () => {
+describe('a replica whose vote was in a corrupt frame', () => {
   for (const frames of [8, 40])
-    it(`is still known as damaged after ${frames} frames of others, which begin new segments`, () => {
+    it(`is still marked as damaged after ${frames} frames of other replicas, which start new segments`, () => {
       const { harness, frameEnds } = sealed()
       harness.disk.flipBit(path, frameEnds.at(-2)! + 20)
       const damageOfTwo = () => harness.restart().recovered.find(({ replica }) => replica === 2)!.damaged?.to

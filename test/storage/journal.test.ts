@@ -13,7 +13,7 @@ function opened(seed = 1, options: ConstructorParameters<typeof Harness>[1] = {}
 }
 
 describe('the journal', () => {
-  it('is empty when made', () => {
+  it('is empty when it is created', () => {
     const harness = opened()
     assert.deepEqual(harness.opened.recovered, [])
     assert.deepEqual(
@@ -32,7 +32,7 @@ describe('the journal', () => {
     assert.equal(harness.disk.counts.commits, before + 1, `after ${commits}`)
   })
 
-  it('shows entries as soon as write returns, and done comes later', () => {
+  it('shows entries as soon as write returns, and calls done later', () => {
     const harness = opened()
     const [a, b] = harness.entriesOf(1, 2, 7)
     const result = harness.start(record(4, { hardState: state(7, 4, 1), entries: [a!, b!] }))
@@ -68,7 +68,7 @@ describe('the journal', () => {
     assert.equal(harness.journal.firstIndex(2), 91)
   })
 
-  it('keeps the hard state beside entries that come without one', () => {
+  it('keeps the hard state when entries arrive without one', () => {
     const harness = opened()
     harness.write(record(1, { hardState: state(3, 2, 1) }))
     harness.write(record(1, { entries: harness.entriesOf(1, 1, 3) }))
@@ -76,7 +76,7 @@ describe('the journal', () => {
     assert.deepEqual(recovery!.hardState, state(3, 2, 1))
   })
 
-  it('limits what entries gives by bytes, never below one', () => {
+  it('limits the returned entries by bytes, but returns at least one', () => {
     const harness = opened(1, { cacheBytes: 0 })
     const entries = harness.entriesOf(1, 6, 1, 100)
     harness.write(record(1, { entries }))
@@ -87,7 +87,7 @@ describe('the journal', () => {
     }
   })
 
-  it('refuses a gap and an append into what is compacted', () => {
+  it('rejects a gap and an append into the compacted range', () => {
     const harness = opened()
     harness.write(record(1, { entries: harness.entriesOf(1, 3, 1) }))
     harness.journal.compact(1, 2, 1)
@@ -98,7 +98,7 @@ describe('the journal', () => {
     assert.throws(() => other.start(record(1, { entries: other.entriesOf(2, 1, 1) })), /appends 2/)
   })
 
-  it('begins after a compaction that is past its end', () => {
+  it('starts after a compaction that is past its end', () => {
     const harness = opened()
     harness.write(record(1, { entries: harness.entriesOf(1, 3, 1) }))
     harness.journal.compact(1, 10, 2)
@@ -108,7 +108,7 @@ describe('the journal', () => {
     assert.deepEqual([recovery!.snapshotPoint, recovery!.lastIndex], [{ index: 10, term: 2 }, 11])
   })
 
-  it('forgets a removed replica for good, and at once in memory', () => {
+  it('forgets a removed replica permanently, and at once in memory', () => {
     const harness = opened()
     harness.write(record(1, { entries: harness.entriesOf(1, 3, 1) }), record(2, { hardState: state(1) }))
     harness.remove(1)
@@ -119,7 +119,7 @@ describe('the journal', () => {
     )
   })
 
-  it('removes while a batch is in flight', () => {
+  it('removes a replica while a batch is in flight', () => {
     const harness = opened()
     const result = harness.start(record(1, { entries: harness.entriesOf(1, 3, 1) }))
     let removed: Error | null | undefined
@@ -131,7 +131,7 @@ describe('the journal', () => {
     assert.deepEqual(harness.crash().recovered, [])
   })
 
-  it('takes a batch that is larger than a segment', () => {
+  it('accepts a batch that is larger than a segment', () => {
     const harness = opened()
     const batch = [record(1, { entries: harness.entriesOf(1, 3, 1, 20_000) })]
     harness.write(...batch)
@@ -142,7 +142,7 @@ describe('the journal', () => {
     )
   })
 
-  it('keeps nothing in memory of entries that were released, and reads them from the disk', () => {
+  it('drops released entries from memory and reads them from the disk', () => {
     const harness = opened()
     const entries = harness.entriesOf(1, 6, 1)
     for (const from of [0, 2, 4]) harness.write(record(1, { entries: entries.slice(from, from + 2) }))
@@ -159,7 +159,7 @@ describe('the journal', () => {
     )
   })
 
-  it('reads from the cache what is recent and from the disk what is not', () => {
+  it('reads recent entries from the cache and older ones from the disk', () => {
     const harness = opened(1, { cacheBytes: 3000, segmentBytes: 64 * 1024 })
     const entries = harness.entriesOf(1, 40, 1, 200)
     for (const entry of entries) harness.write(record(1, { entries: [entry] }))
@@ -174,7 +174,7 @@ describe('the journal', () => {
     assert.ok(harness.disk.counts.reads > before)
   })
 
-  it('reads entries of one frame with one read of the disk', () => {
+  it('reads the entries of one frame with one disk read', () => {
     const harness = opened(1, { cacheBytes: 0 })
     harness.write(
       record(1, { entries: harness.entriesOf(1, 50, 1) }),
@@ -218,7 +218,7 @@ describe('the seal of the journal', () => {
     assert.equal(harness.disk.counts.bytesWritten, 512, 'the seal itself, once more')
   })
 
-  it('lets a batch that comes meanwhile follow it', () => {
+  it('lets a batch that arrives meanwhile follow it', () => {
     const harness = opened()
     harness.write(record(1, { hardState: state(1) }))
     harness.disk.stall()
@@ -233,7 +233,7 @@ describe('the seal of the journal', () => {
 })
 
 describe('the segments of the journal', () => {
-  /** Fills about `count` segments with entries of one replica, `bytes` a batch; returns the last index. */
+  /** Writes batches of one replica's entries to fill segments, and returns the last index. */
   const fill = (harness: Harness, replica: number, from: number, batches: number, bytes = 3000): number => {
     for (let i = 0; i < batches; i++) {
       harness.write(record(replica, { entries: [harness.entry(from + i, 1, bytes)] }))
@@ -241,7 +241,7 @@ describe('the segments of the journal', () => {
     return from + batches - 1
   }
 
-  it('are used again once nothing in them is wanted', () => {
+  it('are reused once nothing in them is needed', () => {
     const harness = opened()
     let last = 0
     for (let round = 0; round < 30; round++) {
@@ -254,7 +254,7 @@ describe('the segments of the journal', () => {
     assert.deepEqual([recovered[0]!.lastIndex, recovered[0]!.damaged, damage], [last, null, []])
   })
 
-  it('are read whatever their size, which another setting may have made', () => {
+  it('are read at any size, since another setting may have created them', () => {
     const harness = opened()
     let last = 0
     for (const segmentBytes of [64, 8, 32].map(each => each * 1024)) {
@@ -272,7 +272,7 @@ describe('the segments of the journal', () => {
     assert.equal(harness.restart().recovered[0]!.lastIndex, last)
   })
 
-  it('grow past the budget rather than lose what is wanted', () => {
+  it('grow past the budget rather than lose needed entries', () => {
     const harness = opened()
     const last = fill(harness, 1, 1, 40)
     const { usedBytes, budgetBytes } = harness.journal.stats()
@@ -287,7 +287,7 @@ describe('the segments of the journal', () => {
     assert.ok(harness.paths().length * harness.options.segmentBytes <= budgetBytes)
   })
 
-  it('name who pins the oldest only when the budget gets short', () => {
+  it('name the replicas that pin the oldest one only when the budget runs short', () => {
     const harness = opened()
     harness.write(record(7, { entries: harness.entriesOf(1, 3, 1) }))
     assert.deepEqual(harness.journal.pinnedBy(), [])
@@ -297,7 +297,7 @@ describe('the segments of the journal', () => {
     assert.deepEqual(harness.journal.pinnedBy(), [7])
   })
 
-  it('go on without the few old entries that pin them: copies carry those forward', () => {
+  it('are released by copying forward the few old entries that pin them', () => {
     const harness = opened()
     const pinned = harness.entriesOf(1, 3, 5)
     harness.write(record(7, { entries: pinned, hardState: state(5, 1, 1) }))
@@ -322,7 +322,7 @@ describe('the segments of the journal', () => {
     check()
   })
 
-  it('copies never truncate on replay what was appended since', () => {
+  it('hold copies that never truncate later appends on replay', () => {
     const harness = opened()
     harness.write(record(7, { entries: harness.entriesOf(1, 5, 1) }))
     let last = 0
@@ -341,7 +341,7 @@ describe('the segments of the journal', () => {
     assert.deepEqual([recovery.lastIndex, recovery.damaged], [before, null])
   })
 
-  it('make a spare ahead, so that a batch seldom writes into a file that grows', () => {
+  it('have a preallocated spare, so that a batch rarely extends a file', () => {
     const harness = opened()
     harness.settle()
     assert.equal(harness.journal.stats().freeSegments, 1)
@@ -350,7 +350,7 @@ describe('the segments of the journal', () => {
     assert.ok(sizes.every(size => size === harness.options.segmentBytes))
   })
 
-  it('are small at first, each twice as large as the one before it, up to a sixteenth of the budget', () => {
+  it('start small and double in size, up to a sixteenth of the budget', () => {
     const harness = new Harness(1, { budgetBytes: 256 * 2 ** 20 })
     delete (harness.options as Partial<Harness['options']>).segmentBytes
     harness.open()
@@ -385,7 +385,7 @@ describe('the segments of the journal', () => {
     }
   })
 
-  it('do without a spare on a full disk', () => {
+  it('work without a spare on a full disk', () => {
     const harness = new Harness(1)
     harness.disk.capacityBytes = 2.5 * harness.options.segmentBytes
     harness.open()
@@ -399,7 +399,7 @@ describe('the segments of the journal', () => {
 })
 
 describe('a failed sync of the journal', () => {
-  it('is final: every later call reports the same, and nothing is tried again', () => {
+  it('is final: every later call reports the same error, and nothing is retried', () => {
     const harness = opened()
     harness.write(record(1, { hardState: state(1) }))
     harness.disk.failOnce('sync')
@@ -425,7 +425,7 @@ describe('a failed sync of the journal', () => {
     assert.equal(harness.disk.counts.writes, writes)
   })
 
-  it('leaves a frame in the cache alone, which the next process makes durable before it builds on it', () => {
+  it('leaves a frame only in the cache, which the next process makes durable before relying on it', () => {
     const harness = opened()
     harness.write(record(1, { hardState: state(1) }))
     harness.disk.failOnce('sync')
@@ -437,7 +437,7 @@ describe('a failed sync of the journal', () => {
     assert.deepEqual(harness.disk.unsynced(), [])
   })
 
-  it('of a seal or of the spare is final too', () => {
+  it('of a seal or of the spare is also final', () => {
     const harness = opened()
     harness.write(record(1, { hardState: state(1) }))
     harness.disk.failOnce('sync')
@@ -450,7 +450,7 @@ describe('a failed sync of the journal', () => {
     assert.throws(() => other.write(record(1)), { code: 'STORAGE_FAILED' })
   })
 
-  it('reaches a removal that waits behind it', () => {
+  it('fails a removal that waits behind it', () => {
     const harness = opened()
     harness.settle()
     harness.disk.failOnce('sync')
@@ -485,7 +485,7 @@ describe('a journal whose disk is full', () => {
     }
   }
 
-  it('goes on in what was filled with zeroes before, holds what needs more, and tells', () => {
+  it('continues in preallocated space, holds back batches that need more, and reports it', () => {
     const { harness, told, next, give, waiting, last } = full()
     assert.ok(last() > 4, 'the spare was used')
     for (let tries = 0; tries < 10; tries++) harness.advance(noSpaceRetryMs)
@@ -499,7 +499,7 @@ describe('a journal whose disk is full', () => {
     assert.equal(harness.journal.lastIndex(1), last())
   })
 
-  it('loses nothing that was acknowledged when the power fails while a batch waits', () => {
+  it('loses nothing acknowledged if the power fails while a batch waits', () => {
     for (let seed = 1; seed <= 20; seed++) {
       const { harness, give, last } = full()
       harness.advance(seed * 37)
@@ -511,7 +511,7 @@ describe('a journal whose disk is full', () => {
     }
   })
 
-  it('tells a removal that waits for room when it is closed', () => {
+  it('notifies a removal that waits for space when it is closed', () => {
     const { harness, give, waiting } = full()
     give()
     harness.advance(noSpaceRetryMs)
@@ -531,7 +531,7 @@ describe('a journal whose disk is full', () => {
     assert.equal(closed.length, 1)
   })
 
-  it('dies of a sync that finds no room: what it should have kept was accepted before', () => {
+  it('fails permanently if a sync runs out of space, because the data had already been accepted', () => {
     const { harness, give, waiting } = full()
     give()
     harness.disk.fault = (operation, path) =>
@@ -545,9 +545,9 @@ describe('a journal whose disk is full', () => {
   })
 })
 
-describe('a file of the journal in a second life', () => {
-  it('never brings back a frame of its first', () => {
-    // Frames of one size in both lives: each frame of the second ends where one of the first begins.
+describe('a reused journal file', () => {
+  it('never resurrects a frame from its previous use', () => {
+    // Frames have the same size in both uses, so each new frame ends where an old one starts.
     const harness = opened(3, { budgetBytes: 48 * 1024 })
     let last = 0
     for (let round = 0; round < 200; round++) {

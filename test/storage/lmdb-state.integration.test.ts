@@ -28,13 +28,13 @@ recordContract('LmdbStateStore', () => {
   }
 })
 
-describe('LmdbStateStore, over a long life', () => {
-  it('gives the room of destroyed replicas and replaced generations to later ones', async () => {
+describe('a long-lived LmdbStateStore', () => {
+  it('reuses the databases of destroyed replicas and replaced generations', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'state-long-'))
     const store = new LmdbStateStore({ directory, replicasMax: 2 })
     const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('') })
     const source = store.open(1)
-    // More than the environment has room for: 2 replicas and 72 spare databases.
+    // This exceeds the environment's capacity of 2 replicas and 72 spare databases.
     for (let id = 2; id < 80; id++) {
       source.put('id', fromUtf8(`source ${id}`))
       await source.checkpoint(meta(id))
@@ -60,8 +60,8 @@ describe('LmdbStateStore, over a long life', () => {
   })
 })
 
-describe('LmdbStateStore, closed and opened again', () => {
-  it('is at each moment what a model says', async () => {
+describe('an LmdbStateStore that is closed and reopened', () => {
+  it('always matches a model', async () => {
     await fc.assert(
       fc.asyncProperty(steps, async run => {
         const directory = mkdtempSync(join(tmpdir(), 'state-model-'))

@@ -42,7 +42,7 @@ recordContract('MemoryStateStore', () => {
   }
 })
 
-/** A scheduler that runs when it is told to. */
+/** A scheduler that runs only on demand. */
 class Steps {
   readonly queue: (() => void)[] = []
   readonly schedule = (run: () => void) => void this.queue.push(run)
@@ -68,8 +68,8 @@ class Steps {
 
 const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('') })
 
-describe('MemoryStateStore, whose process dies', () => {
-  it('is at each moment what a model says, over crashes and restarts', async () => {
+describe('a MemoryStateStore whose process dies', () => {
+  it('always matches a model across crashes and restarts', async () => {
     await fc.assert(
       fc.asyncProperty(steps, fc.integer(), async (run, seed) => {
         const stateDisk = new MemoryDisk()
@@ -96,7 +96,7 @@ describe('MemoryStateStore, whose process dies', () => {
     )
   })
 
-  it('shows a checkpoint under way wholly or not at all, and both happen', () => {
+  it('keeps all or none of a checkpoint in flight, and both cases occur', () => {
     const seen = new Set<string>()
     for (let seed = 0; seed < 40; seed++) {
       const stateDisk = new MemoryDisk()
@@ -115,7 +115,7 @@ describe('MemoryStateStore, whose process dies', () => {
     assert.deepEqual([...seen].sort(), ['', 'a1,b2'])
   })
 
-  it('keeps of a snapshot being received what was synced', async () => {
+  it('keeps the synced part of an incoming snapshot', async () => {
     const stateDisk = new MemoryDisk()
     const scheduler = new Steps()
     const options = {
@@ -137,7 +137,7 @@ describe('MemoryStateStore, whose process dies', () => {
     const synced = staged.bytesStaged
     transfer(snapshot, staged, 1)
     assert.ok(staged.bytesStaged > synced)
-    // The step under way may be lost with the process; which way it goes is this seed's.
+    // The step in flight may be lost with the process, depending on the seed.
     store.crash()
     const again = new MemoryStateStore(options).open(2).stage(snapshot.manifest)
     assert.ok(again.bytesStaged === synced || again.bytesStaged === staged.bytesStaged)
@@ -146,7 +146,7 @@ describe('MemoryStateStore, whose process dies', () => {
     await scheduler.settle(again.install())
   })
 
-  it('is the same run for the same seed', async () => {
+  it('behaves the same for the same seed', async () => {
     const runOnce = async () => {
       const stateDisk = new MemoryDisk()
       const scheduler = new Steps()

@@ -34,10 +34,10 @@ import {
 } from '../../src/storage/state.ts'
 
 /**
- * The twin of lmdb-state for simulation and tests: the same layers over a base in memory. What would be on disk lies on a
- * `MemoryDisk`, which outlives the store as a disk outlives a process. Nothing here runs by itself: each durable step
- * ends when the injected scheduler runs it, in the order in which the steps began (LMDB has one writer), so a run from one
- * seed is always the same run.
+ * The in-memory counterpart of lmdb-state for simulation and tests: the same layers over a base in memory. Durable data
+ * is on a `MemoryDisk`, which outlives the store as a disk outlives a process. Each durable step completes when the
+ * injected scheduler runs it, in the order in which the steps started (LMDB has one writer), so a seed always produces
+ * the same run.
  */
 const BTree = sortedBtree.default
 type Rows = InstanceType<typeof BTree<string, Bytes>>
@@ -49,13 +49,13 @@ interface Table {
 
 interface StagedParts {
   readonly manifest: SnapshotManifest
-  /** Written, and of those the synced ones. */
+  /** The written parts, and how many of their bytes are synced. */
   readonly parts: Uint8Array[]
   readonly lengths: number[]
   readonly synced: number[]
 }
 
-/** What survives the process. */
+/** The state that survives the process. */
 export class MemoryDisk {
   readonly tables = new Map<number, Table>()
   readonly staged = new Map<number, StagedParts>()
@@ -63,13 +63,13 @@ export class MemoryDisk {
 
 export interface MemoryStateOptions {
   readonly stateDisk: MemoryDisk
-  /** Runs `run` later, after all that were scheduled before. */
+  /** Runs `run` later, after everything that was scheduled before it. */
   readonly schedule: (run: () => void) => void
   readonly random: Random
   readonly snapshotPartBytes?: number
-  /** Where logs of records are kept; absent: nowhere. A crash of that disk is the caller's to play. */
+  /** Where record logs are stored, if anywhere. The caller simulates crashes of that disk. */
   readonly recordHome?: RecordHome
-  /** Asked when a transaction is to become durable; false: the disk has no room for it. Absent: there always is. */
+  /** Called before a transaction becomes durable. False means that the disk is full. By default it never is. */
   readonly hasCapacity?: () => boolean
 }
 
@@ -86,7 +86,7 @@ class MemoryBase implements StateBase {
   private readonly random: Random
   private readonly partBytes: number
   private readonly hasCapacity: () => boolean
-  /** Begun and not yet durable, oldest first. */
+  /** The steps that have started and are not yet durable, oldest first. */
   private readonly steps: Step[] = []
 
   constructor(options: MemoryStateOptions) {
@@ -173,7 +173,7 @@ class MemoryBase implements StateBase {
     }
   }
 
-  /** The received files of records, durable in the directory of their generation, which nothing names yet. */
+  /** Makes the received record files durable in the directory of their generation, which nothing references yet. */
   private placeRecords(directory: string, manifest: SnapshotManifest, parts: readonly Uint8Array[]): void {
     if (this.recordHome === null) return
     const { disk } = this.recordHome
@@ -264,8 +264,8 @@ class MemoryBase implements StateBase {
   }
 
   /**
-   * The process dies: of the steps under way the oldest is wholly there or wholly lost, the later ones are lost. Their
-   * promises never settle: nobody is left who waits.
+   * Simulates the death of the process. The oldest step in flight is either fully applied or lost, and later ones are
+   * lost. Their promises never settle, because no caller is left.
    */
   crash(): void {
     this.failure = new RoundhouseError('STORAGE_FAILED', { what: 'state', why: 'the process is gone' })
@@ -275,7 +275,7 @@ class MemoryBase implements StateBase {
       try {
         oldest.apply()
       } catch {
-        // It would have been refused.
+        // The step would have failed.
       }
     }
     for (const staged of this.stateDisk.staged.values()) {
@@ -292,7 +292,7 @@ class MemoryBase implements StateBase {
   }
 
   private finish(step: Step): void {
-    // Whatever order the scheduler chose, transactions commit in the order in which they began.
+    // Whatever order the scheduler chose, transactions commit in the order in which they started.
     while (this.steps.includes(step)) {
       const oldest = this.steps.shift()!
       try {
@@ -395,7 +395,7 @@ export class MemoryStateStore extends LayeredStateStore {
     this.memory = memory
   }
 
-  /** The process dies here and now; open a new store on the same stateDisk. */
+  /** Simulates the death of the process. Open a new store on the same stateDisk afterward. */
   crash(): void {
     this.memory.crash()
   }

@@ -7,14 +7,14 @@ import { Memtable, mergeLayers, rowOverheadBytes } from '../../src/storage/memta
 const value = (text: string | null) => (text === null ? null : fromUtf8(text))
 
 describe('Memtable', () => {
-  it('tells a deleted row from one it knows nothing of', () => {
+  it('distinguishes a deleted row from an unknown one', () => {
     const table = new Memtable()
     table.set('a', null)
     assert.equal(table.get('a'), null)
     assert.equal(table.get('b'), undefined)
   })
 
-  it('accounts for the bytes that it holds now, not for those that were put', () => {
+  it('counts the bytes that it currently holds, not all that were put', () => {
     const table = new Memtable()
     table.set('key', fromUtf8('12345'))
     assert.equal(table.bytes, rowOverheadBytes + 8)
@@ -27,7 +27,7 @@ describe('Memtable', () => {
     assert.equal(table.size, 1)
   })
 
-  it('knows whether anything of it lies in a range', () => {
+  it('knows whether it has any row in a range', () => {
     const table = new Memtable()
     table.set('b', null)
     assert.equal(table.touches('a', 'b'), false)
@@ -38,7 +38,7 @@ describe('Memtable', () => {
 })
 
 describe('layers', () => {
-  it('are one: the upper speaks, a tombstone hides, keys are in byte order', () => {
+  it('merge in key byte order, where the upper layer wins and a tombstone hides a row', () => {
     const key = fc.constantFrom('\x00', 'a', 'ab', 'b', '\x80', '\xff')
     const layer = fc.array(fc.tuple(key, fc.option(fc.string({ maxLength: 2 }))), { maxLength: 12 })
     fc.assert(
@@ -64,7 +64,7 @@ describe('layers', () => {
     )
   })
 
-  it('close every source when the iteration is left half-way', () => {
+  it('close every source when the iteration is abandoned', () => {
     const closed: number[] = []
     const source = function* (id: number): Generator<readonly [string, Bytes | null]> {
       try {

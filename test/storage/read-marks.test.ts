@@ -11,8 +11,8 @@ function directoryFor(t: TestContext): string {
   return directory
 }
 
-describe('marks of workers', () => {
-  it('tell the next process whose pages each was reading', t => {
+describe('the read marks of workers', () => {
+  it('show the next process whose pages each worker was reading', t => {
     const directory = directoryFor(t)
     new ReadMarks(directory, false).close()
     workerMarks(directory, false)(7)
@@ -20,7 +20,7 @@ describe('marks of workers', () => {
     assert.deepEqual(readMarks(directory).replicas, [7, 9])
   })
 
-  it('do not end their worker when the disk has no room for them', { skip: !existsSync('/dev/full') }, t => {
+  it('do not crash their worker when the disk is full', { skip: !existsSync('/dev/full') }, t => {
     const directory = directoryFor(t)
     symlinkSync('/dev/full', join(directory, 'reading'))
     assert.doesNotThrow(() => workerMarks(directory, false)(7))

@@ -10,7 +10,7 @@ import type { Disk } from '../../src/log/ports.ts'
 import type { ReplicaState, StateStore } from '../../src/shard/ports.ts'
 import { type StateHarness, transfer } from './state-contract.ts'
 
-/** What a harness for records shows beside the store: the disk they are on. */
+/** A state harness that also exposes the disk that holds the records. */
 export interface RecordHarness extends StateHarness {
   readonly disk: Disk
 }
@@ -26,7 +26,7 @@ const record = (value: string) => encodeRecord({ value: fromUtf8(value), key: nu
 const some = (from: number, to: number, note = '') =>
   Array.from({ length: to - from }, (_, i) => record(`record ${from + i}${note}`))
 
-/** The partitions in a replica's state, as an entry at `index` sees them. */
+/** The partitions in a replica's state, as the entry at `index` sees them. */
 function at(state: ReplicaState, index: number) {
   const keyspace = new Keyspace(state)
   keyspace.beginEntry(index, 1_000 * index, 1)
@@ -53,7 +53,7 @@ const filesOf = (disk: Disk, directory = 'streams'): string[] =>
     .list(directory)
     .flatMap(name => (name.includes('.') ? [`${directory}/${name}`] : filesOf(disk, `${directory}/${name}`)))
 
-/** Files go by and by. */
+/** Waits for a condition, because files are deleted asynchronously. */
 async function until(condition: () => boolean): Promise<void> {
   const deadline = performance.now() + 5_000
   while (!condition()) {
@@ -71,9 +71,9 @@ async function moved(from: ReplicaState, to: ReplicaState): Promise<void> {
   snapshot.release()
 }
 
-/** What rows say of records and the files hold, over checkpoints, restarts and snapshots. */
+/** Checks that rows and record files agree across checkpoints, restarts and snapshots. */
 export function recordContract(name: string, make: () => RecordHarness): void {
-  describe(`${name}, with streams in it`, () => {
+  describe(`${name} with streams`, () => {
     let harness: RecordHarness
     let store: StateStore
     const reopen = async () => {
@@ -89,7 +89,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       await harness.dispose()
     })
 
-    it('answers records at once, in and behind its files', async () => {
+    it('serves records at once, whether or not they are in its files yet', async () => {
       const state = store.open(1)
       assert.equal(at(state, 5).append(one, key, [pack(some(0, 10))]), 0)
       assert.equal(at(state, 6).append(one, key, [pack(some(10, 12))]), 10)
@@ -103,7 +103,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       )
     })
 
-    it('goes back to its last checkpoint at a start: what the journal has is appended again', async () => {
+    it('returns to its last checkpoint at startup, so that the journal’s records are appended again', async () => {
       at(store.open(1), 5).append(one, key, [pack(some(0, 20))])
       await store.open(1).checkpoint(meta(5))
       at(store.open(1), 6).append(one, key, [pack(some(20, 30, ' lost'))])
@@ -117,7 +117,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.deepEqual(valuesOf(store.open(1)), named(0, 22))
     })
 
-    it('finds times in and behind its files, over a restart and a trim', async () => {
+    it('finds timestamps in its files and after them, across a restart and a trim', async () => {
       const state = store.open(1)
       for (let index = 1; index <= 30; index++)
         at(state, index).append(one, key, [pack(some(index, index + 2))])
@@ -140,7 +140,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.equal(at(again, 34).seek(other, 0), 0)
     })
 
-    it('gives back the room of what was trimmed once a checkpoint says so, and not before', async () => {
+    it('frees trimmed space only after a checkpoint records the trim', async () => {
       const state = store.open(1)
       for (let index = 1; index <= 5; index++) {
         at(state, index).append(one, key, [pack(some(8 * (index - 1), 8 * index))])
@@ -165,7 +165,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.deepEqual(valuesOf(store.open(1)), named(40, 41))
     })
 
-    it('gives back the files of a stream that is gone once a checkpoint says so, and not before', async () => {
+    it('deletes the files of a deleted stream only after a checkpoint records the deletion', async () => {
       const state = store.open(1)
       at(state, 5).append(one, key, [pack(some(0, 20))])
       await state.checkpoint(meta(5))
@@ -193,7 +193,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.deepEqual(valuesOf(store.open(2)), named(3, 4))
     })
 
-    it('begins where a copy begins, over checkpoints, restarts and snapshots', async () => {
+    it('starts at the start offset of a copy, across checkpoints, restarts and snapshots', async () => {
       const copied = (state: ReplicaState, index: number, from: number, to: number) =>
         at(state, index).copy(one, key, from, Array(to - from).fill(index), some(from, to))
       copied(store.open(1), 5, 500, 520)
@@ -202,7 +202,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       await reopen()
       assert.deepEqual(valuesOf(store.open(1)), named(500, 520))
       copied(store.open(1), 6, 520, 530)
-      // It holds nothing any more, and begins anew: the files that it had go.
+      // The partition is now empty and starts over, so its old files are deleted.
       at(store.open(1), 7).trim(one, 530)
       copied(store.open(1), 8, 900, 910)
       await store.open(1).checkpoint(meta(8))
@@ -216,7 +216,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       await until(() => filesOf(harness.disk, 'streams/1').every(path => path.includes('-8/')))
     })
 
-    it('has what compaction left in rows, and the rest in files, over checkpoints, restarts and snapshots', async () => {
+    it('keeps compacted records in rows and the rest in files, across checkpoints, restarts and snapshots', async () => {
       const keyed = (from: number, to: number) =>
         Array.from({ length: to - from }, (_, i) =>
           encodeRecord({ value: fromUtf8(`v${from + i}`), key: fromUtf8(`k${i % 3}`), headers: [], type: 0 }),
@@ -237,7 +237,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       await store.open(1).checkpoint(meta(5))
       compact(6)
       assert.deepEqual(offsetsOf(store.open(1)), [27, 28, 29])
-      // Without a checkpoint behind it the compaction never was.
+      // Without a later checkpoint, the compaction is lost.
       await reopen()
       assert.equal(offsetsOf(store.open(1)).length, 30)
       compact(6)
@@ -253,7 +253,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.deepEqual(offsetsOf(store.open(1)), [31, 32, 33])
     })
 
-    it('sends the records of its checkpoint along in a snapshot, whatever happened since', async () => {
+    it('includes the records of its checkpoint in a snapshot, whatever has happened since', async () => {
       const source = store.open(1)
       at(source, 5).append(one, key, [pack(some(0, 40))])
       at(source, 5).append(other, key, [pack(some(0, 3))])
@@ -269,7 +269,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       await target.checkpoint(meta(6))
       await reopen()
       assert.deepEqual(valuesOf(store.open(2)), named(0, 42))
-      // Again over what is there: the files of the generation before go.
+      // Installing again over existing data deletes the files of the previous generation.
       at(store.open(1), 7).append(one, key, [pack(some(40, 60))])
       await store.open(1).checkpoint(meta(7))
       await moved(store.open(1), store.open(2))
@@ -279,7 +279,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.deepEqual(filesOf(harness.disk, 'streams/2'), [])
     })
 
-    it('keeps what a checkpoint under way names, though its stream goes meanwhile', async () => {
+    it('keeps the records that a checkpoint in flight references, even if their stream is deleted', async () => {
       const state = store.open(1)
       at(state, 5).append(one, key, [pack(some(0, 20))])
       const durable = state.checkpoint(meta(5))
@@ -289,7 +289,7 @@ export function recordContract(name: string, make: () => RecordHarness): void {
       assert.deepEqual(valuesOf(store.open(1)), named(0, 20))
     })
 
-    it('says so when records that a checkpoint names are missing', async () => {
+    it('reports missing records that a checkpoint references', async () => {
       at(store.open(1), 5).append(one, key, [pack(some(0, 40))])
       await store.open(1).checkpoint(meta(5))
       await store.close()

@@ -41,7 +41,7 @@ function simulatedHome(): RecordHome & { readonly disk: SimDisk } {
 
 const directory = 'streams/1/1'
 
-/** A replica's logs and the rows that name them, over checkpoints and ends of the process without any warning. */
+/** A replica's logs and the rows that reference them, across checkpoints and crashes. */
 class Bench {
   readonly home: RecordHome
   rows = new MemoryRows()
@@ -86,7 +86,7 @@ class Bench {
     this.logs.settle(frozen)
   }
 
-  /** As a start behind kill -9 does it: what is in files is there, what was noted is known, nothing was closed. */
+  /** Restarts as after kill -9: the files and the noted state survive, and nothing was closed. */
   restart(home = this.home): void {
     this.logs = openLogs(home, directory, this.checkpointed)
     this.resume()
@@ -107,7 +107,7 @@ const nameOf = (offset: number) => String(offset).padStart(12, '0')
 const record = (text: string) => encodeRecord({ value: fromUtf8(text), key: null, headers: [], type: 0 })
 const some = (from: number, to: number) =>
   Array.from({ length: to - from }, (_, i) => record(nameOf(from + i)))
-/** Of files below the directories made here. */
+/** The number of open descriptors for files under this test's directories. */
 const descriptors = () => readdirSync('/proc/self/fd').filter(isOurs).length
 
 function isOurs(descriptor: string): boolean {
@@ -119,7 +119,7 @@ function isOurs(descriptor: string): boolean {
   }
 }
 
-/** What is read from the files of `disk` from now on. */
+/** Counts the reads from the files of `disk` from now on. */
 function readsOf(disk: Disk): { count: number; bytes: number } {
   const reads = { count: 0, bytes: 0 }
   const open = disk.open.bind(disk)
@@ -138,7 +138,7 @@ function readsOf(disk: Disk): { count: number; bytes: number } {
 }
 
 describe('the logs of many partitions', () => {
-  it('take no more descriptors than two limits say, written, synced, read and opened', async () => {
+  it('stay within two descriptor limits while they are written, synced, read and opened', async () => {
     const limits = { warm: 4, unsynced: 6, atOnce: 16 }
     const max = limits.warm + limits.unsynced + limits.atOnce
     const bench = new Bench(realHome(new WarmSegments(limits.warm, limits.unsynced)))
@@ -172,7 +172,7 @@ describe('the logs of many partitions', () => {
   })
 
   const count = scale(100_000, 1_000_000)
-  it(`hold ${count} records in few descriptors, and find any of them with one read of a few bytes`, async () => {
+  it(`hold ${count} records with few descriptors, and find any of them with one small read`, async () => {
     const home = { ...realHome(new WarmSegments(4)), segmentBytesMax: Math.ceil(count / 20) * 32 }
     const reads = readsOf(home.disk)
     const before = descriptors()
@@ -190,7 +190,7 @@ describe('the logs of many partitions', () => {
       const offset = random.below(count)
       assert.equal(bench.valueAt(0, offset), nameOf(offset))
     }
-    // One for the record, one for the header of a file that was closed.
+    // One read for the record, and one for the header of a file that was closed.
     assert.ok(reads.count <= 2 * lookups, `${reads.count} reads`)
     assert.ok(reads.bytes <= 100 * lookups, `${reads.bytes} bytes`)
     assert.ok(descriptors() - before <= 6, `${descriptors() - before} descriptors`)
@@ -199,17 +199,17 @@ describe('the logs of many partitions', () => {
       const append = random.below(100)
       assert.equal(bench.partitions.seek({ stream: 1, partition: 0 }, append + 1), append * batch)
     }
-    // One for an interval of the time index, now and then one for the record behind it, and one for the header.
+    // One read for an interval of the time index, occasionally one for the record after it, and one for the header.
     assert.ok(reads.count <= 2.2 * lookups, `${reads.count} reads`)
     assert.ok(reads.bytes <= (timeIntervalBytes + 200) * lookups, `${reads.bytes} bytes`)
     bench.logs.close()
   })
 })
 
-/** What a history of one partition makes of its times, beside what they are. */
+/** A history of one partition, with a model of its timestamps. */
 class TimedBench extends Bench {
   readonly disk: SimDisk
-  /** Of the records from offset 0 on. */
+  /** The timestamps of the records, starting at offset 0. */
   timesMs: number[] = []
   start = 0
   private noted: { readonly timesMs: number[]; readonly start: number } = { timesMs: [], start: 0 }
@@ -220,7 +220,7 @@ class TimedBench extends Bench {
     this.disk = home.disk
   }
 
-  /** `count` records of one time, `laterMs` later than those before. */
+  /** Adds `count` records with one timestamp, `laterMs` after the previous one. */
   add(count: number, laterMs: number, valueBytes: number): void {
     this.nowMs += laterMs - 1
     const first = this.timesMs.length
@@ -240,7 +240,7 @@ class TimedBench extends Bench {
     if (this.timesMs.length > 0) this.partitions.trim({ stream: 1, partition: 0 }, this.start)
   }
 
-  /** The process ends; with `isPowerCut` what was not synced goes with it, indexes torn. */
+  /** Ends the process. With `isPowerCut`, unsynced data is lost and indexes are torn. */
   end(isPowerCut: boolean, random: Prng): void {
     if (isPowerCut) this.disk.crash(random)
     this.timesMs = [...this.noted.timesMs]
@@ -258,7 +258,7 @@ class TimedBench extends Bench {
   }
 }
 
-describe('a time', () => {
+describe('a timestamp', () => {
   type Step = (bench: TimedBench, random: Prng) => void | Promise<void>
   const step: fc.Arbitrary<Step> = fc.oneof(
     {
@@ -294,7 +294,7 @@ describe('a time', () => {
     },
   )
 
-  it('is found where a linear search finds it, in files and in memory, over trims, ends and power cuts', async () => {
+  it('is found where a linear search finds it, in files and in memory, across trims, crashes and power losses', async () => {
     await fc.assert(
       fc.asyncProperty(fc.nat(), fc.array(step, { minLength: 3, maxLength: 20 }), async (seed, steps) => {
         const random = new Prng(seed)
@@ -309,8 +309,8 @@ describe('a time', () => {
   })
 })
 
-describe('a start behind kill -9', () => {
-  it('reads the end of each log only, and cuts off what no checkpoint names', async () => {
+describe('a start after kill -9', () => {
+  it('reads only the end of each log, and truncates what no checkpoint references', async () => {
     const home = simulatedHome()
     const bench = new Bench(home)
     const batch = 1_000
@@ -334,7 +334,7 @@ describe('a start behind kill -9', () => {
     assert.equal(bench.partitions.find({ stream: 1, partition: 0 })?.end, end + 5)
   })
 
-  it('brings back what was synced after a power cut, wherever it finds the index that was not', async () => {
+  it('recovers the synced records after a power loss, whatever the state of the unsynced index', async () => {
     for (let seed = 1; seed <= 8; seed++) {
       const home = simulatedHome()
       const bench = new Bench({ ...home, segmentBytesMax: 2 ** 20 })
@@ -347,7 +347,7 @@ describe('a start behind kill -9', () => {
       bench.restart({ ...home, warm: new WarmSegments(), segmentBytesMax: 2 ** 20 })
       for (let offset = 0; offset < 12_000; offset += 499)
         assert.equal(bench.valueAt(0, offset), nameOf(offset))
-      // Each append was of a time of its own.
+      // Each append had its own timestamp.
       for (let round = 0; round < 12; round++)
         assert.equal(bench.partitions.seek({ stream: 1, partition: 0 }, round + 1), round * 1_000)
       assert.equal(bench.append(0, some(12_000, 12_001)), 12_000)
@@ -358,7 +358,7 @@ describe('a start behind kill -9', () => {
   })
 
   for (const operation of ['open', 'read'] as const)
-    it(`gives no verdict on a log whose file fails an ${operation}: it is all there a moment later`, async () => {
+    it(`does not declare a log damaged if its file fails an ${operation}, and finds it intact on a retry`, async () => {
       const home = simulatedHome()
       const bench = new Bench(home)
       for (const partition of [0, 1]) bench.append(partition, some(0, 10))
@@ -371,7 +371,7 @@ describe('a start behind kill -9', () => {
 })
 
 describe('a full disk', () => {
-  it('is freed by a trim, though what waits in memory finds no room', async () => {
+  it('is freed by a trim, even if the buffered records do not fit', async () => {
     const home = simulatedHome()
     const bench = new Bench({ ...home, segmentBytesMax: 4_000 })
     const id = { stream: 1, partition: 0 }
@@ -379,14 +379,14 @@ describe('a full disk', () => {
       bench.append(0, some(100 * round, 100 * round + 100))
       await bench.checkpoint()
     }
-    // What a reserve that was given up leaves: less than what waits, enough for what is kept of it.
+    // This is what a released reserve leaves: less than the buffered records, but enough for those that are retained.
     home.disk.fill(1_000)
     bench.append(0, some(400, 600))
     await assert.rejects(bench.checkpoint(), { code: 'NO_SPACE' })
     assert.equal(bench.valueAt(0, 599), nameOf(599))
-    // Behind what is in files, among what waits.
+    // The trim point is past the files, among the buffered records.
     assert.equal(bench.partitions.trim(id, 590), 590)
-    // The files still begin before it, and so does what waits.
+    // Both the files and the buffer still start before the trim point.
     assert.deepEqual([bench.partitions.seek(id, 1), bench.partitions.seek(id, 5)], [590, 590])
     const before = home.disk.freeBytes()
     await bench.checkpoint()
@@ -400,7 +400,7 @@ describe('a full disk', () => {
     assert.equal(bench.valueAt(0, 699), nameOf(699))
   })
 
-  it('fails a checkpoint, and the next one makes durable what that one had begun with', async () => {
+  it('fails a checkpoint, and the next one makes that checkpoint’s data durable', async () => {
     const home = simulatedHome()
     const bench = new Bench(home)
     const makeRoom = home.disk.fill(10_000)
@@ -419,7 +419,7 @@ describe('a full disk', () => {
     assert.deepEqual([bench.valueAt(0, 9), bench.valueAt(1, 999)], [nameOf(9), nameOf(999)])
   })
 
-  it('loses nothing that a checkpoint under way names to a trim behind it', async () => {
+  it('loses nothing that a checkpoint in flight references to a later trim', async () => {
     const bench = new Bench(simulatedHome())
     bench.append(0, some(0, 10))
     await bench.checkpoint()

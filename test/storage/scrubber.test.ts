@@ -5,7 +5,7 @@ import { Scrubber, type ScrubberOptions } from '../../src/storage/scrubber.ts'
 import { ProcessClock, World } from '../sim/world.ts'
 import { Harness, record } from './journal-harness.ts'
 
-/** A journal of replicas 1 and 2 over several segments, all of it in the cache. */
+/** A journal of replicas 1 and 2 across several segments, fully cached. */
 function written(): Harness {
   const harness = new Harness(5, { budgetBytes: 2 ** 30, cacheBytes: 2 ** 30 })
   harness.open()
@@ -18,7 +18,7 @@ function written(): Harness {
   return harness
 }
 
-/** Every entry of a replica that the journal finds broken, a piece at a time. */
+/** Checks a replica's entries in steps and returns those that the journal finds corrupt. */
 function brokenOf(
   harness: Harness,
   replica: number,
@@ -36,7 +36,7 @@ function brokenOf(
   return { broken, bytes }
 }
 
-/** Flips a bit of the entry's data wherever it lies. */
+/** Flips a bit in the entry's data on disk. */
 function flipEntry(harness: Harness, replica: number, index: number): string {
   const [entry] = harness.journal.entries(replica, index, index + 1, 1)
   for (const name of harness.disk.list('data/journal')) {
@@ -50,8 +50,8 @@ function flipEntry(harness: Harness, replica: number, index: number): string {
   throw new Error('the entry is nowhere')
 }
 
-describe('a check of the journal', () => {
-  it('finds nothing where nothing is broken, and reads what the cache has from the disk', () => {
+describe('a journal check', () => {
+  it('finds nothing in an intact journal, and reads from the disk even what is cached', () => {
     const harness = written()
     for (const pieceBytes of [1, 3000, 2 ** 20]) {
       assert.deepEqual(brokenOf(harness, 1, pieceBytes).broken, [])
@@ -60,7 +60,7 @@ describe('a check of the journal', () => {
     assert.deepEqual(harness.journal.check(9, 0, 1000), { next: null, bytes: 0, broken: null })
   })
 
-  it('finds each broken entry of a closed segment, and of no other replica', () => {
+  it('finds each corrupt entry of a closed segment, and none of another replica', () => {
     for (const index of [1, 5, 9]) {
       const harness = written()
       flipEntry(harness, 1, index)
@@ -73,7 +73,7 @@ describe('a check of the journal', () => {
     assert.deepEqual(brokenOf(harness, 2, 1000).broken, [2, 3, 7])
   })
 
-  it('leaves alone what is being written', () => {
+  it('skips data that is being written', () => {
     const harness = written()
     flipEntry(harness, 1, 20)
     assert.deepEqual(brokenOf(harness, 1, 1000).broken, [])
@@ -116,14 +116,14 @@ describe('the scrub', () => {
       ...more,
     })
     const run = async (ms: number) => {
-      // What was begun outside of an event has no timer yet.
+      // Work that was started outside an event has no timer yet.
       await new Promise(resolve => setImmediate(resolve))
       return world.run(world.nowMs + ms)
     }
     return { scrubber, rounds, told, run, world }
   }
 
-  it('begins at once after an unclean stop, as fast as it can, and then once an interval at its rate', async () => {
+  it('runs at once and at full speed after an unclean stop, and then once per interval at its rate', async () => {
     const { scrubber, rounds, run } = make({ isSuspect: true })
     scrubber.start()
     await run(2.5 * 3_600_000)
@@ -133,12 +133,12 @@ describe('the scrub', () => {
       [null, 1_000, 1_000],
     )
     assert.equal(rounds[0]!.atMs, 0)
-    // Eight pieces of 1,000 bytes at 1,000 bytes a second are a part of each round.
+    // Each round includes eight steps of 1,000 bytes at 1,000 bytes per second.
     assert.ok(Math.abs(rounds[1]!.atMs - 3_608_000) < 1_000)
     await scrubber.close()
   })
 
-  it('waits for an interval after a clean stop, and for ever without one', async () => {
+  it('waits one interval after a clean stop, and forever if no interval is set', async () => {
     const { scrubber, rounds, run } = make()
     scrubber.start()
     await run(3_599_000)
@@ -152,7 +152,7 @@ describe('the scrub', () => {
     assert.equal(never.rounds.length, 0)
   })
 
-  it('tells what it found, and forgets the readers that its child left', async () => {
+  it('reports its findings and clears the stale readers of its child process', async () => {
     const { scrubber, told, run } = make({ isSuspect: true })
     scrubber.start()
     await run(60_000)
@@ -165,7 +165,7 @@ describe('the scrub', () => {
     await scrubber.close()
   })
 
-  it('ends in the middle of a round when it is closed', async () => {
+  it('stops in mid-round when it is closed', async () => {
     const { scrubber, told, run } = make({ isSuspect: true })
     scrubber.start()
     await run(2_000)
@@ -175,7 +175,7 @@ describe('the scrub', () => {
     assert.ok(told.length <= 3)
   })
 
-  it('goes on after a round that failed', async () => {
+  it('continues after a failed round', async () => {
     let failures = 0
     const { scrubber, run } = make({
       isSuspect: true,

@@ -20,13 +20,13 @@ async function staged(staging: string): Promise<{ files: StagedFiles; path: stri
   return { files, path: part!.path }
 }
 
-describe('the files of a snapshot that was received', () => {
-  it('lose their names before their room is free, so that the same snapshot can be staged meanwhile', async t => {
+describe('the files of a received snapshot', () => {
+  it('are unlinked before their space is freed, so that the same snapshot can be staged meanwhile', async t => {
     const staging = temporaryDirectory()
     t.after(() => rmSync(staging, { recursive: true, force: true }))
     const first = await staged(staging)
     const removed = first.files.remove()
-    // No turn of the event loop passes: the close in another thread can't have been answered.
+    // No turn of the event loop passes, so the close in another thread cannot have completed.
     for (let i = 0; i < 10 && existsSync(first.path); i++) await Promise.resolve()
     assert.deepEqual(readdirSync(join(staging, '1')), [])
     const second = await staged(staging)

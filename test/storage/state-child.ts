@@ -4,19 +4,19 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
 
 /**
- * Runs in a process of its own that is killed, made to fail, or given a damaged file (state-process.integration.test.ts).
+ * A child process of state-process.integration.test.ts, which kills it, makes it fail or gives it a corrupt file.
  *
- *     write DIR           checkpoints for ever, printing the index of each one that was acknowledged
- *     install DIR         installs snapshots of replica 1 into replica 2 for ever, printing their index
- *     fail DIR FLAG       checkpoints; makes FLAG, at which the preloaded library fails one sync; checkpoints on
- *     read DIR COUNT      reads all rows of replica 1 by get, then by range; prints what it saw
+ *     write DIR           checkpoints forever, printing each acknowledged index
+ *     install DIR         installs snapshots of replica 1 into replica 2 forever, printing each index
+ *     fail DIR FLAG       checkpoints, creates FLAG so that the preloaded library fails one sync, and continues
+ *     read DIR COUNT      reads all rows of replica 1 by get and then by range, and prints the results
  */
 const [mode, directory, argument] = process.argv.slice(2) as [string, string, string]
 const say = (line: unknown) => void writeSync(1, `${JSON.stringify(line)}\n`)
 const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('voters') })
 const options = { directory, replicasMax: 64, snapshotPartBytes: 20_000 }
 
-/** Row r of the state at `index`: which rows exist and what they hold follows from the index alone. */
+/** The value of a row at `index`. The index alone determines which rows exist and what they hold. */
 export function rowAt(index: number, row: number): string | null {
   const written = index - ((((index - row) % 7) + 7) % 7)
   if (written <= 0) return null

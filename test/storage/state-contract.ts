@@ -8,14 +8,14 @@ import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { ReplicaState, Snapshot, StagedSnapshot, StateStore } from '../../src/shard/ports.ts'
 import { longRowLimits } from '../../src/storage/long-rows.ts'
 
-/** A state store on something that survives it. */
+/** A state store on a medium that outlives it. */
 export interface StateHarness {
   open(): StateStore
-  /** Frees what the harness holds, after the store was closed. */
+  /** Frees the harness's resources after the store is closed. */
   dispose(): Promise<void>
 }
 
-/** Parts this small let a snapshot of some thousand rows have several. */
+/** Parts are small, so that a snapshot of a few thousand rows has several. */
 export const contractPartBytes = 100_000
 
 const meta = (index: number, term = 1) => ({ index, term, configuration: fromUtf8(`voters of ${index}`) })
@@ -41,9 +41,9 @@ function fill(state: ReplicaState, from: number, to: number, note: string): void
     state.put(`row-${String(i).padStart(6, '0')}`, fromUtf8(`${note} ${i} ${'x'.repeat(60)}`))
 }
 
-/** What shard/ports.ts says of StateStore, for every implementation. */
+/** Tests the StateStore contract of shard/ports.ts against any implementation. */
 export function stateContract(name: string, make: () => StateHarness): void {
-  describe(`${name}, as a state store`, () => {
+  describe(`${name} as a state store`, () => {
     let harness: StateHarness
     let store: StateStore
     const reopen = async () => {
@@ -60,7 +60,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       await harness.dispose()
     })
 
-    it('shows a put at once, the last one of a key', () => {
+    it('shows the latest put of a key at once', () => {
       const state = store.open(1)
       assert.equal(state.get('a'), undefined)
       state.put('a', fromUtf8('1'))
@@ -71,7 +71,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.checkpointed, null)
     })
 
-    it('shows the same at a glance, which changes nothing that was read before or is read after it', async () => {
+    it('returns the same value for a glance, which affects neither earlier nor later reads', async () => {
       const state = store.open(1)
       const values = [0, 10, 100, 100_000].map(length => `${length}`.padEnd(length, 'x'))
       for (const [i, value] of values.entries()) state.put(`row ${i}`, fromUtf8(value))
@@ -85,7 +85,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(kept.map(text), values)
     })
 
-    it('shows at a glance how a long string begins now, whatever replaced it', async () => {
+    it('returns the current prefix of a long string for a glance, whatever replaced it', async () => {
       const key = `${prefixes.header}long`
       const long = (head: string) => fromUtf8(head.padEnd(longRowLimits.bytesMin, '.'))
       const state = store.open(1)
@@ -122,7 +122,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(glance(), 'other')
     })
 
-    it('forgets how the oldest long strings begin, and reads them', async () => {
+    it('evicts the cached prefixes of the oldest long strings, and rereads them', async () => {
       const state = store.open(1)
       const { rowsMax, bytesMin } = longRowLimits
       for (let i = 0; i <= rowsMax; i++) state.put(`${prefixes.header}${i}`, new Uint8Array(bytesMin))
@@ -131,7 +131,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(lengths, [bytesMin, glanceBytes])
     })
 
-    it('leaves nothing of a session’s answer, whether it goes before, during or after a checkpoint', async () => {
+    it('leaves no trace of a session’s reply, whether it is deleted before, during or after a checkpoint', async () => {
       const state = store.open(1)
       const [before, during, after] = ['1', '2', '3'].map(last => last.padStart(25, 's')) as [
         string,
@@ -152,7 +152,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(state.rowCount, 0)
     })
 
-    it('keeps what was checkpointed and nothing else over a restart', async () => {
+    it('keeps exactly the checkpointed data across a restart', async () => {
       const state = store.open(1)
       state.put('kept', fromUtf8('1'))
       await state.checkpoint(meta(7, 3))
@@ -165,7 +165,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(again.memtableBytes, 0)
     })
 
-    it('takes any key of 1 to 1,900 bytes and any value', async () => {
+    it('accepts any key of 1 to 1,900 bytes and any value', async () => {
       const state = store.open(1)
       const rows = new Map<string, Bytes>([
         ['\x00', fromUtf8('zero')],
@@ -205,7 +205,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       )
     })
 
-    it('ranges over memtable and checkpoint as one, half-open', async () => {
+    it('merges the memtable and the checkpoint in a half-open range', async () => {
       const state = store.open(1)
       for (const key of ['a', 'b', 'c', 'd', 'e']) state.put(key, fromUtf8(`old ${key}`))
       await state.checkpoint(meta(1))
@@ -220,7 +220,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(rowsOf(state, 'd', 'zz'), ['d=old d', 'e=old e'])
     })
 
-    it('ranges lazily over many rows, and leaves nothing behind when left half-way', async () => {
+    it('ranges lazily over many rows, and leaks nothing when the iteration is abandoned', async () => {
       const state = store.open(1)
       fill(state, 0, 3_000, 'old')
       await state.checkpoint(meta(1))
@@ -249,7 +249,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(rowsOf(state).length, 140)
     })
 
-    it('reads right while a checkpoint is under way, and gives later puts to the next one', async () => {
+    it('reads correctly during a checkpoint, and leaves later puts to the next one', async () => {
       const state = store.open(1)
       state.put('a', fromUtf8('base'))
       state.put('b', fromUtf8('base'))
@@ -270,7 +270,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(rowsOf(store.open(1)), ['a=base', 'b=frozen'])
     })
 
-    it('checkpoints one at a time and never backwards', async () => {
+    it('checkpoints one at a time and never backward', async () => {
       const state = store.open(1)
       const done = state.checkpoint(meta(5))
       assert.throws(() => state.checkpoint(meta(6)), BrokenInvariant)
@@ -280,7 +280,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(plain(state), { index: 5, term: 2, configuration: 'voters of 5' })
     })
 
-    it('keeps replicas apart, and destroys one without the others', async () => {
+    it('isolates replicas, and destroys one without affecting the others', async () => {
       for (const replica of [3, 1, 2 ** 40]) {
         const state = store.open(replica)
         state.put('who', fromUtf8(String(replica)))
@@ -298,7 +298,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(rowsOf(fresh), [])
     })
 
-    it('checkpoints many replicas at the same time', async () => {
+    it('checkpoints many replicas concurrently', async () => {
       const states = Array.from({ length: 20 }, (_, i) => store.open(i + 1))
       await Promise.all(
         states.map(async (state, i) => {
@@ -351,7 +351,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.equal(target.checkpointed?.index, 1)
     })
 
-    it('installs over what was there: rows, memtable and checkpoint are the snapshot’s', async () => {
+    it('replaces its rows, memtable and checkpoint when it installs a snapshot', async () => {
       const source = store.open(1)
       fill(source, 0, 200, 'source')
       await source.checkpoint(meta(50, 4))
@@ -376,7 +376,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.match(text(store.open(2).get('row-000150'))!, /^source 150 /)
     })
 
-    it('resumes the same snapshot where it stopped, and begins another from its start', async () => {
+    it('resumes the same snapshot where it stopped, and starts a different one from the beginning', async () => {
       const source = store.open(1)
       fill(source, 0, 4_000, 'source')
       await source.checkpoint(meta(5))
@@ -399,7 +399,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(rowsOf(store.open(2)), rowsOf(source))
     })
 
-    it('refuses parts that are not what the manifest says, and can fetch them again', async () => {
+    it('rejects parts that do not match the manifest, and can fetch them again', async () => {
       const source = store.open(1)
       fill(source, 0, 3_000, 'source')
       await source.checkpoint(meta(5))
@@ -422,7 +422,7 @@ export function stateContract(name: string, make: () => StateHarness): void {
       assert.deepEqual(rowsOf(target), rowsOf(source))
     })
 
-    it('refuses a chunk that is not the next one', async () => {
+    it('rejects a chunk that is out of order', async () => {
       const source = store.open(1)
       fill(source, 0, 100, 'source')
       await source.checkpoint(meta(5))

@@ -4,15 +4,15 @@ import { fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { ReplicaState, StateStore } from '../../src/shard/ports.ts'
 
 /**
- * A store beside a model of it: rows in a Map, a journal of all writes, and what the rows were at each checkpoint. The
- * store is reopened and crashed at any moment; the journal behind the checkpoint that it shows is replayed; rows must
- * always be the model's.
+ * Checks a store against a model: rows in a Map, a journal of all writes, and the rows at each checkpoint. The store is
+ * reopened and crashed at random, and the journal is replayed from the checkpoint that it reports. Its rows must always
+ * equal the model's.
  */
 export interface ModelDriver {
   open(): StateStore
-  /** Lets what was begun become durable. */
+  /** Lets the started work become durable. */
   settle(work: Promise<void>): Promise<void>
-  /** Ends the store with its work under way; null = it can only be closed. */
+  /** Crashes the store with work in flight. Null if the store can only be closed. */
   readonly crash: ((store: StateStore) => void) | null
 }
 
@@ -56,7 +56,7 @@ export async function followModel(driver: ModelDriver, run: readonly Step[]): Pr
   let state = store.open(1)
   const rows: Rows = new Map()
   const journal: { readonly key: string; readonly value: string | null }[] = []
-  /** Index → the rows then; an index is how much of the journal was applied. */
+  /** The rows at each checkpoint index. An index is the length of the journal prefix that was applied. */
   const checkpoints = new Map<number, Rows>()
   let acknowledged = -1
   let running: { readonly index: number; readonly work: Promise<void> } | null = null

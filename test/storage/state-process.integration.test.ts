@@ -25,7 +25,7 @@ const meta = (index: number) => ({ index, term: 1, configuration: fromUtf8('vote
 interface Child {
   readonly process: ChildProcess
   readonly lines: unknown[]
-  /** Resolves with the n-th line, or with undefined when the child ended before. */
+  /** Resolves with the nth line, or with undefined if the child exits first. */
   line(n: number): Promise<unknown>
   readonly ended: Promise<number | NodeJS.Signals | null>
 }
@@ -76,7 +76,7 @@ function assertStateAt(state: ReplicaState, index: number): void {
 describe('LMDB state in a process that dies', () => {
   after(() => rmSync(root, { recursive: true }))
 
-  it('has every acknowledged checkpoint, whole, after kill -9', async () => {
+  it('has every acknowledged checkpoint intact after kill -9', async () => {
     const directory = join(root, 'killed')
     let acknowledged = 0
     for (const lines of [1, 20]) {
@@ -87,7 +87,7 @@ describe('LMDB state in a process that dies', () => {
       acknowledged = Math.max(acknowledged, ...(child.lines as number[]))
       const store = new LmdbStateStore({ directory, replicasMax: 64 })
       const index = store.open(1).checkpointed!.index
-      // The kill may come between the commit and the line that says so.
+      // The kill may come between the commit and the line that reports it.
       assert.ok(index === acknowledged || index === acknowledged + 1, `${index} after ${acknowledged}`)
       assertStateAt(store.open(1), index)
       acknowledged = index
@@ -98,7 +98,7 @@ describe('LMDB state in a process that dies', () => {
     }
   })
 
-  it('has the old or the new rows of a snapshot whose install was killed, and no leftovers', async () => {
+  it('has the old or the new rows after a kill during a snapshot install, and no leftovers', async () => {
     const directory = join(root, 'installing')
     for (const lines of [0, 2]) {
       const child = start(['install', directory])
@@ -122,7 +122,7 @@ describe('LMDB state in a process that dies', () => {
     }
   })
 
-  it('resumes a snapshot being received from what was synced', async () => {
+  it('resumes an incoming snapshot from its synced part', async () => {
     const directory = join(root, 'staging')
     const source = new LmdbStateStore({ directory: join(root, 'source'), snapshotPartBytes: 1_500_000 })
     for (let row = 0; row < 400; row++) source.open(1).put(rowKey(row), new Uint8Array(10_000).fill(row))
@@ -151,7 +151,7 @@ describe('LMDB state in a process that dies', () => {
   })
 })
 
-describe('LMDB state on a disk that refuses a sync', () => {
+describe('LMDB state on a disk that fails a sync', () => {
   let library: string | null = null
   const directory = mkdtempSync(join(tmpdir(), 'state-refused-'))
   before(() => {
@@ -177,7 +177,7 @@ describe('LMDB state on a disk that refuses a sync', () => {
   })
   after(() => rmSync(directory, { recursive: true }))
 
-  it('takes the first refused commit as final, though the disk would work again', async t => {
+  it('treats the first failed commit as final, even if the disk recovers', async t => {
     if (library === null) return t.skip('no C compiler here')
     const data = join(directory, 'data')
     const flag = join(directory, 'flag')
@@ -200,7 +200,7 @@ describe('LMDB state on a disk that refuses a sync', () => {
   })
 })
 
-describe('LMDB state whose file was damaged', () => {
+describe('LMDB state in a corrupt file', () => {
   const directory = mkdtempSync(join(tmpdir(), 'state-damaged-'))
   const rows = 2_000
   let clean: Buffer
@@ -225,9 +225,9 @@ describe('LMDB state whose file was damaged', () => {
     return copy
   }
 
-  it('names replica and row when a bit of a value or a key is flipped', async () => {
+  it('names the replica and the row when a bit of a value or a key is flipped', async () => {
     for (const needle of ['value 777 ', 'row-0777', 'row-1200']) {
-      // Every copy that LMDB may have of the row: both replicas, and pages of no use any more.
+      // Corrupts every copy of the row that LMDB may have: in both replicas and in freed pages.
       const bits: number[] = []
       for (let at = clean.indexOf(needle); at >= 0; at = clean.indexOf(needle, at + 1)) bits.push(at * 8 + 35)
       const store = new LmdbStateStore({ directory: damagedCopy(`named ${needle}`, bits), replicasMax: 64 })
@@ -253,7 +253,7 @@ describe('LMDB state whose file was damaged', () => {
       if (needle.startsWith('value'))
         assert.match(errors.join(), /^corrupt data in replica 1's state: row "row-0777"$/)
       await assert.rejects(store.open(1).takeSnapshot(), error => isError(error, 'CORRUPT'))
-      // The replica is given up; its neighbour and the environment go on.
+      // The replica is destroyed, while the other replica and the environment keep working.
       await store.destroy(1)
       assert.deepEqual(store.replicas(), [2])
       store.open(3).put('new', fromUtf8('row'))
@@ -265,10 +265,10 @@ describe('LMDB state whose file was damaged', () => {
     }
   })
 
-  it('never gives a wrong value, whatever bits are flipped; a scrub finds what reads do not', async () => {
+  it('never returns a wrong value, whichever bits are flipped, and a scrub finds what reads do not', async () => {
     const random = new Prng(20)
     for (let round = 0; round < 4; round++) {
-      // LMDB's two first pages say where all others are, with checks of their own; here it is about the others.
+      // LMDB's two meta pages locate all others and have their own checks. This test targets the other pages.
       const bits = Array.from(
         { length: 12 },
         () => 2 * 4096 * 8 + random.below((clean.length - 2 * 4096) * 8),
@@ -278,7 +278,7 @@ describe('LMDB state whose file was damaged', () => {
       const code = await child.ended
       const seen = child.lines[0] as { wrong: string[]; corrupt: number; missing: number } | undefined
       if (seen === undefined) {
-        // A crash of the reader is no wrong answer; but it is why the scrub is a process of its own.
+        // A crash of the reader is not a wrong result, but it is the reason that the scrub runs in its own process.
         assert.notEqual(code, 0)
         continue
       }
@@ -290,7 +290,7 @@ describe('LMDB state whose file was damaged', () => {
   })
 })
 
-describe('files of records that were damaged', () => {
+describe('corrupt record files', () => {
   const directory = mkdtempSync(join(tmpdir(), 'records-damaged-'))
   after(() => rmSync(directory, { recursive: true }))
   const id = { stream: 3, partition: 0 }
@@ -300,7 +300,7 @@ describe('files of records that were damaged', () => {
     return keyspace.partitions
   }
 
-  it('are found by a scrub and by whoever reads, never served; the rest of them is read', async () => {
+  it('are detected by a scrub and by readers and never served, while the rest stays readable', async () => {
     const store = new LmdbStateStore({ directory, replicasMax: 8, streamSegmentBytes: 2_000 })
     for (const replica of [1, 2]) {
       const state = store.open(replica)
@@ -352,12 +352,12 @@ describe('files of records that were damaged', () => {
   })
 })
 
-describe('a page that ends the process that reads it', () => {
+describe('a page that crashes the process that reads it', () => {
   const directory = mkdtempSync(join(tmpdir(), 'state-page-'))
   after(() => rmSync(directory, { recursive: true }))
   const file = join(directory, 'state', 'data.mdb')
 
-  it('is found by the next start, before anybody reads there again', async () => {
+  it('is detected at the next start, before it is read again', async () => {
     const store = new LmdbStateStore({ directory, replicasMax: 64 })
     for (const id of [1, 2]) {
       store.open(id).put('row', fromUtf8(`value of replica ${id}`))
@@ -386,7 +386,7 @@ describe('a page that ends the process that reads it', () => {
     await again.close()
   })
 
-  it('refuses the start where all replicas need it', async () => {
+  it('prevents the start if all replicas need it', async () => {
     truncateSync(file, 2 * 4096)
     const child = start(['read', directory, '1'])
     assert.notEqual(await child.ended, 0)

@@ -6,7 +6,7 @@ function inHurry(): Int32Array {
   return new Int32Array(new SharedArrayBuffer(4)).fill(1)
 }
 
-/** What a thread rests after pieces of work that took so long, ms. Nobody has time, so the test does not wait for it. */
+/** The pauses of a thread after steps of these durations, in milliseconds. The test records them without waiting. */
 function restsAfter(...workMs: readonly number[]): number[] {
   let nowMs = 1_000
   const rests = new Throttle(inHurry(), () => nowMs)
@@ -17,15 +17,15 @@ function restsAfter(...workMs: readonly number[]): number[] {
   })
 }
 
-describe('the rests of a thread', () => {
-  it('are as many times as long as the work before each', () => {
+describe('the pauses of a thread', () => {
+  it('are a multiple of the preceding work', () => {
     assert.deepEqual(
       restsAfter(1, 0, 10, 3),
       [1, 0, 10, 3].map(ms => ms * restFactor),
     )
   })
 
-  it('have a longest', () => {
+  it('have a maximum', () => {
     assert.deepEqual(restsAfter(60_000), [restMsMax])
   })
 
@@ -37,7 +37,7 @@ describe('the rests of a thread', () => {
     assert.equal(rests.rest(), 0)
   })
 
-  it('end when nobody has time any more', () => {
+  it('end when the work becomes urgent', () => {
     const rests = new Throttle(inHurry(), () => performance.now() * 1_000)
     rests.begin()
     const beganMs = performance.now()

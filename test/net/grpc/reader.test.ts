@@ -15,18 +15,18 @@ class Refused extends Error {
 
 const reader = (bytesMax = 100_000) => new GrpcReader(bytesMax, why => new Refused(why))
 
-/** Cuts `bytes` into pieces of these lengths, again and again. */
+/** Splits `bytes` into chunks, cycling through `lengths`. */
 function* pieces(bytes: Buffer, lengths: readonly number[]): Generator<Buffer> {
   for (let at = 0, i = 0; at < bytes.byteLength; i++) {
     const length = lengths[i % lengths.length]!
-    // A buffer of its own each, as from a socket: what is kept must not be a view of another.
+    // Each chunk gets its own buffer, as from a socket, so that retained data cannot be a view of another chunk.
     yield Buffer.from(bytes.subarray(at, at + length))
     at += length
   }
 }
 
-describe('messages of gRPC', () => {
-  it('come out as they were, in whatever pieces, looked for after each piece or now and then', () => {
+describe('gRPC messages', () => {
+  it('round-trip however they are split, whether they are read after each chunk or only occasionally', () => {
     fc.assert(
       fc.property(
         fc.array(fc.uint8Array({ maxLength: 3000 }), { maxLength: 12 }),
@@ -57,7 +57,7 @@ describe('messages of gRPC', () => {
     )
   })
 
-  it('are refused as soon as their first bytes say what they are', () => {
+  it('are rejected as soon as their prefix is invalid', () => {
     const large = reader(10)
     large.push(grpcFrame(Buffer.alloc(11)).subarray(0, 5))
     assert.throws(() => large.next(), { why: { bytes: 11, max: 10 } })
@@ -66,7 +66,7 @@ describe('messages of gRPC', () => {
     assert.throws(() => compressed.next(), { why: 'compressed' })
   })
 
-  it('take about their own length in memory, though they come byte by byte', () => {
+  it('take about their own length in memory, even if they arrive byte by byte', () => {
     const read = reader(1_000_000)
     const message = grpcFrame(Buffer.alloc(1_000_000, 7))
     for (const piece of pieces(message.subarray(0, -1), [1])) read.push(piece)

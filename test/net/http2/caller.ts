@@ -1,4 +1,4 @@
-/** The other end of a ServerConnection, by hand: frames byte by byte, the wrong ones too, over a socket without a network. */
+/** A manual client for a ServerConnection. It writes raw frames, including invalid ones, to an in-memory socket. */
 import { Duplex } from 'node:stream'
 import { HeaderDecoder, type HeaderList } from '../../../src/net/http2/hpack.ts'
 import { ServerConnection, type ServerConnectionOptions } from '../../../src/net/http2/server-connection.ts'
@@ -14,7 +14,7 @@ export const endHeaders = 4
 export const padded = 8
 export const prioritized = 32
 
-/** Of RFC 9113, section 7. */
+/** The error codes of RFC 9113, section 7. */
 export const codes = {
   ...{
     none: 0,
@@ -64,7 +64,7 @@ export const pingFrame = (payload = 'pingpong') => frame(types.ping, 0, 0, paylo
 export const dataFrame = (stream: number, payload: Payload, flags = 0) =>
   frame(types.data, flags, stream, payload)
 
-/** Literals without a table. */
+/** Encodes headers as literals, without a table. */
 export function block(...list: string[]): Buffer {
   const text = (value: string) => {
     const bytes = Buffer.from(value, 'latin1')
@@ -81,7 +81,7 @@ export function block(...list: string[]): Buffer {
 export const requestOf = (path: string, ...more: string[]) =>
   block(':method', 'POST', ':scheme', 'http', ':path', path, ':authority', 'a', ...more)
 
-/** A call, its request not over yet unless `flags` say so. */
+/** Starts a call. The request stays open unless `flags` end it. */
 export const callFrame = (stream: number, flags = 0, path = '/') =>
   frame(types.headers, endHeaders | flags, stream, requestOf(path))
 
@@ -92,7 +92,7 @@ export interface Frame {
   readonly payload: Buffer
 }
 
-/** Those that are whole. */
+/** Parses the complete frames in `bytes`. */
 export function framesOf(bytes: Buffer): { readonly frames: Frame[]; readonly rest: Buffer } {
   const frames: Frame[] = []
   let at = 0
@@ -110,7 +110,7 @@ export function framesOf(bytes: Buffer): { readonly frames: Frame[]; readonly re
   return { frames, rest: bytes.subarray(at) }
 }
 
-/** In words, to compare by. */
+/** Describes a frame as text, for comparisons. */
 export function told({ type, flags, stream, payload }: Frame): string {
   switch (type) {
     case types.data:
@@ -132,13 +132,13 @@ export function told({ type, flags, stream, payload }: Frame): string {
   }
 }
 
-/** One turn of the event loop: whatever was to be said is. */
+/** Waits one turn of the event loop, after which all pending output has been written. */
 export const turn = () => new Promise<void>(resolve => setImmediate(resolve))
 
-/** The server's socket: `come` is what the caller sends, `went` what it is sent. */
+/** The server's socket. `come` delivers the client's bytes, and `went` holds the server's. */
 export class Wire extends Duplex {
   isEnded = false
-  /** The caller does not read. */
+  /** Whether the client has stopped reading. */
   isStuck = false
   private went: Buffer[] = []
   private goOn: (() => void)[] = []
@@ -146,7 +146,7 @@ export class Wire extends Duplex {
   override _read(): void {}
 
   override _write(chunk: Buffer, _encoding: string, callback: () => void): void {
-    // Not the views that the server may go on to write beside.
+    // Copies the chunk, because the server may keep writing to the buffer behind it.
     this.went.push(Buffer.from(chunk))
     if (this.isStuck) this.goOn.push(callback)
     else callback()
@@ -161,27 +161,27 @@ export class Wire extends Duplex {
     if (!this.destroyed) this.push(bytes)
   }
 
-  /** It reads again. */
+  /** Resumes reading. */
   unstick(): void {
     this.isStuck = false
     for (const callback of this.goOn.splice(0)) callback()
   }
 
-  /** All bytes since the last time. */
+  /** Returns the bytes written since the last call. */
   written(): Buffer {
     return Buffer.concat(this.went.splice(0))
   }
 }
 
-/** A call as who serves it sees it. */
+/** A call as its handler sees it. */
 export class Served implements StreamReceiver {
   readonly stream: Stream
   readonly list: HeaderList
   readonly chunks: Buffer[] = []
   completed = 0
-  /** How often it heard that all is with the system. */
+  /** How often it was notified that all output was handed to the operating system. */
   takings = 0
-  /** What `closed` was told, each time. */
+  /** The argument of each `closed` call. */
   readonly closings: boolean[] = []
 
   constructor(stream: Stream, list: HeaderList) {
@@ -215,7 +215,7 @@ export class Served implements StreamReceiver {
 }
 
 export interface CallerOptions extends Partial<ServerConnectionOptions> {
-  /** Of each call, as it begins. */
+  /** Called when each call starts. */
   readonly onCall?: (call: Served) => void
   readonly make?: (stream: Stream, headers: HeaderList) => Served
 }
@@ -260,7 +260,7 @@ export class Caller {
     })
   }
 
-  /** One that has said its preface and settings, whose answers to these are read. */
+  /** Returns a client that has sent its preface and settings and read the server's responses. */
   static async greeted(
     options: CallerOptions = {},
     ...values: readonly (readonly [id: number, value: number])[]
@@ -270,7 +270,7 @@ export class Caller {
     return caller
   }
 
-  /** Frames that came back since the last time. */
+  /** Sends frames and returns those received since the last call. */
   async send(...frames: readonly Buffer[]): Promise<Frame[]> {
     this.wire.come(Buffer.concat(frames))
     return this.heard()
@@ -284,7 +284,7 @@ export class Caller {
     return frames
   }
 
-  /** The same in words. */
+  /** Like `send`, but returns the frames as text. */
   async tells(...frames: readonly Buffer[]): Promise<string[]> {
     return (await this.send(...frames)).map(told)
   }

@@ -1,4 +1,4 @@
-/** The client's side: against node:http2's server, against ours, and against a server by hand that keeps to no rule. */
+/** Tests the client against node:http2's server, our server, and a manual server that breaks the rules. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import {
@@ -44,7 +44,7 @@ import {
 const receiveWindowBytes = 128 * 1024
 const streamsMax = 5
 
-/** A call as who makes it sees it. */
+/** A call as its caller sees it. */
 class Made implements StreamReceiver {
   stream!: Stream
   readonly lists: HeaderList[] = []
@@ -90,7 +90,7 @@ function make(connection: ClientConnection, path: string): Made {
   return made
 }
 
-/** What the servers below do of paths: send back what comes, or reset the call with its first byte. */
+/** Depending on the path, the servers below echo the request or reset the call at its first byte. */
 const echoPath = '/direct/echo'
 const resetPath = '/direct/reset'
 
@@ -132,7 +132,7 @@ function nodeEcho(stream: ServerHttp2Stream, path: string | undefined): void {
 
 interface Callee {
   readonly server: Server
-  /** Of the last connection. */
+  /** Drains the latest connection. */
   readonly drain: () => void
   readonly destroy: (code: number) => void
 }
@@ -195,7 +195,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       callee.server.close()
     })
 
-    it('is answered when its request is over, headers first and trailers last', async () => {
+    it('gets the response when its request ends, headers first and trailers last', async () => {
       const connection = await dial()
       const call = make(connection, echoPath)
       call.stream.write(Buffer.from('one '))
@@ -212,7 +212,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       assert.deepEqual([connection.openStreams, connection.availableStreams], [0, streamsMax])
     })
 
-    it('sends and takes 5 MiB, on two calls at once', async () => {
+    it('sends and receives 5 MiB on two concurrent calls', async () => {
       const connection = await dial()
       const bodies = [bodyOf(5 * 1024 * 1024, 1), bodyOf(5 * 1024 * 1024, 2)]
       const calls = bodies.map(body => {
@@ -228,7 +228,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       }
     })
 
-    it('keeps calls open for as long as it likes, and says of each part when it has left', async () => {
+    it('keeps calls open indefinitely and reports when each part has been sent', async () => {
       const connection = await dial()
       const calls = [make(connection, echoPath), make(connection, echoPath)]
       let left = 0
@@ -249,7 +249,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       assert.deepEqual(closings, [])
     })
 
-    it('begins no more calls than there is room for', async () => {
+    it('starts no more calls than the stream limit allows', async () => {
       const connection = await dial()
       assert.equal(connection.availableStreams, streamsMax)
       const calls = Array.from({ length: streamsMax }, () => make(connection, echoPath))
@@ -268,7 +268,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       )
     })
 
-    it('hears of a call that the server resets, and goes on with the others', async () => {
+    it('is notified of a call that the server resets, and continues the others', async () => {
       const connection = await dial()
       const other = make(connection, echoPath)
       const call = make(connection, resetPath)
@@ -281,7 +281,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       assert.deepEqual([other.body.toString(), other.closings, closings], ['y', [false], []])
     })
 
-    it('ends what it began with a server that says farewell, and begins nothing', async () => {
+    it('finishes its open calls after a graceful GOAWAY and starts no new ones', async () => {
       const connection = await dial()
       const call = make(connection, echoPath)
       call.stream.write(Buffer.from('x'))
@@ -295,7 +295,7 @@ for (const [name, calleeOf] of Object.entries(callees))
       assert.deepEqual([call.body.toString(), call.closings, closings], ['xy', [false], [null]])
     })
 
-    it('is over at once with one that says why', async () => {
+    it('closes at once after a GOAWAY with an error', async () => {
       const connection = await dial()
       const call = make(connection, echoPath)
       call.stream.write(Buffer.from('x'))
@@ -307,7 +307,7 @@ for (const [name, calleeOf] of Object.entries(callees))
     })
   })
 
-/** A server by hand. */
+/** A server whose frames the test writes. */
 class HandServer {
   readonly wire = new Wire()
   readonly closings: (string | null)[] = []
@@ -347,7 +347,7 @@ describe('a client', () => {
   const answer = (stream: number, flags = 0) => frame(types.headers, endHeaders | flags, stream, okBlock)
   const trailers = (stream: number) => frame(types.headers, endHeaders | endStream, stream, endBlock)
 
-  it('says its preface and settings at once, and that nothing is to be pushed', async () => {
+  it('sends its preface and settings at once, and disables push', async () => {
     const { wire } = new HandServer()
     await turn()
     const bytes = wire.written()
@@ -357,7 +357,7 @@ describe('a client', () => {
     assert.deepEqual(frames[0]!.payload.subarray(0, 6), Buffer.from([0, 2, 0, 0, 0, 0]))
   })
 
-  it('ends the connection with a server that breaks the rules', async () => {
+  it('closes the connection after a connection error by the server', async () => {
     const wrong: readonly (readonly [code: number, frames: Buffer[]])[] = [
       [codes.protocol, [answer(3)]],
       [codes.protocol, [answer(2)]],
@@ -380,7 +380,7 @@ describe('a client', () => {
     }
   })
 
-  it('ends the call alone in which a server breaks the rules', async () => {
+  it('ends only the affected call after a stream error by the server', async () => {
     const wrong: readonly (readonly [code: number, frames: Buffer[]])[] = [
       [codes.protocol, [windowFrame(1, 0)]],
       [codes.flowControl, [windowFrame(1, 2 ** 31 - 1)]],
@@ -398,7 +398,7 @@ describe('a client', () => {
     }
   })
 
-  it('begins calls after the last one that a farewell names no more, and ends those before it', async () => {
+  it('abandons calls after the last one that a GOAWAY names, and finishes the earlier ones', async () => {
     const server = await HandServer.greeted()
     const calls = [1, 3, 5].map(() => make(server.connection, '/'))
     for (const { stream } of calls) stream.finish(null)
@@ -415,7 +415,7 @@ describe('a client', () => {
     assert.ok(server.wire.isEnded)
   })
 
-  it('has the answer of a call whose request the server wants no more of', async () => {
+  it('keeps the response if the server declines the rest of the request', async () => {
     const server = await HandServer.greeted()
     const call = make(server.connection, '/')
     call.stream.write(Buffer.alloc(200_000))
@@ -426,7 +426,7 @@ describe('a client', () => {
     assert.deepEqual(await server.tells(windowFrame(0, 500_000), windowFrame(1, 500_000)), [])
   })
 
-  it('hears no more of a call that it takes back, whatever of it still leaves', async () => {
+  it('gets no further events for a call that it cancels, even if data is still being sent', async () => {
     const server = await HandServer.greeted()
     server.wire.isStuck = true
     const call = make(server.connection, '/')
@@ -439,7 +439,7 @@ describe('a client', () => {
     assert.deepEqual([call.takings, call.closings], [0, [true]])
   })
 
-  it('bears that a server takes back any number of its calls', async () => {
+  it('tolerates any number of resets by the server', async () => {
     const server = await HandServer.greeted()
     for (let i = 0; i < 30; i++) {
       const calls = Array.from({ length: 100 }, () => make(server.connection, '/'))
@@ -450,7 +450,7 @@ describe('a client', () => {
     assert.equal((await server.tells(pingFrame())).at(-1), 'ping ack pingpong')
   })
 
-  it('ends a call with headers beyond the limit, and no other', async () => {
+  it('ends only the call whose headers exceed the limit', async () => {
     const server = await HandServer.greeted()
     const calls = [make(server.connection, '/'), make(server.connection, '/')]
     const entry = Buffer.concat([Buffer.from('4001617f811d', 'hex'), Buffer.alloc(3840, 'x')])
@@ -466,7 +466,7 @@ describe('a client', () => {
     )
   })
 
-  it('takes headers in several frames, and says that it uses no table where it is asked to', async () => {
+  it('accepts headers in several frames, and announces an empty table when required', async () => {
     const server = await HandServer.greeted([1, 0])
     const call = make(server.connection, '/')
     const list = block(':status', '200', 'x-long', 'x'.repeat(20_000))
@@ -478,7 +478,7 @@ describe('a client', () => {
     assert.equal(headerOf(call.lists[0]!, 'x-long')?.length, 20_000)
   })
 
-  it('asks a server that is silent, and is over where it stays so', async () => {
+  it('pings a silent server and closes if it stays silent', async () => {
     const server = await HandServer.greeted()
     const call = make(server.connection, '/')
     await server.tells()

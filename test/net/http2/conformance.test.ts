@@ -1,7 +1,7 @@
 /**
- * The cases of h2spec, the conformance suite for HTTP/2, as frames to a node's port: what a client sends, and what RFC 9113
- * and RFC 7541 let it hear. Each row names the cases it stands for by h2spec's numbers; those without a folder are of its
- * folder `http2`.
+ * The cases of h2spec, the HTTP/2 conformance suite, as frames sent to a node's port. Each row has what a client sends,
+ * the responses that RFC 9113 and RFC 7541 allow, and the h2spec numbers of its cases. Numbers without a folder are in
+ * h2spec's `http2` folder.
  */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -30,7 +30,7 @@ import {
   windowFrame,
 } from './caller.ts'
 
-/** Frames that are sent, and in words what is awaited before the next ones: see `hears`. */
+/** The steps are frames to send and descriptions of the frames to await in between. See `hears`. */
 type Row = readonly [cases: string, what: string, ...steps: (Buffer | string)[]]
 
 const { headers, data, priority, continuation } = types
@@ -44,25 +44,25 @@ const get = (id: number, more = '') =>
 /** The first call, with these bytes before and after its headers. */
 const around = (before: string, after = '', flags = 0) =>
   frame(headers, whole | flags, 1, Buffer.from(before + list('GET').toString('hex') + after, 'hex'))
-/** One whose body is to come. */
+/** A request whose body is still to come. */
 const put = (id: number, ...more: string[]) => frame(headers, endHeaders, id, list('PUT', ...more))
 const fields = (...all: string[]) => frame(headers, whole, 1, block(...all))
-/** Fields in further frames of the same headers. */
+/** A CONTINUATION frame with more fields. */
 const more = (id: number, flags = 0) => frame(continuation, flags, id, block('x', 'y'))
 const begun = frame(headers, endStream, 1, list('GET'))
-/** `on`: the call it depends on. */
+/** `on` is the stream that this one depends on. */
 const priorityOf = (id: number, on = 0, weight = 255) =>
   frame(priority, 0, id, Buffer.concat([uint32(on), Buffer.of(weight)]))
 const someData = dataFrame(1, 'test')
 const lastData = dataFrame(1, 'test', endStream)
-/** What the client takes of each answer. */
+/** Sets the client's window for each response. */
 const windows = (bytes: number) => settingsFrame([4, bytes])
-/** Answers wait, so that their calls stay open. */
+/** Blocks responses, so that their calls stay open. */
 const shut = windows(0)
 const goAway = (code: number) => frame(types.goAway, 0, 0, Buffer.concat([uint32(0), uint32(code)]))
 const unknown = frame(22, 0, 0, 'whatever')
 const pong = 'ping ack pingpong'
-/** How a server takes its leave: it says so, and a round trip later which call was the last. */
+/** A graceful shutdown: the server announces it and names the last call one round trip later. */
 const farewell = ['ping farewell', frame(types.ping, ack, 0, 'farewell'), 'goaway 0', 'closed'] as const
 
 const accepted: readonly Row[] = [
@@ -148,7 +148,7 @@ const accepted: readonly Row[] = [
   ['7/2', 'a reset with an unknown code', put(1), resetFrame(1, 255), pingFrame(), pong],
 ]
 
-/** The call ends, and the connection goes on. */
+/** Cases in which the call ends and the connection continues. */
 const endCall: readonly Row[] = [
   ['5.1/5 6.1/2', 'data after the end of a request', shut, get(1), lastData, 'reset 1 5'],
   ['5.1/6 5.1.1/3', 'headers after the end of a request', shut, get(1), get(1), 'reset 1 5'],
@@ -252,7 +252,7 @@ const endConnection: readonly Row[] = [
   ['hpack/6.3/1', 'a table larger than we allow', frame(headers, whole, 1, [0x3f, 0xe2, 0x1f]), 'goaway 9'],
 ]
 
-/** Where h2spec expects another answer, that of RFC 7540; docs/guides/grpc.md has the reasons. */
+/** Cases in which h2spec expects the different response of RFC 7540. docs/guides/grpc.md has the reasons. */
 const answeredOtherwise: readonly Row[] = [
   ['5.1/11', 'data of a call that is over ends no connection', get(1), '1 end', someData, 'reset 1 5'],
   [
@@ -264,14 +264,14 @@ const answeredOtherwise: readonly Row[] = [
   ['5.3.1/2', 'a priority that depends on itself is ignored', priorityOf(1, 1), pingFrame(), pong],
 ]
 
-describe('a node’s port, to a client of HTTP/2', () => {
+describe('a node’s port with an HTTP/2 client', () => {
   let h: HttpHarness
   before(async () => {
     h = await startHttp()
   })
   after(() => h.close())
 
-  /** Sends and awaits in turn. A reset, a farewell or a ping that is not awaited is wrong. */
+  /** Sends and awaits frames in turn. An unexpected RST_STREAM, GOAWAY or PING fails the test. */
   async function hears(
     steps: readonly (Buffer | string)[],
     greeting = [preface, settingsFrame()],
@@ -289,7 +289,7 @@ describe('a node’s port, to a client of HTTP/2', () => {
     socket.on('data', bytes => {
       const { frames, rest: left } = framesOf(Buffer.concat([rest, bytes]))
       rest = left
-      // Of a farewell its code alone.
+      // Only the error code of a GOAWAY is compared.
       note(...frames.map(each => told(each).replace(/^goaway \d+/, 'goaway')))
     })
     const timer = setTimeout(() => note('nothing more within 3 s'), 3_000)
@@ -318,11 +318,11 @@ describe('a node’s port, to a client of HTTP/2', () => {
   }
 
   describe('accepts', () => all(accepted))
-  describe('ends the call alone after', () => all(endCall, pingFrame(), pong))
-  describe('ends the connection after', () => all(endConnection, 'closed'))
+  describe('ends only the call after', () => all(endCall, pingFrame(), pong))
+  describe('closes the connection after', () => all(endConnection, 'closed'))
   describe('differs from h2spec:', () => all(answeredOtherwise))
 
-  it('takes a line of text for a command of Redis, which the port serves, too (3.5/2)', async () => {
+  it('treats a line of text as a Redis command, since the port also serves Redis (3.5/2)', async () => {
     const socket = connect(h.port, '127.0.0.1').on('error', () => {})
     socket.write('NO PREFACE\r\n\r\n')
     const [answer] = await once(socket, 'data', { signal: AbortSignal.timeout(3_000) })
@@ -330,16 +330,16 @@ describe('a node’s port, to a client of HTTP/2', () => {
     assert.match(String(answer), /^-ERR unknown command/)
   })
 
-  it('ends a connection whose preface goes on otherwise', () =>
+  it('closes a connection whose preface continues incorrectly', () =>
     hears(['settings', 'goaway 1', 'closed'], [Buffer.from('PRI * HTTP/2.0\r\n\r\nNO\r\n\r\n')]))
 
-  it('refuses a call beyond the number that it allows (5.1.2/1)', () => {
+  it('refuses a call beyond its stream limit (5.1.2/1)', () => {
     const calls = Array.from({ length: grpcLimits.concurrentStreamsMax + 1 }, (_, i) => get(2 * i + 1))
     const last = 2 * grpcLimits.concurrentStreamsMax + 1
     return hears([...greeted, shut, Buffer.concat(calls), `reset ${last} 7`])
   })
 
-  it('is tried with all 147 cases', () => {
+  it('is tested with all 147 cases', () => {
     const rows = [...accepted, ...endCall, ...endConnection, ...answeredOtherwise]
     const cases = ['3.5/2', '5.1.2/1', ...rows.flatMap(([names]) => names.split(' '))]
     assert.deepEqual([cases.length, new Set(cases).size], [147, 147])

@@ -1,4 +1,4 @@
-/** A server's connection, without a network. What RFC 9113 forbids a caller is in conformance.test.ts, case by case. */
+/** Tests a server connection without a network. conformance.test.ts covers the violations of RFC 9113 case by case. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { until } from '../../wire/grpc/harness.ts'
@@ -36,7 +36,7 @@ const initialWindow = 4
 const frameSizeMax = 5
 const windowMax = 2 ** 31 - 1
 
-/** The connection ends with this code, and all of it is closed once. */
+/** Asserts that the connection ends with `code` and that everything is closed exactly once. */
 async function ends(code: number, caller: Caller, ...frames: Buffer[]): Promise<void> {
   const heard = await caller.tells(...frames)
   const bye = heard.filter(each => each.startsWith('goaway'))
@@ -47,19 +47,19 @@ async function ends(code: number, caller: Caller, ...frames: Buffer[]): Promise<
   assert.equal(caller.closings.length, 1)
   assert.equal(typeof caller.closings[0], 'string')
   for (const call of caller.served) assert.equal(call.closings.length, 1)
-  // Nobody listens any more.
+  // Further frames are ignored.
   assert.deepEqual(await caller.tells(pingFrame(), callFrame(99)), [])
   caller.wire.destroy()
   await turn()
   assert.equal(caller.closings.length, 1)
 }
 
-/** The same of a connection that has said its settings. */
+/** Like `ends`, for a connection that has sent its settings. */
 async function refuses(code: number, ...frames: Buffer[]): Promise<void> {
   await ends(code, await Caller.greeted(), ...frames)
 }
 
-/** Answers at once, with so many bytes. */
+/** Responds at once with the given number of bytes. */
 const answering =
   (bytes: number): NonNullable<CallerOptions['onCall']> =>
   ({ stream }) => {
@@ -73,11 +73,11 @@ const bytesOf = (told: readonly string[], stream: number) =>
     .filter(each => each.startsWith(`data ${stream} `))
     .reduce((sum, each) => sum + Number(each.split(' ')[2]), 0)
 
-describe('the beginning of a connection', () => {
+describe('the start of a connection', () => {
   const greeting = Buffer.concat([preface, settingsFrame(), callFrame(1, endStream)])
   const settled = ['settings', 'window 0 65537', 'settings ack']
 
-  it('is answered with settings, a window, and the acknowledgement', async () => {
+  it('gets settings, a window update and the acknowledgment in response', async () => {
     const caller = new Caller()
     assert.deepEqual(await caller.tells(preface, settingsFrame()), settled)
     assert.equal(caller.settingsHeard, 1)
@@ -85,7 +85,7 @@ describe('the beginning of a connection', () => {
     assert.equal(caller.settingsHeard, 1)
   })
 
-  it('says the window of calls, how many there may be, and how long headers may be', async () => {
+  it('announces the stream window, the stream limit and the header size limit', async () => {
     const [first] = await new Caller().heard()
     const values = new Map<number, number>()
     for (let at = 0; at < first!.payload.byteLength; at += 6)
@@ -93,11 +93,11 @@ describe('the beginning of a connection', () => {
     assert.deepEqual(Object.fromEntries(values), { 3: 5, 4: 128 * 1024, 6: 65_535 })
   })
 
-  it('needs no window where the windows are those that everybody begins with', async () => {
+  it('needs no window update if the windows have their default size', async () => {
     assert.deepEqual((await new Caller({ receiveWindowBytes: 65_535 }).heard()).map(told), ['settings'])
   })
 
-  it('may come in whatever pieces', async () => {
+  it('may be split anywhere', async () => {
     for (let at = 1; at < greeting.byteLength; at++) {
       const caller = new Caller()
       caller.wire.come(greeting.subarray(0, at))
@@ -113,7 +113,7 @@ describe('the beginning of a connection', () => {
     assert.equal(caller.served[0]?.completed, 1)
   })
 
-  it('is HTTP/2’s: at the first other byte it is over', async () => {
+  it('must be the HTTP/2 preface, and the first wrong byte closes the connection', async () => {
     for (let at = 0; at < preface.byteLength; at++) {
       const wrong = Buffer.from(preface.subarray(0, at + 1))
       wrong[at]! ^= 1
@@ -125,11 +125,11 @@ describe('the beginning of a connection', () => {
   it('has settings as its first frame', async () => {
     for (const first of [pingFrame(), windowFrame(0, 1), callFrame(1), frame(99, 0, 0), dataFrame(1, 'x')])
       await ends(codes.protocol, new Caller(), preface, first)
-    // An acknowledgement of ours are none of its own.
+    // An acknowledgment of our settings does not count as the client's settings.
     await ends(codes.protocol, new Caller(), preface, frame(types.settings, ack, 0), pingFrame())
   })
 
-  it('may break off: then it is closed, once', async () => {
+  it('may be interrupted, which closes the connection once', async () => {
     for (const at of [0, 5, 24, 30, greeting.byteLength]) {
       const caller = new Caller()
       await caller.send(greeting.subarray(0, at))
@@ -146,7 +146,7 @@ describe('the beginning of a connection', () => {
 describe('a frame', () => {
   const eight = Buffer.alloc(8)
 
-  it('of a wrong length ends the connection: FRAME_SIZE_ERROR', async () => {
+  it('of a wrong length ends the connection with FRAME_SIZE_ERROR', async () => {
     const call = callFrame(1)
     const wrong: readonly Buffer[][] = [
       [frame(types.data, 0, 1, Buffer.alloc(16_385))],
@@ -170,7 +170,7 @@ describe('a frame', () => {
     for (const frames of wrong) await refuses(codes.frameSize, ...frames)
   })
 
-  it('of 16384 bytes is taken', async () => {
+  it('of 16384 bytes is accepted', async () => {
     const caller = await Caller.greeted()
     await caller.send(
       callFrame(1),
@@ -180,7 +180,7 @@ describe('a frame', () => {
     assert.equal(caller.served[0]!.bytes, 16_384)
   })
 
-  it('of a kind that nobody knows is ignored, as are flags, priorities and the first bit of a number', async () => {
+  it('of an unknown type is ignored, as are unknown flags, priorities and the reserved bit', async () => {
     const caller = await Caller.greeted()
     const odd = [
       frame(10, 255, 0, 'alternative'),
@@ -200,7 +200,7 @@ describe('a frame', () => {
     assert.deepEqual([caller.served[0]!.body.toString(), caller.served[0]!.completed], ['x', 1])
   })
 
-  it('in however many pieces is one', async () => {
+  it('is reassembled from any number of chunks', async () => {
     const caller = await Caller.greeted()
     const body = Buffer.from(Array.from({ length: 3_000 }, (_, i) => i))
     const bytes = Buffer.concat([
@@ -221,7 +221,7 @@ describe('settings', () => {
     assert.deepEqual(await caller.tells(...three), ['settings ack', 'settings ack', 'settings ack'])
   })
 
-  it('at their limits are taken', async () => {
+  it('at their limits are accepted', async () => {
     const caller = await Caller.greeted()
     const values = [
       ...[[enablePush, 0] as const, [enablePush, 1] as const, [frameSizeMax, 16_384] as const],
@@ -234,7 +234,7 @@ describe('settings', () => {
     assert.deepEqual(await caller.tells(settingsFrame(...values)), ['settings ack'])
   })
 
-  it('of the table are followed by headers that say that none is used', async () => {
+  it('for the table size make the next headers announce an empty table', async () => {
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.respond(okBlock, true) })
     const [plain] = await caller.send(callFrame(1, endStream))
     assert.deepEqual(plain!.payload, okBlock)
@@ -250,7 +250,7 @@ describe('settings', () => {
   })
 })
 
-describe('headers of a call', () => {
+describe('the headers of a call', () => {
   const long = Buffer.concat([requestOf('/direct'), block('x-long', 'x'.repeat(40_000))])
 
   it('may be padded and have a priority', async () => {
@@ -277,13 +277,13 @@ describe('headers of a call', () => {
     )
   })
 
-  it('with more padding than there is end the connection: PROTOCOL_ERROR', async () => {
+  it('end the connection with PROTOCOL_ERROR if the padding exceeds the frame', async () => {
     await refuses(codes.protocol, frame(types.headers, endHeaders | padded, 1, [2, 0]))
     await refuses(codes.protocol, callFrame(1), frame(types.data, padded, 1, [2, 0]))
     await refuses(codes.protocol, callFrame(1), frame(types.data, padded, 1, [255]))
   })
 
-  it('that are no block end the connection: COMPRESSION_ERROR, of calls that are over, too', async () => {
+  it('end the connection with COMPRESSION_ERROR if they are malformed, even for a closed call', async () => {
     await refuses(codes.compression, frame(types.headers, endHeaders, 1, [0x80]))
     await refuses(codes.compression, callFrame(1), frame(types.headers, endHeaders, 1, [0x80]))
     await refuses(codes.compression, callFrame(1), resetFrame(1), frame(types.headers, endHeaders, 1, [0x80]))
@@ -294,7 +294,7 @@ describe('headers of a call', () => {
     )
   })
 
-  it('may go on in further frames, wherever they are cut', async () => {
+  it('may continue in further frames, wherever they are split', async () => {
     const caller = await Caller.greeted()
     await caller.send(
       frame(types.headers, endStream, 1, long.subarray(0, 16_384)),
@@ -313,7 +313,7 @@ describe('headers of a call', () => {
     assert.deepEqual([other!.list.at(-1)!.length, other!.completed], [40_000, 0])
   })
 
-  it('are not broken off by anything: PROTOCOL_ERROR', async () => {
+  it('end the connection with PROTOCOL_ERROR if another frame interrupts them', async () => {
     const begun = frame(types.headers, 0, 1, requestOf('/direct'))
     const between = [
       pingFrame(),
@@ -328,7 +328,7 @@ describe('headers of a call', () => {
     await refuses(codes.protocol, callFrame(1), frame(types.continuation, endHeaders, 1))
   })
 
-  it('that go on for ever end the connection: ENHANCE_YOUR_CALM', async () => {
+  it('end the connection with ENHANCE_YOUR_CALM if they never end', async () => {
     const part = Buffer.alloc(16_384)
     const large = Array.from({ length: 65 }, () => frame(types.continuation, 0, 1, part))
     await refuses(codes.enhanceYourCalm, frame(types.headers, 0, 1), ...large)
@@ -336,21 +336,21 @@ describe('headers of a call', () => {
     await refuses(codes.enhanceYourCalm, frame(types.headers, 0, 1), ...empty)
   })
 
-  it('of a table that unfolds to more than the limit end the call alone, in the midst of one, too: ENHANCE_YOUR_CALM', async () => {
+  it('end only their call with ENHANCE_YOUR_CALM if they expand beyond the limit, even in mid-call', async () => {
     const entry = Buffer.concat([Buffer.from('4001617f811d', 'hex'), Buffer.alloc(3840, 'x')])
     const many = Buffer.concat([requestOf('/direct'), entry, Buffer.alloc(20, 0xbe)])
     const caller = await Caller.greeted()
     assert.deepEqual(await caller.tells(frame(types.headers, endHeaders | endStream, 1, many)), [
       'reset 1 11',
     ])
-    // What they add to the table is there for others.
+    // The entries that they add to the table remain available to other calls.
     const short = Buffer.concat([requestOf('/direct'), Buffer.of(0xbe)])
     await caller.send(frame(types.headers, endHeaders, 3, short))
     assert.deepEqual(caller.served[0]!.list.slice(-2), ['a', 'x'.repeat(3840)])
     assert.equal(caller.connection.openStreams, 1)
     assert.deepEqual(
       await caller.tells(
-        // Of one that is over: nobody is told again.
+        // The call is already closed, so there is no second notification.
         frame(types.headers, endHeaders | endStream, 1, many),
         frame(types.headers, endHeaders | endStream, 3, many),
       ),
@@ -359,12 +359,12 @@ describe('headers of a call', () => {
     assert.deepEqual(caller.served[0]!.closings, [true])
   })
 
-  it('beyond the number of calls refuse this one, and no other', async () => {
+  it('beyond the stream limit cause only that call to be refused', async () => {
     const caller = await Caller.greeted()
     const heard = await caller.tells(...[1, 3, 5, 7, 9, 11, 13].map(id => callFrame(id)))
     assert.deepEqual(heard, ['reset 11 7', 'reset 13 7'])
     assert.equal(caller.connection.openStreams, 5)
-    // What is still on its way of a refused one is nobody's.
+    // Frames of a refused call that are still in transit are discarded.
     assert.deepEqual(
       await caller.tells(dataFrame(11, 'x', endStream), windowFrame(13, 5), resetFrame(13)),
       [],
@@ -374,13 +374,13 @@ describe('headers of a call', () => {
     assert.equal(caller.served.length, 6)
   })
 
-  it('of a smaller number than others that came end the connection', async () => {
+  it('end the connection if their stream ID is lower than an earlier one', async () => {
     await refuses(codes.protocol, callFrame(5), callFrame(3))
     await refuses(codes.protocol, callFrame(3), callFrame(1))
     await refuses(codes.streamClosed, callFrame(1), callFrame(3), resetFrame(1), callFrame(1))
   })
 
-  it('of more than 64 KiB end the call alone, and are counted while they come: ENHANCE_YOUR_CALM', async () => {
+  it('are counted as they arrive, and end only their call with ENHANCE_YOUR_CALM beyond 64 KiB', async () => {
     const counts: number[] = []
     const caller = await Caller.greeted({ onHeld: bytes => counts.push(bytes) })
     const parts = Array.from({ length: 50 }, () => block('x-long', 'x'.repeat(15_000)))
@@ -410,7 +410,7 @@ describe('headers of a call', () => {
     )
   })
 
-  it('that come again end the request where they are its last, and otherwise the call', async () => {
+  it('end the request if they are sent again as trailers, and the call otherwise', async () => {
     const caller = await Caller.greeted()
     const trailers = (id: number, flags: number) =>
       frame(types.headers, endHeaders | flags, id, block('x', 'y'))
@@ -421,8 +421,8 @@ describe('headers of a call', () => {
   })
 })
 
-describe('a call whose request is over', () => {
-  it('takes no more data and no more headers: STREAM_CLOSED, and others go on', async () => {
+describe('a call whose request has ended', () => {
+  it('rejects further data and headers with STREAM_CLOSED, while other calls continue', async () => {
     const again = frame(types.headers, endHeaders | endStream, 1, block('x', 'y'))
     for (const more of [dataFrame(1, 'x'), dataFrame(1, '', endStream), again])
       for (const whole of [[callFrame(1, endStream)], [callFrame(1), dataFrame(1, 'x', endStream)]]) {
@@ -432,14 +432,14 @@ describe('a call whose request is over', () => {
       }
   })
 
-  it('may be taken back, and its window may grow', async () => {
+  it('may be canceled, and its window may grow', async () => {
     const caller = await Caller.greeted()
     assert.deepEqual(await caller.tells(callFrame(1, endStream), windowFrame(1, 5), resetFrame(1)), [])
     assert.deepEqual(caller.served[0]!.closings, [true])
     assert.equal(caller.connection.openStreams, 0)
   })
 
-  it('and answered is gone: only data and headers are refused then', async () => {
+  it('is closed after its response, and then only data and headers are rejected', async () => {
     const caller = await Caller.greeted({ onCall: answering(3) })
     assert.deepEqual(await caller.tells(callFrame(1, endStream)), ['headers 1', 'data 1 3', 'headers 1 end'])
     assert.deepEqual(caller.served[0]!.closings, [false])
@@ -460,8 +460,8 @@ describe('a call whose request is over', () => {
   })
 })
 
-describe('a call that is answered before its request is over', () => {
-  it('keeps its place until the request is over, and what still comes of it is read', async () => {
+describe('a call that gets its response before its request ends', () => {
+  it('counts against the stream limit until the request ends, and the rest of the request is read', async () => {
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.respond(okBlock, true) })
     assert.deepEqual(await caller.tells(callFrame(1)), ['headers 1 end'])
     const [call] = caller.served
@@ -473,7 +473,7 @@ describe('a call that is answered before its request is over', () => {
     assert.deepEqual([call!.bytes, call!.completed, call!.closings], [0, 0, [true]])
   })
 
-  it('even where it was held, and where the answer waited for a window', async () => {
+  it('has its request read even if it was paused or the response waited for a window', async () => {
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.hold() }, [initialWindow, 10])
     await caller.send(callFrame(1), ...Array.from({ length: 8 }, () => dataFrame(1, Buffer.alloc(16_000))))
     answering(11)(caller.served[0]!)
@@ -484,8 +484,8 @@ describe('a call that is answered before its request is over', () => {
   })
 })
 
-describe('the place of a call', () => {
-  it('is free when both sides have said all; who serves it hears of the end when ours is with the system', async () => {
+describe('the stream slot of a call', () => {
+  it('is freed when both sides have ended, and the handler is notified once the output is flushed', async () => {
     const caller = await Caller.greeted({ streamsMax: 1 })
     await caller.send(callFrame(1, endStream))
     caller.wire.isStuck = true
@@ -500,7 +500,7 @@ describe('the place of a call', () => {
     assert.deepEqual([caller.served[0]!.takings, closings], [1, [false]])
   })
 
-  it('is told of no more once it was cut, whatever of it still leaves', async () => {
+  it('causes no further notifications after a reset, even if data is still being sent', async () => {
     const caller = await Caller.greeted({ onCall: answering(10) })
     caller.wire.isStuck = true
     await caller.send(callFrame(1, endStream), windowFrame(0, 0))
@@ -514,8 +514,8 @@ describe('the place of a call', () => {
   })
 })
 
-describe('what a call answers', () => {
-  it('beyond the windows leaves as they grow, then its trailers', async () => {
+describe('a response', () => {
+  it('that exceeds the windows is sent as they grow, followed by its trailers', async () => {
     const caller = await Caller.greeted({ onCall: answering(100_000) }, [initialWindow, 1000])
     assert.deepEqual(await caller.tells(callFrame(1, endStream)), ['headers 1', 'data 1 1000'])
     assert.deepEqual(await caller.tells(windowFrame(1, 1)), ['data 1 1'])
@@ -527,19 +527,19 @@ describe('what a call answers', () => {
     assert.deepEqual(caller.served[0]!.closings, [false])
   })
 
-  it('leaves byte by byte where the windows grow so', async () => {
+  it('is sent byte by byte if the windows grow byte by byte', async () => {
     const caller = await Caller.greeted({ onCall: answering(100) }, [initialWindow, 0])
     assert.deepEqual(await caller.tells(callFrame(1, endStream)), ['headers 1'])
     for (let i = 1; i < 100; i++) assert.deepEqual(await caller.tells(windowFrame(1, 1)), ['data 1 1'])
     assert.deepEqual(await caller.tells(windowFrame(1, 1)), ['data 1 1', 'headers 1 end'])
   })
 
-  it('needs no window where it is nothing', async () => {
+  it('needs no window if it is empty', async () => {
     const caller = await Caller.greeted({ onCall: answering(0) }, [initialWindow, 0])
     assert.deepEqual(await caller.tells(callFrame(1, endStream)), ['headers 1', 'headers 1 end'])
   })
 
-  it('shares the connection’s window: a frame each in turn', async () => {
+  it('shares the connection window with others, one frame each in turn', async () => {
     const caller = await Caller.greeted({ onCall: answering(200_000) }, [initialWindow, windowMax])
     const first = await caller.tells(
       callFrame(1, endStream),
@@ -551,7 +551,7 @@ describe('what a call answers', () => {
     assert.deepEqual(second, ['data 1 16384', 'data 3 16384', 'data 5 16384', 'data 1 16384'])
     assert.deepEqual(await caller.tells(windowFrame(0, 1)), ['data 3 1'])
     assert.deepEqual(await caller.tells(windowFrame(0, 1)), ['data 5 1'])
-    // Who is at the end of its own window is left out.
+    // A call that has used up its own window is skipped.
     const rest = await caller.tells(windowFrame(0, 1_000_000))
     for (const [id, sent] of [
       [1, 65_535 + 32_768],
@@ -561,11 +561,11 @@ describe('what a call answers', () => {
       assert.equal(bytesOf(rest, id), 200_000 - sent)
   })
 
-  it('waits for less where settings make its window negative', async () => {
+  it('waits if settings make its window negative', async () => {
     const caller = await Caller.greeted({ onCall: answering(50_000) }, [initialWindow, 20_000])
     assert.equal(bytesOf(await caller.tells(callFrame(1, endStream)), 1), 20_000)
     assert.deepEqual(await caller.tells(settingsFrame([initialWindow, 5_000])), ['settings ack'])
-    // 15000 below nothing.
+    // The window is at -15000.
     assert.deepEqual(await caller.tells(windowFrame(1, 15_000)), [])
     assert.deepEqual(await caller.tells(windowFrame(1, 10)), ['data 1 10'])
     assert.deepEqual(await caller.tells(settingsFrame([initialWindow, 5_005])), ['settings ack', 'data 1 5'])
@@ -574,7 +574,7 @@ describe('what a call answers', () => {
     assert.deepEqual([bytesOf(rest, 1), rest.at(-1)], [29_985, 'headers 1 end'])
   })
 
-  it('in many parts is the same, in their order, each told when it is with the system', async () => {
+  it('in many parts is sent intact and in order, and each part is reported once it is flushed', async () => {
     const taken: number[] = []
     const caller = await Caller.greeted(
       {
@@ -605,7 +605,7 @@ describe('what a call answers', () => {
     )
   })
 
-  it('is nothing after a second answer, after its end, or once it was taken back', async () => {
+  it('sends nothing if it is repeated, has ended or was canceled', async () => {
     const caller = await Caller.greeted()
     await caller.send(callFrame(1, endStream), callFrame(3))
     const { stream } = caller.served[0]!
@@ -630,7 +630,7 @@ describe('what a call answers', () => {
     )
   })
 
-  it('has headers of any length', async () => {
+  it('may have headers of any length', async () => {
     const long = block(':status', '200', 'x', 'y'.repeat(50_000))
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.respond(long, true) }, [
       headerTableSize,
@@ -651,7 +651,7 @@ describe('what a call answers', () => {
 })
 
 describe('a window', () => {
-  it('of the connection that grows by nothing, or too much, ends it', async () => {
+  it('of the connection ends the connection if it grows by zero or overflows', async () => {
     await refuses(codes.protocol, windowFrame(0, 0))
     await refuses(codes.flowControl, windowFrame(0, windowMax))
     await refuses(codes.flowControl, windowFrame(0, windowMax - 65_535), windowFrame(0, 1))
@@ -661,7 +661,7 @@ describe('a window', () => {
     ])
   })
 
-  it('of a call that does so ends that call alone', async () => {
+  it('of a call ends only that call if it grows by zero or overflows', async () => {
     const caller = await Caller.greeted()
     assert.deepEqual(await caller.tells(callFrame(1), windowFrame(1, 0)), ['reset 1 1'])
     assert.deepEqual(await caller.tells(callFrame(3), windowFrame(3, windowMax)), ['reset 3 3'])
@@ -670,7 +670,7 @@ describe('a window', () => {
     assert.deepEqual(await caller.tells(windowFrame(5, 1)), ['reset 5 3'])
   })
 
-  it('of a call that settings make too large ends the connection: FLOW_CONTROL_ERROR', async () => {
+  it('of a call ends the connection with FLOW_CONTROL_ERROR if settings make it overflow', async () => {
     await refuses(
       codes.flowControl,
       callFrame(1),
@@ -679,7 +679,7 @@ describe('a window', () => {
     )
   })
 
-  it('of ours is kept: beyond that of a call the call ends', async () => {
+  it('of the server is enforced, and a call that exceeds it ends', async () => {
     const part = dataFrame(1, Buffer.alloc(16_384))
     const hold: CallerOptions = { onCall: ({ stream }) => stream.hold() }
     const caller = await Caller.greeted(hold)
@@ -690,17 +690,20 @@ describe('a window', () => {
     assert.deepEqual(await caller.tells(dataFrame(1, 'x')), ['reset 1 3'])
   })
 
-  it('counts padding, too', async () => {
+  it('also counts padding', async () => {
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.hold() })
     const padding = frame(types.data, padded, 1, Buffer.concat([Buffer.of(255), Buffer.alloc(256, 1)]))
     await caller.send(callFrame(1), ...Array.from({ length: 510 }, () => padding))
     assert.equal(caller.served[0]!.bytes, 510)
-    // 131072 are the most; 510 of 257 bytes are 131070.
+    // The limit is 131072 bytes, and 510 frames of 257 bytes are 131070.
     assert.deepEqual(await caller.tells(dataFrame(1, 'xx')), [])
     assert.deepEqual(await caller.tells(dataFrame(1, 'x')), ['reset 1 3'])
   })
 
-  /** A caller that keeps to the windows it is told: all it may send, in frames of `piece`, then what it hears. */
+  /**
+   * Uploads as a client that obeys flow control: it sends all it may in frames of `piece` bytes, then reads the
+   * updates.
+   */
   async function upload(
     caller: Caller,
     streams: readonly number[],
@@ -746,7 +749,7 @@ describe('a window', () => {
     return () => bytes
   }
 
-  it('is given back as it is read: 50 MiB over one call', async () => {
+  it('is replenished as data is read, for 50 MiB over one call', async () => {
     let bytes = () => 0
     const caller = await Caller.greeted({ onCall: call => (bytes = counted(call)) })
     const all = 50 * 1024 * 1024
@@ -754,7 +757,7 @@ describe('a window', () => {
     assert.deepEqual([bytes(), caller.served[0]!.completed], [all, 1])
   })
 
-  it('is given back of many calls, of those that end and are reset, too', async () => {
+  it('is replenished across many calls, including those that end or are reset', async () => {
     const caller = await Caller.greeted({
       onCall: call => {
         const bytes = counted(call)
@@ -774,7 +777,7 @@ describe('a window', () => {
     assert.equal(caller.connection.openStreams, 0)
   })
 
-  it('of a call that is held closes, and no other’s does', async () => {
+  it('closes for a paused call only', async () => {
     const caller = await Caller.greeted({
       onCall: call => {
         if (call.stream.id < 7) call.stream.hold()
@@ -788,7 +791,7 @@ describe('a window', () => {
         `${heard}`,
       )
     }
-    // Three times the connection's window is held, and here go fifty times that.
+    // The paused calls hold three times the connection window, and this upload is fifty times that window.
     await upload(caller, [7], 6_400_000, 16_384)
     caller.served[0]!.stream.release()
     assert.deepEqual((await caller.heard()).map(told), ['window 1 131072'])
@@ -798,8 +801,8 @@ describe('a window', () => {
   })
 })
 
-describe('a caller that does not read', () => {
-  it('and asks for echoes is not heard any more, until it reads', async () => {
+describe('a client that does not read', () => {
+  it('is not read from while its acknowledgments pile up, until it reads again', async () => {
     const caller = await Caller.greeted()
     caller.wire.isStuck = true
     const many = Buffer.concat(Array.from({ length: 1000 }, () => pingFrame()))
@@ -807,7 +810,7 @@ describe('a caller that does not read', () => {
       caller.wire.come(many)
       await turn()
     }
-    // Ten thousand and one chunk.
+    // The bound is ten thousand frames plus one chunk.
     assert.ok(caller.wire.writableLength <= 11_000 * 17, `${caller.wire.writableLength}`)
     assert.ok(caller.wire.isPaused())
     let echoes = 0
@@ -819,12 +822,12 @@ describe('a caller that does not read', () => {
     assert.deepEqual(await caller.tells(pingFrame('andagain')), ['ping ack andagain'])
   })
 
-  it('makes it hold no more than it reads, however large its windows are and whatever it takes back', async () => {
+  it('makes the server buffer no more than it reads, whatever its windows and cancellations', async () => {
     const caller = await Caller.greeted({ onCall: answering(1_000_000) }, [initialWindow, windowMax])
     await caller.send(windowFrame(0, windowMax - 65_535))
     caller.wire.isStuck = true
     for (let id = 1; id < 401; id += 2) await caller.send(callFrame(id, endStream), resetFrame(id))
-    // The first is answered as a whole, so that nothing was left to take back: it waits for the system.
+    // The first response was written whole and waits for the operating system, so there was nothing left to cancel.
     assert.deepEqual(
       caller.served.map(each => each.closings.length),
       [0, ...Array(199).fill(1)],
@@ -835,7 +838,7 @@ describe('a caller that does not read', () => {
     assert.deepEqual(caller.served[0]!.closings, [false])
   })
 
-  it('gets all of it once it does', async () => {
+  it('receives everything once it reads', async () => {
     const caller = await Caller.greeted({ onCall: answering(5_000_000) }, [initialWindow, windowMax])
     await caller.send(windowFrame(0, windowMax - 65_535))
     caller.wire.isStuck = true
@@ -856,8 +859,8 @@ describe('a caller that does not read', () => {
   })
 })
 
-describe('calls that are taken back', () => {
-  it('may be as many as their maker likes, where nothing of them is at work', async () => {
+describe('canceled calls', () => {
+  it('are not limited if none of their work is still running', async () => {
     const caller = await Caller.greeted()
     const ids = Array.from({ length: 5_000 }, (_, i) => 2 * i + 1)
     const rapid = ids.flatMap(id => [callFrame(id), resetFrame(id)])
@@ -865,7 +868,7 @@ describe('calls that are taken back', () => {
     assert.equal(caller.served.length, ids.length)
   })
 
-  it('leave room for others only up to a limit, while they are at work', async () => {
+  it('free their slots only up to a limit while their work is still running', async () => {
     let lingering = 0
     const caller = await Caller.greeted({ lingering: () => lingering })
     const rapid = [1, 3, 5, 7, 9].flatMap(id => [callFrame(id), resetFrame(id)])
@@ -878,7 +881,7 @@ describe('calls that are taken back', () => {
 })
 
 describe('settings that change', () => {
-  it('a thousand times at once are too many: ENHANCE_YOUR_CALM', async () => {
+  it('a thousand times at once end the connection with ENHANCE_YOUR_CALM', async () => {
     const caller = await Caller.greeted()
     const settings = (length: number) => Array.from({ length }, () => settingsFrame())
     assert.equal((await caller.tells(...settings(900))).length, 900)
@@ -886,7 +889,7 @@ describe('settings that change', () => {
   })
 })
 
-describe('a connection that drains', () => {
+describe('a draining connection', () => {
   const farewell = ['goaway 2147483647 0', 'ping farewell']
   const heardIt = frame(types.ping, ack, 0, 'farewell')
   const lastWords = async (caller: Caller) => {
@@ -894,13 +897,13 @@ describe('a connection that drains', () => {
     return (await caller.heard()).map(told)
   }
 
-  it('serves what comes until its caller knows, refuses the rest, and ends', async () => {
+  it('serves new calls until the client knows of the shutdown, refuses the rest, and closes', async () => {
     const caller = await Caller.greeted()
     await caller.send(callFrame(1, endStream))
     caller.connection.drain()
     caller.connection.drain()
     assert.deepEqual(await caller.tells(callFrame(3), pingFrame()), [...farewell, 'ping ack pingpong'])
-    // It had begun this one before it heard, and said it later.
+    // The client started this call before it learned of the shutdown, but sent it later.
     assert.deepEqual(await caller.tells(heardIt, callFrame(5, endStream)), [])
     assert.deepEqual(await lastWords(caller), ['goaway 5 0'])
     assert.deepEqual(await caller.tells(callFrame(7), dataFrame(3, 'x', endStream)), ['reset 7 7'])
@@ -916,7 +919,7 @@ describe('a connection that drains', () => {
     )
   })
 
-  it('ends after a round trip where nothing was begun, and in time where its caller does not answer', async () => {
+  it('closes after one round trip if it is idle, and after a timeout if the client does not respond', async () => {
     const [prompt, mute] = [await Caller.greeted(), await Caller.greeted()]
     for (const { connection } of [prompt, mute]) connection.drain()
     assert.deepEqual((await prompt.heard()).map(told), farewell)
@@ -930,7 +933,7 @@ describe('a connection that drains', () => {
     await until('the other one ends', () => mute.wire.isEnded)
   })
 
-  it('says nothing after its end, so that what it said arrives', async () => {
+  it('sends nothing after it ends, so that its earlier output arrives', async () => {
     const caller = await Caller.greeted()
     const errors: Error[] = []
     caller.wire.on('error', error => errors.push(error))
@@ -950,7 +953,7 @@ describe('a connection that drains', () => {
 })
 
 describe('a silent connection', () => {
-  it('is asked, and cut where it says nothing', async () => {
+  it('is pinged, and closed if it does not respond', async () => {
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.hold() })
     await caller.send(callFrame(1))
     caller.connection.tick()
@@ -963,7 +966,7 @@ describe('a silent connection', () => {
     assert.deepEqual([caller.closings, caller.served[0]!.closings], [[null], [true]])
   })
 
-  it('lives where it answers', async () => {
+  it('stays open if it responds', async () => {
     const caller = await Caller.greeted()
     let asked = 0
     for (let i = 0; i < 20; i++) {
@@ -980,7 +983,7 @@ describe('a silent connection', () => {
 })
 
 describe('the end of a connection', () => {
-  it('closes each call once, however it comes', async () => {
+  it('closes each call once, whatever the cause', async () => {
     const endings: Record<string, (caller: Caller) => void> = {
       destroyed: caller => caller.connection.destroy(codes.cancel),
       broken: caller => caller.wire.destroy(new Error('ECONNRESET')),
@@ -1028,7 +1031,7 @@ describe('the end of a connection', () => {
     }
   })
 
-  it('closes a call that ends as it begins, too', async () => {
+  it('also closes a call that is just starting', async () => {
     const caller = await Caller.greeted({ onCall: ({ stream }) => stream.reset(codes.internal) })
     assert.deepEqual(await caller.tells(callFrame(1, endStream), pingFrame()), [
       'reset 1 2',
@@ -1038,7 +1041,7 @@ describe('the end of a connection', () => {
     assert.equal(caller.served[0]!.completed, 0)
   })
 
-  it('by destroy is told with its code', async () => {
+  it('by destroy is sent with its error code', async () => {
     const caller = await Caller.greeted()
     await caller.send(callFrame(7))
     caller.connection.destroy(codes.enhanceYourCalm)

@@ -1,4 +1,4 @@
-/** Calls of node:http2's client, which knows its protocol better than a caller by hand. */
+/** Calls from node:http2's client, a more complete implementation than the manual test client. */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import {
@@ -26,7 +26,7 @@ const bodyOf = (bytes: number, seed: number) => {
   return body
 }
 
-/** Sends back what it is sent, its length in the trailers. */
+/** Echoes the request and reports its length in the trailers. */
 class Echo extends Served {
   private sent = 0
 
@@ -116,12 +116,12 @@ describe('calls', { timeout: 30_000 }, () => {
     )
   })
 
-  it('keep to windows of one byte, and of a hundred', async () => {
+  it('obey windows of one byte and of a hundred', async () => {
     await echoed(client({ initialWindowSize: 1 }), bodyOf(1_500, 1))
     await echoed(client({ initialWindowSize: 100 }), bodyOf(50_000, 1))
   })
 
-  it('keep to windows that change under way, to less and to more', async () => {
+  it('obey windows that shrink and grow in flight', async () => {
     const session = client({ initialWindowSize: 1_000_000 })
     let isOver = false
     const calls = Promise.all([0, 1, 2].map(i => echoed(session, bodyOf(2 * mebibyte, i)))).finally(
@@ -138,9 +138,9 @@ describe('calls', { timeout: 30_000 }, () => {
     await calls
   })
 
-  it('are reset by either side, and no other is', async () => {
+  it('are reset by either side without affecting other calls', async () => {
     const session = client()
-    // node:http2 says an end before the reset.
+    // node:http2 ends the stream before it resets it.
     serve = class extends Echo {
       override complete(): void {}
     }
@@ -161,7 +161,7 @@ describe('calls', { timeout: 30_000 }, () => {
     await echoed(session, bodyOf(1_000_000, 1))
   })
 
-  it('are the same byte for byte: 400 of any size, 200 at a time, some of them taken back', async () => {
+  it('arrive byte for byte: 400 of any size, 200 at a time, some of them canceled', async () => {
     const random = new Prng(9113)
     const session = client({ initialWindowSize: 20_000 })
     let left = 400

@@ -18,7 +18,7 @@ import { ack, endHeaders, type Frame, frame, settingsFrame, types } from './call
 const hex = (text: string) => Buffer.from(text.replaceAll(/\s/g, ''), 'hex')
 const decoder = (listBytesMax = 65_535) => new HeaderDecoder({ listBytesMax })
 
-/** The error that the block ends the connection with. */
+/** Returns the code of the connection error that the block causes. */
 function refusal(bytes: Buffer, by = decoder()): number {
   try {
     by.decode(bytes)
@@ -107,9 +107,9 @@ describe('RFC 7541, appendix C', () => {
   ]
 
   for (const [part, blocks, lists] of examples)
-    it(`${part} reads as it says`, () => {
+    it(`${part} decodes as specified`, () => {
       const by = decoder()
-      // Those of answers have a table of 256 bytes, so that entries are evicted.
+      // The response examples use a table of 256 bytes, so that entries are evicted.
       const size = part === 'C.5' || part === 'C.6' ? hex('3fe101') : Buffer.alloc(0)
       assert.deepEqual(
         blocks.map((each, i) => by.decode(i === 0 ? Buffer.concat([size, hex(each)]) : hex(each))),
@@ -117,9 +117,9 @@ describe('RFC 7541, appendix C', () => {
       )
     })
 
-  it('C.1 numbers are read: 10 and 1337 in five bits', () => {
+  it('C.1 decodes the integers 10 and 1337 with a five-bit prefix', () => {
     const by = decoder()
-    // As sizes of the table; a table of 1337 bytes holds an entry of 1000, one of 10 none.
+    // The integers serve as table sizes. A table of 1337 bytes holds an entry of 1000, and a table of 10 does not.
     const long = Buffer.concat([hex('4001617fe906'), Buffer.alloc(1000, 'x')])
     by.decode(Buffer.concat([hex('3f9a0a'), long]))
     assert.deepEqual(by.decode(hex('be')), ['a', 'x'.repeat(1000)])
@@ -129,7 +129,7 @@ describe('RFC 7541, appendix C', () => {
 })
 
 describe('the Huffman code', () => {
-  // Appendix B of what no header may hold, so that nghttp2 below never sends it.
+  // The Appendix B codes of bytes that no header may contain, which nghttp2 below therefore never sends.
   const odd = new Map(
     [
       ...([
@@ -157,7 +157,7 @@ describe('the Huffman code', () => {
     Buffer.from(bits.match(/.{1,8}/g)!.map(each => Number.parseInt(each.padEnd(8, '1'), 2)))
   const read = (bytes: Buffer) => decodeHuffman(bytes, 0, bytes.byteLength)
 
-  it('reads what is no text, too', () => {
+  it('also decodes bytes that are not text', () => {
     assert.equal(odd.size, 33)
     for (const [byte, bits] of odd) assert.deepEqual(read(bitsOf(bits)), Buffer.of(byte), `byte ${byte}`)
     const all = [...odd]
@@ -167,29 +167,29 @@ describe('the Huffman code', () => {
     )
   })
 
-  it('is filled with ones, of which no more than seven', () => {
-    // 0 is 00000, 8 is 011110: five bits leave three to fill, eight of the first bits of EOS are too many.
+  it('is padded with at most seven one bits', () => {
+    // 0 is 00000 and 8 is 011110. Five bits need three bits of padding, and eight bits of the EOS prefix are too many.
     assert.deepEqual(read(bitsOf('00000')), Buffer.from('0'))
     assert.equal(read(Buffer.of(0b00000_110)), null)
     assert.equal(read(Buffer.of(0b00000_000)), null)
     assert.equal(read(Buffer.of(0b00000_111, 0xff)), null)
     assert.equal(read(Buffer.of(0xff)), null)
     assert.deepEqual(read(Buffer.alloc(0)), Buffer.alloc(0))
-    // & is 11111000, which ends with its byte; seven bits of a longer one are filling.
+    // & is 11111000, which ends on a byte boundary. Seven bits of a longer code are padding.
     assert.deepEqual(read(Buffer.of(0xf8)), Buffer.from('&'))
-    // 7 bits of filling: a code of nine bits does not exist, ten and five and ten do: 25 bits.
+    // No code has nine bits, so codes of ten, five and ten bits (25 in all) are used to get 7 bits of padding.
     assert.deepEqual(read(bitsOf('1111111000' + '00000' + '1111111001')), Buffer.from('!0"'))
   })
 
-  it('holds no end of a string', () => {
+  it('may not contain EOS', () => {
     assert.equal(read(hex('3fffffffff')), null)
     assert.equal(read(hex('ffffffff')), null)
     assert.equal(read(hex('ffffffffffffffff')), null)
   })
 })
 
-describe('a block of headers', () => {
-  it('that is broken ends the connection: COMPRESSION_ERROR', () => {
+describe('a header block', () => {
+  it('ends the connection with COMPRESSION_ERROR if it is malformed', () => {
     const broken = {
       'the index 0': '80',
       'an index behind both tables': 'be',
@@ -214,7 +214,7 @@ describe('a block of headers', () => {
     for (const [what, bytes] of Object.entries(broken)) assert.equal(refusal(hex(bytes)), compression, what)
   })
 
-  it('may begin with changes of the table’s size, up to 4096 bytes', () => {
+  it('may start with table size updates of up to 4096 bytes', () => {
     assert.deepEqual(decoder().decode(hex('203fe11f82')), [':method', 'GET'])
   })
 
@@ -225,7 +225,7 @@ describe('a block of headers', () => {
     assert.equal(refusal(hex('c1'), by), compression)
   })
 
-  it('with an entry that is larger than the table empties it', () => {
+  it('empties the table with an entry that is larger than the table', () => {
     const by = decoder()
     by.decode(hex('4001610162'))
     const large = Buffer.concat([hex('4001637f811f'), Buffer.alloc(4096, 'x')])
@@ -233,7 +233,7 @@ describe('a block of headers', () => {
     assert.equal(refusal(hex('be'), by), compression)
   })
 
-  it('takes the name of the entry that its own one evicts', () => {
+  it('may take an entry’s name from the entry that it evicts', () => {
     const by = decoder()
     by.decode(hex('3f05 4001610162')) // A table of 36 bytes, an entry of 34.
     assert.deepEqual(by.decode(hex('7e0163')), ['a', 'c'])
@@ -241,17 +241,17 @@ describe('a block of headers', () => {
     assert.equal(refusal(hex('bf'), by), compression)
   })
 
-  it('over the limit is none, however short it is; what it adds to the table is there', () => {
+  it('is dropped if it expands beyond the limit, however short it is, but still updates the table', () => {
     const by = decoder(1_000)
     by.decode(Buffer.concat([hex('4001617f49'), Buffer.alloc(200, 'x')]))
-    // Four times 233 bytes of one byte each.
+    // Each of the four bytes expands to 233 bytes.
     assert.equal(by.decode(hex('bebebebe'))?.length, 8)
     assert.equal(by.decode(hex('bebebebebe')), null)
     assert.equal(by.decode(hex('bebebebe4001620163bf')), null)
     assert.deepEqual(by.decode(hex('be')), ['b', 'c'])
   })
 
-  it('that was read before is read anew once the table is another', () => {
+  it('is decoded again if the table has changed since it was cached', () => {
     const by = decoder()
     const first = hex('4001610162')
     by.decode(first)
@@ -259,21 +259,21 @@ describe('a block of headers', () => {
     assert.deepEqual(by.decode(hex('be')), ['a', 'b'])
     by.decode(hex('4001630164'))
     assert.deepEqual(by.decode(hex('be')), ['c', 'd'])
-    // One that adds is not remembered: it adds each time.
+    // A block that adds an entry is not cached, because it adds one each time.
     by.decode(first)
     assert.deepEqual(by.decode(hex('bebfc0')), ['a', 'b', 'c', 'd', 'a', 'b'])
-    // A change of size alone is one, too.
+    // A size update alone also changes the table.
     by.decode(hex('20'))
     assert.equal(refusal(hex('be'), by), compression)
   })
 
-  it('reads the same after ten thousand others as before', () => {
+  it('decodes the same after ten thousand others', () => {
     const by = decoder()
     for (let i = 0; i < 10_000; i++) assert.deepEqual(by.decode(encodeHeaders(['n', `${i}`])), ['n', `${i}`])
     assert.deepEqual(by.decode(encodeHeaders(['n', '7'])), ['n', '7'])
   })
 
-  it('as it is written is read: empty ones, long ones, bytes above 127', () => {
+  it('round-trips empty values, long values and bytes above 127', () => {
     const list = ['', '', 'a', '', 'b', 'x'.repeat(126), 'c', 'x'.repeat(127), 'd', 'x'.repeat(128)]
     const long = [...list, 'e', 'x'.repeat(20_000), 'f', '\xe9\xff']
     assert.deepEqual(decoder().decode(encodeHeaders(long)), long)
@@ -281,7 +281,7 @@ describe('a block of headers', () => {
   })
 })
 
-/** Answers a client of node:http2 with frames by hand. */
+/** Responds to a node:http2 client with manually written frames. */
 class RawServer {
   readonly frames: Frame[] = []
   readonly server = createServer(socket => this.serve(socket))
@@ -333,7 +333,7 @@ function someText(random: Prng): string {
   const printable = () => String.fromCharCode(0x21 + random.below(0x5e))
   const any = () =>
     String.fromCharCode(random.below(2) === 0 ? 0x21 + random.below(0x5e) : 0x80 + random.below(0x80))
-  // Words come again, so that they are found in the table.
+  // Values repeat, so that they are found in the table.
   if (kind === 0) return `v${random.below(12)}`
   return Array.from({ length }, kind === 1 ? printable : any).join('')
 }
@@ -361,7 +361,7 @@ function someHeaders(random: Prng, call: number): { list: string[]; headers: Out
   return { list, headers: { ...headers, [sensitiveHeaders]: secret } }
 }
 
-describe('headers and nghttp2', () => {
+describe('HPACK with nghttp2', () => {
   let raw: RawServer
   let session: ClientHttp2Session
   beforeEach(async () => {
@@ -374,7 +374,7 @@ describe('headers and nghttp2', () => {
     raw.server.close()
   })
 
-  it('its blocks read as they were meant: 600 on one connection, its table changed and changed again', async () => {
+  it('decodes 600 of its blocks on one connection while the table size changes repeatedly', async () => {
     const by = new HeaderDecoder({ listBytesMax: 1_000_000 })
     const read: HeaderList[] = []
     let [blocks, indexed, sizes, continued] = [0, 0, 0, 0]
@@ -382,7 +382,7 @@ describe('headers and nghttp2', () => {
     raw.onFrame = ({ type, flags, payload }) => {
       if (type !== types.headers && type !== types.continuation) return
       if (type === types.continuation) continued++
-      // A priority is five bytes before it.
+      // A priority takes five bytes before the block.
       parts.push(type === types.headers && (flags & 32) !== 0 ? payload.subarray(5) : payload)
       if ((flags & endHeaders) === 0) return
       const whole = Buffer.concat(parts)
@@ -417,13 +417,13 @@ describe('headers and nghttp2', () => {
     )
   })
 
-  it('its Huffman code of every byte that a header may hold is read', async () => {
+  it('decodes its Huffman code for every byte that a header may contain', async () => {
     const by = new HeaderDecoder({ listBytesMax: 1_000_000 })
     const read: HeaderList[] = []
     raw.onFrame = ({ type, payload, flags }) => {
       if (type !== types.headers) return
       const block = (flags & 32) === 0 ? payload : payload.subarray(5)
-      // nghttp2 uses the code where it is shorter: zeros of five bits make it so.
+      // nghttp2 uses Huffman coding only if it is shorter. The five-bit code of the zeros ensures that.
       if (!block.includes(zeros)) read.push(by.decode(block)!)
     }
     const zeros = '0'.repeat(30)
@@ -438,7 +438,7 @@ describe('headers and nghttp2', () => {
       assert.equal(headerOf(read[i]!, 'x-byte'), `${zeros}${String.fromCharCode(byte)}0`)
   })
 
-  it('ours are read by it, whatever came between them', async () => {
+  it('writes blocks that it decodes, whatever came between them', async () => {
     const random = new Prng(7542)
     const answers = new Map<number, Record<string, unknown>>()
     raw.onFrame = ({ type, stream }) => {

@@ -1,6 +1,6 @@
 /**
- * What RFC 9113 calls malformed (section 8.1.1): the call ends, PROTOCOL_ERROR, and those beside it go on. More of it is in
- * conformance.test.ts.
+ * Malformed requests (RFC 9113, section 8.1.1): the call ends with PROTOCOL_ERROR, and other calls continue.
+ * conformance.test.ts has more cases.
  */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
@@ -48,7 +48,7 @@ describe('a request', () => {
       const heard = await caller.tells(
         callFrame(1),
         frame(types.headers, endHeaders, 3, block(...list)),
-        // On its way still.
+        // This frame was still in transit.
         dataFrame(3, 'x', endStream),
         callFrame(5),
       )
@@ -59,7 +59,7 @@ describe('a request', () => {
       )
     })
 
-  it('may have what gRPC’s clients and proxies say', async () => {
+  it('may have the headers that gRPC clients and proxies send', async () => {
     const more = [
       'te',
       'trailers',
@@ -78,7 +78,7 @@ describe('a request', () => {
     assert.equal(caller.served.length, 1)
   })
 
-  it('is as long as it says', async () => {
+  it('must match its content-length', async () => {
     const begin = (id: number, flags = 0) =>
       frame(types.headers, endHeaders | flags, id, block(...whole, 'content-length', '3'))
     const trailers = (id: number) => frame(types.headers, endHeaders | endStream, id, block('x', 'y'))

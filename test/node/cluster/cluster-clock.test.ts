@@ -14,15 +14,15 @@ const three = ['node1', 'node2', 'node3']
 interface Machine {
   readonly node: string
   clock: ClusterClock
-  /** How far its wall clock is off. */
+  /** The error of the node's wall clock. */
   offMs: number
   isUp: boolean
 }
 
-/** Nodes that greet each other each second. The true time is `startMs + passed`. */
+/** Nodes that exchange heartbeats every second. The true time is `startMs + passed`. */
 class Machines {
   passedMs = 0
-  /** In the log of all of them. */
+  /** The latest timestamp in the log that all nodes share. */
   stampedMs = 0
   readonly all: Machine[]
 
@@ -38,7 +38,7 @@ class Machines {
     return startMs + this.passedMs
   }
 
-  /** By how much the node's time is ahead; NaN: it knows none. */
+  /** How far the node's cluster time is ahead, or NaN if it has none. */
   aheadMs(i = 0): number {
     return this.all[i]!.clock.nowMs(this.all.map(({ node }) => node)) - this.trueMs
   }
@@ -79,7 +79,7 @@ class Machines {
   }
 }
 
-/** Three that have run for a while. */
+/** Returns three nodes that have been running for a while. */
 function running(offsMs = [0, 0, 0]): Machines {
   const machines = new Machines(offsMs)
   for (let i = 0; i < offsMs.length; i++) machines.aheadMs(i)
@@ -90,7 +90,7 @@ function running(offsMs = [0, 0, 0]): Machines {
 const near = (actual: number, expected: number, withinMs: number) =>
   assert.ok(Math.abs(actual - expected) <= withinMs, `${actual}, and not ${expected}`)
 
-describe("the cluster's time", () => {
+describe('the cluster time', () => {
   for (const nodes of [1, 3])
     for (const stepMs of [2 * hourMs, -2 * hourMs, 2 * yearMs, -2 * yearMs])
       it(`of ${nodes} does not move when all clocks step by ${stepMs / hourMs} h and back within minutes`, () => {
@@ -105,7 +105,7 @@ describe("the cluster's time", () => {
         assert.equal(machines.aheadMs(), 0)
       })
 
-  it('catches up with clocks that stay ahead, within an hour after ten minutes', () => {
+  it('catches up with clocks that stay ahead, starting after ten minutes and within an hour', () => {
     const machines = running()
     machines.set(2 * hourMs)
     machines.pass(10 * minuteMs)
@@ -116,7 +116,7 @@ describe("the cluster's time", () => {
     near(machines.aheadMs(), 2 * hourMs, 1)
   })
 
-  it('takes more than a day at once, after ten minutes', () => {
+  it('jumps after ten minutes if the step is more than a day', () => {
     const machines = running()
     machines.set(yearMs)
     machines.pass(9 * minuteMs)
@@ -128,7 +128,7 @@ describe("the cluster's time", () => {
     )
   })
 
-  it('waits ten minutes for each step, also when one follows another', () => {
+  it('waits ten minutes for each step, even for consecutive ones', () => {
     const machines = running()
     for (const offMs of [2 * yearMs, 2 * hourMs, hourMs]) {
       machines.set(offMs)
@@ -137,7 +137,7 @@ describe("the cluster's time", () => {
     }
   })
 
-  it('is not steered by what clocks showed when their nodes were last heard', () => {
+  it('ignores the last readings of nodes that have gone silent', () => {
     const machines = running()
     machines.set(2 * hourMs)
     machines.pass(5 * minuteMs)
@@ -147,7 +147,7 @@ describe("the cluster's time", () => {
     assert.equal(machines.aheadMs(), 0)
   })
 
-  it('runs at half speed while clocks that were set back are behind it, and never goes back', () => {
+  it('runs at half speed while clocks that were set back are behind it, and never decreases', () => {
     const machines = running()
     machines.set(-hourMs)
     let lastMs = machines.trueMs + machines.aheadMs()
@@ -160,14 +160,14 @@ describe("the cluster's time", () => {
     near(machines.aheadMs(), -hourMs, 1)
   })
 
-  it('keeps its speed where clocks were set back by more than a day', () => {
+  it('keeps its speed if clocks were set back by more than a day', () => {
     const machines = running()
     machines.set(-yearMs)
     machines.pass(3 * hourMs)
     assert.equal(machines.aheadMs(), 0)
   })
 
-  it('is the median’s, whatever one clock of three shows, from the start on', () => {
+  it('follows the median from the start, whatever one clock of three shows', () => {
     for (const offMs of [yearMs, -yearMs, 10_000]) {
       const machines = running([offMs, 0, 0])
       assert.deepEqual(
@@ -178,7 +178,7 @@ describe("the cluster's time", () => {
     }
   })
 
-  it('is not known before the clocks of a majority of the voters are', () => {
+  it('is unknown until the clocks of a majority of the voters are known', () => {
     const machines = new Machines([0, 0, 0])
     machines.restart(0)
     const { clock } = machines.all[0]!
@@ -189,7 +189,7 @@ describe("the cluster's time", () => {
     assert.equal(clock.nowMs(three), startMs)
   })
 
-  it('is waited for by one that is a majority by itself, while another member may still tell it', () => {
+  it('is awaited by a sole voter while another member may still provide it', () => {
     const machines = new Machines([yearMs, 0])
     const { clock } = machines.all[0]!
     machines.restart(0)
@@ -198,14 +198,14 @@ describe("the cluster's time", () => {
     assert.equal(alone.nowMs(['node1']), Number.NaN)
     alone.receive('node2', machines.trueMs, machines.trueMs)
     assert.equal(alone.nowMs(['node1']), machines.trueMs)
-    // Nobody else runs.
+    // No other node is running.
     machines.restart(0)
     assert.equal(machines.all[0]!.clock.nowMs(['node1']), Number.NaN)
     machines.passedMs += 2_000
     assert.equal(machines.all[0]!.clock.nowMs(['node1']), machines.trueMs + yearMs)
   })
 
-  it('is handed on to one that starts with a wrong clock while another is down', () => {
+  it('is passed to a node that starts with a wrong clock while another is down', () => {
     for (const offMs of [-23 * hourMs, 23 * hourMs, yearMs]) {
       const machines = running()
       machines.all[2]!.isUp = false
@@ -216,7 +216,7 @@ describe("the cluster's time", () => {
     }
   })
 
-  it('outlasts restarts of one node after the other while all clocks are wrong', () => {
+  it('survives a rolling restart while all clocks are wrong', () => {
     const machines = running()
     machines.set(2 * hourMs)
     for (const i of [0, 1, 2]) {
@@ -229,7 +229,7 @@ describe("the cluster's time", () => {
     )
   })
 
-  it('is never earlier than what was stamped, where all start anew', () => {
+  it('is never earlier than the last timestamp after all nodes restart', () => {
     const machines = new Machines([-23 * hourMs, 0])
     machines.stampedMs = machines.trueMs - 1_000
     machines.restart(0)
@@ -238,7 +238,7 @@ describe("the cluster's time", () => {
     assert.deepEqual([machines.aheadMs(0), machines.aheadMs(1)], [0, 0])
   })
 
-  it('is put right at once by the third clock, where a start knew only two', () => {
+  it('is corrected at once by the third clock if only two were known at startup', () => {
     const machines = new Machines([-hourMs, 0, 0])
     machines.all[2]!.isUp = false
     machines.restart(0)
@@ -250,17 +250,17 @@ describe("the cluster's time", () => {
     assert.equal(machines.aheadMs(1), 0)
   })
 
-  it('is taken from the others by a machine that stood still with its clocks', () => {
+  it('is adopted from the other nodes by a machine that was suspended with its clocks', () => {
     const machines = running()
     const { clock } = machines.all[0]!
-    // As after a pause of the machine: its monotonic clock has missed what the others' show.
+    // As after a suspension, the machine's monotonic clock has missed time that the others counted.
     for (const node of ['node2', 'node3'])
       clock.receive(node, machines.trueMs + hourMs, machines.trueMs + hourMs)
     clock.tick()
     assert.equal(machines.aheadMs(0), hourMs)
   })
 
-  it('is not set back by old greetings that a process finds after it stood still', () => {
+  it('is not set back by old heartbeats that a process receives after a pause', () => {
     const machines = running()
     machines.set(-2 * hourMs)
     machines.pass(minuteMs)
@@ -273,7 +273,7 @@ describe("the cluster's time", () => {
     assert.equal(machines.aheadMs(0), 0)
   })
 
-  it('is remembered over a restart of the process, and goes on over a sleep of the machine', () => {
+  it('survives a process restart and keeps advancing while the machine sleeps', () => {
     const machines = running([0])
     let sleptMs = 0
     let origin = Number.NaN

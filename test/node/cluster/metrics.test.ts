@@ -44,8 +44,8 @@ function start() {
   return { metrics, router, call, second, asked, world }
 }
 
-describe('a node’s figures', () => {
-  it('have reads, writes, failures and durations of each second', async () => {
+describe('a node’s metrics', () => {
+  it('include reads, writes, failures and durations per second', async () => {
     const { metrics, router, call, second } = start()
     call('GET', 5)
     call('SET', 2, 7)
@@ -58,7 +58,7 @@ describe('a node’s figures', () => {
     assert.deepEqual([rows[0]![3 + 3], rows[0]![3 + 7]], [5, 2])
   })
 
-  it('spread what a late look finds over the seconds that it missed, and lose none', async () => {
+  it('spread a late sample over the seconds that it missed, and lose nothing', async () => {
     const { metrics, call, second } = start()
     call('GET', 10)
     second(3)
@@ -69,7 +69,7 @@ describe('a node’s figures', () => {
     )
   })
 
-  it('tell only the seconds that the caller lacks, at most five minutes', async () => {
+  it('return only the seconds that the caller lacks, at most five minutes', async () => {
     const { metrics, second } = start()
     for (let i = 0; i < 320; i++) second()
     assert.equal((await metrics.of('n1', 0)).rows.length, 300)
@@ -77,7 +77,7 @@ describe('a node’s figures', () => {
     assert.equal((await metrics.of('n1', 1_320)).rows.length, 0)
   })
 
-  it('begin anew when the time jumps', async () => {
+  it('reset when the time jumps', async () => {
     const { metrics, second, world } = start()
     second()
     world.timeMs -= 60_000
@@ -85,7 +85,7 @@ describe('a node’s figures', () => {
     assert.deepEqual((await metrics.of('n1', 0)).rows, [])
   })
 
-  it('have the load of each slot, which fades', async () => {
+  it('include the decaying load of each slot', async () => {
     const { metrics, router, second } = start()
     for (let i = 0; i < 20; i++) {
       router.slotCalls[42] = 100
@@ -102,14 +102,14 @@ describe('a node’s figures', () => {
     assert.equal((await metrics.of('n1', 0)).heat, '')
   })
 
-  it('of others are asked of them', async () => {
+  it('are fetched from that node if it is remote', async () => {
     const { metrics, asked } = start()
     assert.equal((await metrics.of('n2', 5)).second, 7)
     assert.deepEqual(asked, ['two:1 figures {"after":5}'])
     await assert.rejects(metrics.of('n3', 0), { code: 'UNREACHABLE' })
   })
 
-  it('have the ring, with the tokens of all members in order', () => {
+  it('include the ring, with the tokens of all members in order', () => {
     const { tokens, points, replicationFactor } = start().metrics.ring()!
     assert.deepEqual([tokens.length, points.length, replicationFactor], [16, 4, 3])
     assert.deepEqual(

@@ -49,7 +49,7 @@ function stepOf(operation: Operation, confState: Partial<ConfState>, around: Aro
 }
 
 describe('the next step of an operation', () => {
-  it('brings in the first missing replica as a learner', () => {
+  it('adds the first missing replica as a learner', () => {
     assert.deepEqual(stepOf(target([1, 2, 3], [4]), { voters: [1] }), {
       kind: 'change',
       changes: [{ kind: 'addLearner', replica: 2 }],
@@ -57,7 +57,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('brings in the next one although the one before has caught up with nothing yet', () => {
+  it('adds the next replica before the previous one has caught up', () => {
     assert.deepEqual(stepOf(target([1, 2, 3], [4]), { voters: [1], learners: [2] }, { late: [2] }), {
       kind: 'change',
       changes: [{ kind: 'addLearner', replica: 3 }],
@@ -65,7 +65,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('brings in wished learners before it promotes anybody', () => {
+  it('adds all target learners before it promotes any replica', () => {
     assert.deepEqual(stepOf(target([1, 2, 3], [4]), { voters: [1], learners: [2, 3] }), {
       kind: 'change',
       changes: [{ kind: 'addLearner', replica: 4 }],
@@ -73,7 +73,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('lets nobody vote who has not caught up', () => {
+  it('promotes no replica that has not caught up', () => {
     const confState = { voters: [1], learners: [2, 3] }
     assert.deepEqual(stepOf(target([1, 2, 3]), confState, { late: [3] }), {
       kind: 'wait',
@@ -81,7 +81,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('waits for a future voter whose node is down, too: a dead vote is worse than a late one', () => {
+  it('waits for a future voter whose node is down, because a dead voter is worse than a late one', () => {
     const confState = { voters: [1], learners: [2, 3] }
     assert.deepEqual(stepOf(target([1, 2, 3]), confState, { late: [3], down: [3] }), {
       kind: 'wait',
@@ -89,7 +89,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('promotes all that are to vote in one change', () => {
+  it('promotes all future voters in one change', () => {
     assert.deepEqual(stepOf(target([1, 2, 3]), { voters: [1], learners: [2, 3] }), {
       kind: 'change',
       changes: [
@@ -100,7 +100,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('replaces a voter in one joint change: the new one in, the old one to learner', () => {
+  it('replaces a voter in one joint change that promotes the new one and demotes the old one', () => {
     assert.deepEqual(stepOf(target([1, 2, 4]), { voters: [1, 2, 3], learners: [4] }), {
       kind: 'change',
       changes: [
@@ -111,7 +111,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('replaces a voter that is down, as nobody waits for those who go', () => {
+  it('replaces a voter that is down without waiting for it', () => {
     const confState = { voters: [1, 2, 3], learners: [4] }
     assert.deepEqual(stepOf(target([1, 2, 4]), confState, { late: [3], down: [3] }), {
       kind: 'change',
@@ -123,7 +123,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('promotes others although a voter that stays is down', () => {
+  it('promotes other replicas while a remaining voter is down', () => {
     const confState = { voters: [1, 2, 3], learners: [4, 5] }
     assert.deepEqual(stepOf(target([1, 2, 3, 4, 5]), confState, { late: [3], down: [3] }), {
       kind: 'change',
@@ -135,7 +135,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('makes a voter that is wished as a learner one', () => {
+  it('demotes a voter whose target role is learner', () => {
     assert.deepEqual(stepOf(target([1], [2, 3]), { voters: [1, 2, 3] }), {
       kind: 'change',
       changes: [
@@ -146,14 +146,14 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('hands over before the leader stops voting, to voters that stay', () => {
+  it('transfers leadership to a remaining voter before the leader stops voting', () => {
     assert.deepEqual(stepOf(target([2, 3, 4]), { voters: [1, 2, 3], learners: [4] }), {
       kind: 'transfer',
       to: [2, 3],
     })
   })
 
-  it('takes the old leader out when another one leads', () => {
+  it('removes the old leader once another replica leads', () => {
     assert.deepEqual(stepOf(target([2, 3, 4]), { voters: [1, 2, 3], learners: [4] }, { leader: 2 }), {
       kind: 'change',
       changes: [
@@ -164,7 +164,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('keeps an only voter that leaves until its heir votes beside it', () => {
+  it('keeps a departing sole voter until its successor is also a voter', () => {
     assert.deepEqual(stepOf(target([2]), { voters: [1], learners: [2] }), {
       kind: 'change',
       changes: [{ kind: 'addNode', replica: 2 }],
@@ -178,7 +178,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('takes nothing while a joint configuration is not left', () => {
+  it('is to wait while the configuration is joint', () => {
     const confState = { voters: [1, 2, 4], votersOutgoing: [1, 2, 3], learnersNext: [3], autoLeave: true }
     assert.deepEqual(stepOf(target([1, 2, 4]), confState), {
       kind: 'wait',
@@ -186,7 +186,7 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('takes out what nobody wishes for, one after another', () => {
+  it('removes replicas that are not in the target, one at a time', () => {
     assert.deepEqual(stepOf(target([1, 2, 4]), { voters: [1, 2, 4], learners: [3, 5] }), {
       kind: 'change',
       changes: [{ kind: 'removeNode', replica: 3 }],
@@ -194,14 +194,14 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('waits with the close for a learner that runs and has not caught up', () => {
+  it('delays the close for a running learner that has not caught up', () => {
     assert.deepEqual(stepOf(target([1], [2]), { voters: [1], learners: [2] }, { late: [2] }), {
       kind: 'wait',
       for: 'n2 to catch up',
     })
   })
 
-  it('takes a step of its own before it closes: after that no older operation can take one', () => {
+  it('is a step of its own before the close, which fences off older operations', () => {
     assert.deepEqual(stepOf(target([1, 2, 3], [4], 5), { voters: [1, 2, 3], learners: [4] }, { last: 4 }), {
       kind: 'change',
       changes: [{ kind: 'updateNode', replica: 1 }],
@@ -209,21 +209,21 @@ describe('the next step of an operation', () => {
     })
   })
 
-  it('closes what is as it is wished', () => {
+  it('closes the operation once the configuration matches the target', () => {
     const confState = { voters: [1, 2, 3], learners: [4] }
     assert.deepEqual(stepOf(target([1, 2, 3], [4], 5), confState, { last: 5 }), { kind: 'close' })
   })
 
-  it('closes without a learner whose node is down: it holds up nobody', () => {
+  it('closes the operation without waiting for a learner whose node is down', () => {
     const confState = { voters: [1], learners: [2] }
     const around = { late: [2], down: [2], last: 1 }
     assert.deepEqual(stepOf(target([1], [2]), confState, around), { kind: 'close' })
   })
 })
 
-// --- From anywhere to anywhere ------------------------------------------------------------------------------------
+// --- From any configuration to any target ----------------------------------------------------------------------------
 
-/** A group as its leader sees it, changed by Raft's own arithmetic: a change that Raft refuses fails the test. */
+/** A group as its leader sees it. Changes go through Raft's own code, so a change that Raft rejects fails the test. */
 class Group {
   configuration: Configuration
   leader: number
@@ -256,7 +256,7 @@ class Group {
     assert.ok(result.kind === 'changed', JSON.stringify(result))
     const before = this.configuration.confState
     this.configuration = nextConfiguration(this.configuration, index + 1, result.config, context)
-    // Raft §6: two configurations in force one after another have overlapping majorities.
+    // Raft §6: consecutive configurations have overlapping majorities.
     const moved = [
       ...result.config.voters.filter(id => !before.voters.includes(id)),
       ...before.voters.filter(id => !result.config.voters.includes(id)),
@@ -305,12 +305,12 @@ const shape = fc
 const chances = fc.infiniteStream(fc.integer({ min: 0, max: 1_000_000 }))
 const stepsMax = 200
 
-/** Drives `group` to `operation`, or for `steps` steps of it. True when it closed. */
+/** Runs `operation` on `group` to completion, or for `steps` steps. Returns true if it closed. */
 function drive(group: Group, operation: Operation, draw: () => number, steps: number): boolean {
   for (let taken = 0; taken < steps; taken++) {
     const step = group.next(operation)
     const { confState } = group.configuration
-    // Asked again, by this leader or another one at the same configuration, it is the same step.
+    // The same configuration yields the same step, whichever leader computes it.
     assert.deepEqual(group.next(operation), step)
     if (isJoint(group.configuration)) {
       assert.equal(step.kind, 'wait')
@@ -340,7 +340,7 @@ function drive(group: Group, operation: Operation, draw: () => number, steps: nu
         }
         group.take(step, operation)
         assert.ok(!group.nodesNamed.includes(''), 'a member whose node nobody knows')
-        // Elections happen: any voter may be the leader that takes the next step.
+        // After an election, any voter may be the leader that takes the next step.
         const { voters } = group.configuration.confState
         if (draw() % 4 === 0) group.leader = voters[draw() % voters.length]!
       }
@@ -349,8 +349,8 @@ function drive(group: Group, operation: Operation, draw: () => number, steps: nu
   return false
 }
 
-describe('steps taken one after another', () => {
-  it('lead from any configuration to any wish, never with two majorities that could disagree', () => {
+describe('consecutive steps', () => {
+  it('lead from any configuration to any target, never with two disjoint majorities', () => {
     fc.assert(
       fc.property(shape, shape, chances, (from, to, random) => {
         const group = new Group(from.voters, from.learners, from.leader)
@@ -366,7 +366,7 @@ describe('steps taken one after another', () => {
     )
   })
 
-  it('lead to the last wish, wherever its predecessors were given up', () => {
+  it('lead to the last target, wherever earlier operations were abandoned', () => {
     const wishes = fc.array(fc.record({ to: shape, steps: fc.nat(8) }), { minLength: 1, maxLength: 3 })
     fc.assert(
       fc.property(shape, wishes, shape, chances, (from, givenUp, to, random) => {

@@ -11,7 +11,7 @@ import { foundRequest, hash64, MetaShard, settings } from '../cluster-register.t
 
 interface Around {
   readonly down?: readonly string[]
-  /** Down, and for so long that nobody waits. */
+  /** Nodes that have been down for so long that the cluster no longer waits for them. */
   readonly lost?: readonly string[]
   /** Nodes whose disk is full. */
   readonly full?: readonly string[]
@@ -30,11 +30,11 @@ function plan(
 const shardsOf = ({ operations }: RebalancePlan) => operations.filter(({ group }) => group !== metaGroup)
 const metaOf = ({ operations }: RebalancePlan) => operations.find(({ group }) => group === metaGroup)
 const nodes = (members: readonly { readonly node: string }[]) => members.map(member => member.node).sort()
-/** Members whose replica the operation would make. */
+/** The members whose replicas the operation would create. */
 const added = ({ voters, learners }: ReturnType<typeof shardsOf>[number]) =>
   [...voters, ...learners].filter(member => member.replica === null).map(member => member.node)
 
-/** Opens what is planned and lets all of it end, until nothing is planned. */
+/** Opens and completes the planned operations until the plan is empty. */
 function settle(meta: MetaShard, around: Around = {}): number {
   for (let rounds = 0; ; rounds++) {
     assert.ok(rounds < 50, 'it never comes to rest')
@@ -54,7 +54,7 @@ function cluster(count: number, shardCount = settings.shardCount): MetaShard {
   return meta
 }
 
-/** How many replicas of shards each node has. */
+/** The number of shard replicas on each node. */
 function shares({ shards }: ClusterMetadata): Record<string, number> {
   const counted: Record<string, number> = {}
   for (const [group, { voters, learners }] of shards)
@@ -74,7 +74,7 @@ function changed(
 }
 
 describe('the plan of a cluster', () => {
-  it('has nothing to do for one node', () => {
+  it('is empty for one node', () => {
     const { operations, movesLeft, blockedBy } = plan(new MetaShard().found().metadata)
     assert.deepEqual({ operations, movesLeft, blockedBy }, { operations: [], movesLeft: 0, blockedBy: null })
   })
@@ -89,7 +89,7 @@ describe('the plan of a cluster', () => {
     assert.equal(result.movesLeft, settings.shardCount)
   })
 
-  it('lets three vote when a third node comes, and keeps the replicas that are there', () => {
+  it('has three voters once a third node joins, and keeps the existing replicas', () => {
     const meta = cluster(2).admit('node3')
     for (const request of shardsOf(plan(meta.metadata))) {
       assert.deepEqual(nodes(request.voters), ['node1', 'node2', 'node3'])
@@ -98,7 +98,7 @@ describe('the plan of a cluster', () => {
     }
   })
 
-  it('moves to a fourth node its share and nothing else', () => {
+  it('moves a fourth node’s share to it and nothing else', () => {
     const meta = cluster(3).admit('node4')
     const operations = shardsOf(plan(meta.metadata))
     assert.ok(operations.every(request => added(request).join() === 'node4'))
@@ -107,14 +107,14 @@ describe('the plan of a cluster', () => {
     assert.deepEqual(shares(meta.metadata), { node1: 6, node2: 6, node3: 6, node4: 6 })
   })
 
-  it('has nothing to do when it has been carried out', () => {
+  it('is empty once it has been carried out', () => {
     for (const count of [1, 2, 3, 4, 5]) {
       const { operations, movesLeft, blockedBy } = plan(cluster(count).metadata)
       assert.deepEqual([operations, movesLeft, blockedBy], [[], 0, null], `${count} nodes`)
     }
   })
 
-  it('is the same for every node that looks at the same register', () => {
+  it('is the same on every node with the same cluster metadata', () => {
     const make = () => plan(cluster(3).admit('node4', 'node5').metadata)
     assert.deepEqual(make(), make())
   })
@@ -125,7 +125,7 @@ describe('the plan of a cluster', () => {
     assert.deepEqual(shardsOf(plan(meta.metadata)), [])
   })
 
-  it('draws a leaving node off, to nodes that had not got the shard', () => {
+  it('drains a leaving node to nodes that do not have the shard', () => {
     const meta = cluster(4)
     meta.run('META.STATE', { nodeId: 'node2', state: 'leaving' })
     const result = plan(meta.metadata)
@@ -138,7 +138,7 @@ describe('the plan of a cluster', () => {
     assert.equal(shares(meta.metadata).node2, undefined)
   })
 
-  it('draws off a leaving node that is down just so', () => {
+  it('drains a leaving node that is down in the same way', () => {
     const meta = cluster(4)
     meta.run('META.STATE', { nodeId: 'node2', state: 'leaving' })
     const { operations, blockedBy } = plan(meta.metadata, { down: ['node2'] })
@@ -148,7 +148,7 @@ describe('the plan of a cluster', () => {
     assert.equal(shares(meta.metadata).node2, undefined)
   })
 
-  it('lets the votes of a shrunk cluster be odd', () => {
+  it('keeps the number of voters odd when the cluster shrinks', () => {
     const meta = cluster(3)
     meta.run('META.STATE', { nodeId: 'node3', state: 'leaving' })
     settle(meta)
@@ -156,18 +156,18 @@ describe('the plan of a cluster', () => {
       if (group !== metaGroup) assert.deepEqual([voters.length, learners.length], [1, 1])
   })
 
-  it('moves nothing to or from a member that is down: it may come back', () => {
+  it('moves nothing to or from a member that is down, because it may return', () => {
     assert.deepEqual(plan(cluster(4).metadata, { down: ['node2'] }).operations, [])
   })
 
-  it('says what holds it up when a shard must move to a node that is down', () => {
+  it('reports what blocks it when a shard must move to a node that is down', () => {
     const result = plan(cluster(3).admit('node4').metadata, { down: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, 6)
     assert.match(result.blockedBy ?? '', /^shard \d+ must move to node4, which is down$/)
   })
 
-  it('opens nothing while it is paused, but still knows what is left', () => {
+  it('opens nothing while it is paused, but still reports the remaining work', () => {
     const meta = cluster(3).admit('node4')
     meta.run('META.PAUSE', { isPaused: true })
     const result = plan(meta.metadata)
@@ -176,8 +176,8 @@ describe('the plan of a cluster', () => {
   })
 })
 
-describe('operations under way', () => {
-  it('are no more than the limit at one time', () => {
+describe('operations in progress', () => {
+  it('never exceed the concurrency limit', () => {
     const meta = cluster(3).admit('node4')
     const first = plan(meta.metadata, { movesMax: 2 })
     assert.deepEqual([shardsOf(first).length, first.movesLeft], [2, 6])
@@ -189,7 +189,7 @@ describe('operations under way', () => {
     assert.deepEqual([shardsOf(third).length, third.movesLeft], [1, 5])
   })
 
-  it('give one node no more than twelve replicas at one time', () => {
+  it('add at most twelve replicas to one node at a time', () => {
     const meta = cluster(3, 64).admit('node4')
     const first = plan(meta.metadata, { movesMax: 100 })
     assert.deepEqual([shardsOf(first).length, first.movesLeft], [12, 48])
@@ -204,7 +204,7 @@ describe('operations under way', () => {
     assert.deepEqual([operations, movesLeft, blockedBy], [[], 6, null])
   })
 
-  it('end before a changed wish is followed, as long as they can end', () => {
+  it('finish before a changed target is applied, as long as they can finish', () => {
     const meta = cluster(3).admit('node4')
     for (const request of plan(meta.metadata).operations) meta.open(request)
     meta.admit('node5')
@@ -214,14 +214,14 @@ describe('operations under way', () => {
     assert.ok(shardsOf(plan(meta.metadata)).every(({ group }) => !open.has(group)))
   })
 
-  it('say that they wait for a node that went down', () => {
+  it('report that they are waiting for a node that went down', () => {
     const meta = cluster(3).admit('node4')
     for (const request of plan(meta.metadata).operations) meta.open(request)
     const { blockedBy } = plan(meta.metadata, { down: ['node4'] })
     assert.match(blockedBy ?? '', /^shard \d+ is waiting for node4, which is down$/)
   })
 
-  it('that wait for a node which left are replaced, however many are open', () => {
+  it('are replaced if they wait for a node that left, however many are open', () => {
     const meta = cluster(3).admit('node4')
     for (const request of plan(meta.metadata).operations) meta.open(request)
     meta.run('META.STATE', { nodeId: 'node4', state: 'leaving' })
@@ -237,7 +237,7 @@ describe('operations under way', () => {
     assert.equal(shardsOf(result).length, replacing.length, 'no more than the limit besides')
   })
 
-  it('keep the replicas that they made when they are replaced', () => {
+  it('keep the replicas that they created when they are replaced', () => {
     const metadata = cluster(4).metadata
     const record = metadata.shards.get(0)!
     const spare = ['node1', 'node2', 'node3', 'node4'].find(node => !nodes(record.voters).includes(node))!
@@ -261,7 +261,7 @@ describe('operations under way', () => {
 })
 
 describe('the meta shard', () => {
-  it('takes in a node that joins as a learner at once, under the id that it was given', () => {
+  it('adds a joining node as a learner at once, under its assigned ID', () => {
     const meta = cluster(1)
     const { metaReplica } = meta.join('node2')
     assert.deepEqual(metaOf(plan(meta.metadata)), {
@@ -272,7 +272,7 @@ describe('the meta shard', () => {
     })
   })
 
-  it('takes one in although the rebalance is paused', () => {
+  it('adds a joining node even while rebalancing is paused', () => {
     const meta = cluster(1)
     meta.run('META.PAUSE', { isPaused: true })
     meta.join('node2')
@@ -293,7 +293,7 @@ describe('the meta shard', () => {
     }
   })
 
-  it('gives no vote to a node that joins or leaves', () => {
+  it('gives no vote to a joining or leaving node', () => {
     const meta = cluster(3)
     meta.run('META.STATE', { nodeId: 'node1', state: 'leaving' })
     meta.join('node4')
@@ -309,13 +309,13 @@ describe('the meta shard', () => {
     assert.ok(!nodes([...request.voters, ...request.learners]).includes('node3'))
   })
 
-  it('keeps its voters: a sixth node that runs takes no vote from one that is down', () => {
+  it('keeps its voters: a running sixth node does not take the vote of one that is down', () => {
     const { metadata } = cluster(6)
     const voters = nodes(metadata.shards.get(metaGroup)!.voters)
     assert.equal(metaOf(plan(metadata, { down: [voters[0]!] })), undefined)
   })
 
-  it('gives a new vote to a node that runs rather than to one that is down', () => {
+  it('gives a new vote to a running node rather than to one that is down', () => {
     const meta = cluster(6)
     const record = meta.metadata.shards.get(metaGroup)!
     const spare = record.learners[0]!.node
@@ -328,7 +328,7 @@ describe('the meta shard', () => {
     assert.ok(!nodes(request.voters).includes(spare))
   })
 
-  it('is planned anew while an operation waits, in its place', () => {
+  it('gets a new operation in place of one that is blocked', () => {
     const meta = cluster(1)
     meta.join('node2')
     const first = meta.open(metaOf(plan(meta.metadata))!)!
@@ -340,13 +340,13 @@ describe('the meta shard', () => {
   })
 })
 
-describe('a node that is lost', () => {
+describe('a lost node', () => {
   const held = (meta: MetaShard, node: string) =>
     [...meta.metadata.shards]
       .filter(([group]) => group !== metaGroup)
       .filter(([, { voters, learners }]) => nodes([...voters, ...learners]).includes(node)).length
 
-  it('gives its replicas to the others, and its vote in the meta shard; nothing else moves', () => {
+  it('gives its replicas and its meta shard vote to other nodes, and nothing else moves', () => {
     const meta = cluster(4, 64)
     const before = held(meta, 'node2')
     const moves = meta.metadata.movesDone
@@ -358,7 +358,7 @@ describe('a node that is lost', () => {
       if (group !== metaGroup) assert.equal(voters.length, 3)
   })
 
-  it('keeps its place where nobody can take it', () => {
+  it('keeps its replicas if no other node can take them', () => {
     const meta = cluster(3)
     assert.deepEqual(plan(meta.metadata, { lost: ['node2'] }).operations, [])
     const four = cluster(4)
@@ -369,7 +369,7 @@ describe('a node that is lost', () => {
     for (const { voters } of four.metadata.shards.values()) assert.equal(voters.length, 3)
   })
 
-  it('takes its share again when it is back', () => {
+  it('gets its share back when it returns', () => {
     const meta = cluster(4, 64)
     settle(meta, { lost: ['node2'] })
     settle(meta)
@@ -378,18 +378,18 @@ describe('a node that is lost', () => {
 })
 
 describe('a node whose disk is full', () => {
-  it('is given nothing, and what would go there says why', () => {
+  it('receives nothing, and the blocked moves report why', () => {
     const meta = cluster(3).admit('node4')
     const result = plan(meta.metadata, { full: ['node4'] })
     assert.deepEqual(shardsOf(result), [])
     assert.equal(result.movesLeft, (settings.shardCount * 3) / 4)
     assert.match(result.blockedBy!, /^shard \d+ must move to node4, whose disk is full or nearly full$/)
-    // What it is asked to follow is small, and without it it is no member.
+    // The meta shard is small, and a node cannot be a member without it.
     meta.join('node5')
     assert.notEqual(metaOf(plan(meta.metadata, { full: ['node5'] })), undefined)
   })
 
-  it('gets its share once there is room', () => {
+  it('gets its share once it has free space', () => {
     const meta = cluster(3).admit('node4')
     settle(meta, { full: ['node4'] })
     assert.deepEqual(shares(meta.metadata), { node1: 8, node2: 8, node3: 8 })
@@ -397,14 +397,14 @@ describe('a node whose disk is full', () => {
     assert.deepEqual(shares(meta.metadata), { node1: 6, node2: 6, node3: 6, node4: 6 })
   })
 
-  it('keeps what it has, and gives what others take', () => {
+  it('keeps its replicas and releases those that move to other nodes', () => {
     assert.deepEqual(plan(cluster(4).metadata, { full: ['node2'] }).operations, [])
     const meta = cluster(3).admit('node4')
     settle(meta, { full: ['node1', 'node2', 'node3'] })
     assert.deepEqual(shares(meta.metadata), { node1: 6, node2: 6, node3: 6, node4: 6 })
   })
 
-  it('does not hold up moves to others', () => {
+  it('does not block moves to other nodes', () => {
     const meta = cluster(3).admit('node4', 'node5')
     const result = plan(meta.metadata, { full: ['node5'] })
     const going = shardsOf(result).flatMap(added)
@@ -413,7 +413,7 @@ describe('a node whose disk is full', () => {
     assert.match(result.blockedBy!, /node5, whose disk is full/)
   })
 
-  it('is named where a move has begun already, which goes on when it can', () => {
+  it('is reported for a move that has already started, which resumes when it can', () => {
     const meta = cluster(3).admit('node4')
     for (const request of plan(meta.metadata).operations) meta.open(request)
     const { operations, blockedBy } = plan(meta.metadata, { full: ['node4'] })
@@ -422,7 +422,7 @@ describe('a node whose disk is full', () => {
   })
 })
 
-describe('a replica that can not go on', () => {
+describe('a failed replica', () => {
   it('is replaced by another on its node, and nothing else moves', () => {
     const meta = cluster(4, 64)
     const record = meta.metadata.shards.get(5)!
@@ -437,7 +437,7 @@ describe('a replica that can not go on', () => {
     assert.deepEqual(nodes(operations[0]!.voters), nodes(record.voters))
   })
 
-  it('is replaced even when it is what an open operation wishes for', () => {
+  it('is replaced even if it is in the target of an open operation', () => {
     const meta = cluster(4, 64)
     const [old] = meta.metadata.shards.get(5)!.voters
     meta.run('META.UNFIT', { group: 5, replica: old!.replica })
@@ -451,7 +451,7 @@ describe('a replica that can not go on', () => {
 })
 
 describe('zones', () => {
-  it('hold one replica of a shard each, where there are as many as replicas, and keep it so when one node of each leaves', () => {
+  it('hold one replica of each shard if there are as many zones as replicas, even after one node of each leaves', () => {
     const zones = new Map([1, 2, 3, 4, 5, 6].map(i => [`node${i}`, `zone${i % 3}`]))
     const { node } = foundRequest()
     const meta = new MetaShard().found({

@@ -19,11 +19,11 @@ import { MetaShard, settings } from '../cluster-register.ts'
 const { shardCount } = settings
 const refusal = (code: string) => ({ name: 'RoundhouseError', code })
 
-/** A catalogue, and shards that keep what they are told; those that are `down` are not there. */
+/** A catalog, and shards that store the fences they receive. The shards in `down` are unreachable. */
 class Bench {
   readonly meta = new MetaShard()
   readonly down = new Set<number>()
-  /** By shard: the version, and the fences. */
+  /** The version and the fences of each shard. */
   readonly told = new Map<number, readonly [version: number, fences: readonly Fence[]]>()
   readonly fences: Fences
 
@@ -65,8 +65,8 @@ class Bench {
 
 const create = 'GEO.FENCE.CREATE fleet depot events CIRCLE 1 2 300'
 
-describe('the catalogue of fences', () => {
-  it('tells every shard, each with its own partition of the stream', async () => {
+describe('the fence catalog', () => {
+  it('sends a fence to every shard, each with its own partition of the stream', async () => {
     const bench = new Bench()
     await bench.run(create)
     for (let shard = 0; shard < shardCount; shard++) {
@@ -78,7 +78,7 @@ describe('the catalogue of fences', () => {
     assert.deepEqual(bench.told.get(3), [2, []])
   })
 
-  it('names the shards that can’t be told, and they are told when they have a leader', async () => {
+  it('names the unreachable shards, and updates them once they have a leader', async () => {
     const bench = new Bench()
     bench.down.add(5).add(2)
     await assert.rejects(bench.run(create), /fence depot has not reached shard 2, 5 yet/)
@@ -90,7 +90,7 @@ describe('the catalogue of fences', () => {
     assert.equal(bench.meta.metadata.fences!.version, 1, 'the same again is no other fence')
   })
 
-  it('refuses another fence of that name, too many of them, and to lose their stream', async () => {
+  it('rejects a different fence with the same name, too many fences, and the deletion of their stream', async () => {
     const bench = new Bench()
     await bench.run(create)
     await assert.rejects(bench.run(`${create} DETECT exit`), refusal('FENCE_EXISTS'))

@@ -13,13 +13,13 @@ import { GeoWatches } from '../../../src/node/geo/watches.ts'
 import type { Call } from '../../../src/node/ports.ts'
 import type { WatchResult } from '../../../src/node/watch/ports.ts'
 
-/** One shard, its ring, and a watch that reads all of it from where it is told. */
+/** One shard, its change ring, and a watch that reads the whole ring from a given position. */
 class Bench {
   readonly rows = new MemoryRows()
   readonly movements = new MovementRing()
   readonly machine = new StateMachine(this.rows, commands, new ChangeRing(), this.movements)
   nowMs = 1
-  /** Done while the things that are there are given. */
+  /** Runs while the initial objects are being delivered. */
   meanwhile = () => {}
 
   write(line: string): void {
@@ -68,8 +68,8 @@ class Bench {
   }
 }
 
-describe('a watch of things', () => {
-  it('goes on exactly behind what it was given, whatever happens meanwhile', async () => {
+describe('a watch of geo objects', () => {
+  it('continues exactly after its initial objects, despite concurrent writes', async () => {
     const bench = new Bench()
     for (const line of ['a 1 1', 'b 2 2', 'far 50 50']) bench.write(`GEO.SAVE n ${line}`)
     bench.write('GEO.SAVE other a 1 1')
@@ -83,13 +83,13 @@ describe('a watch of things', () => {
     ])
   })
 
-  it('does not repeat what a later page has shown already, where the view of the first was lost', async () => {
+  it('does not repeat what a later page already showed if the view of the first page expired', async () => {
     const bench = new Bench()
     for (let i = 0; i < 10_001; i++) bench.write(`GEO.SAVE n t${String(i).padStart(5, '0')} 1 1`)
     let pages = 0
     bench.meanwhile = () => {
       if (pages++ > 0) return
-      // Nobody keeps a view so long.
+      // Views expire sooner than this.
       bench.nowMs += 60_000
       bench.write('GEO.SAVE n t00000 2 2')
       bench.write('GEO.SAVE n t10000 2 2')

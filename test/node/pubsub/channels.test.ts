@@ -7,7 +7,7 @@ import { parsePeerRequest } from '../../../src/node/peer-methods.ts'
 import type { Peers } from '../../../src/node/ports.ts'
 import { Channels } from '../../../src/node/pubsub/channels.ts'
 
-/** Nodes a, b, … by their addresses; `down` ones don't answer. */
+/** Nodes a, b, … keyed by address. The nodes in `down` do not respond. */
 function cluster(...names: string[]) {
   const nodes = new Map<string, Channels>()
   const down = new Set<string>()
@@ -35,7 +35,7 @@ function cluster(...names: string[]) {
 }
 
 describe('channels', () => {
-  it('bring a message to subscribers at all nodes, by name and by pattern', async () => {
+  it('deliver a message to subscribers on all nodes, by name and by pattern', async () => {
     const { node, publish } = cluster('a', 'b')
     const heard: string[] = []
     const hear = (who: string) => (channel: string, message: Uint8Array, pattern: string | null) =>
@@ -50,7 +50,7 @@ describe('channels', () => {
     assert.equal(await publish('a', 'other', 'x'), 0)
   })
 
-  it('send a burst of short messages in calls that have no more arguments than a call may have', async () => {
+  it('split a burst of short messages into calls that stay within the argument limit', async () => {
     const { publish, calls } = cluster('a', 'b')
     await Promise.all(Array.from({ length: 34_000 }, () => publish('a', 'c', '')))
     assert.ok(
@@ -59,7 +59,7 @@ describe('channels', () => {
     )
   })
 
-  it('keep the order of messages, and send those together that wait', async () => {
+  it('preserve message order and batch waiting messages', async () => {
     const { node, publish, calls } = cluster('a', 'b')
     const heard: string[] = []
     node('b').subscribe('channel', 'c', (_, message) => heard.push(toLatin1(message)))
@@ -69,7 +69,7 @@ describe('channels', () => {
     assert.deepEqual(calls, ['b 50'])
   })
 
-  it('do without a node that does not answer', async () => {
+  it('tolerate a node that does not respond', async () => {
     const { node, publish, down } = cluster('a', 'b', 'c')
     node('c').subscribe('channel', 'news', () => {})
     down.add('b')
@@ -104,7 +104,7 @@ describe('channels', () => {
     ])
   })
 
-  it('forget a subscriber that has gone', async () => {
+  it('forget a subscriber that has disconnected', async () => {
     const { node, publish } = cluster('a')
     const hear = () => {}
     node('a').subscribe('pattern', '*', hear)

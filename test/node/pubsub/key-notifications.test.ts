@@ -11,7 +11,7 @@ import { PromptExpiry } from '../../../src/node/pubsub/prompt-expiry.ts'
 import type { OpenWatch, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
 import { HandClock } from '../../lib/hand-clock.ts'
 
-/** One shard: all entries, and how many of them have come to this node. */
+/** One shard: all of its entries, and how many of them have reached this node. */
 class Keys implements WatchService {
   readonly entries: string[] = []
   arrived = 0
@@ -57,7 +57,7 @@ class Bench {
   })
   readonly heard: string[] = []
 
-  /** Resolves when the subscription is answered. */
+  /** Resolves when the subscription is confirmed. */
   subscribe(kind: 'channel' | 'pattern', name: string, who = name): Promise<void> {
     return this.notifications.join(() =>
       this.channels.subscribe(kind, name, (channel, message) =>
@@ -82,8 +82,8 @@ class Bench {
   }
 }
 
-describe('notifications of keys', () => {
-  it('say by the key what was done, and by the event to which key', async () => {
+describe('keyspace notifications', () => {
+  it('publish the event on the key’s channel and the key on the event’s channel', async () => {
     const bench = new Bench()
     await bench.passUntil(bench.subscribe('channel', '__keyspace@0__:a', '1'))
     await bench.passUntil(bench.subscribe('pattern', '__keyevent@*__:expire*', '2'))
@@ -97,7 +97,7 @@ describe('notifications of keys', () => {
     ])
   })
 
-  it('are of what is done after a subscription, also where a node lags behind', async () => {
+  it('cover the changes after a subscription, even on a lagging node', async () => {
     const bench = new Bench()
     const { keys } = bench
     await bench.passUntil(bench.subscribe('channel', '__keyspace@0__:a', 'first'))
@@ -113,7 +113,7 @@ describe('notifications of keys', () => {
     )
   })
 
-  it('go on after changes were missed', async () => {
+  it('continue after changes were missed', async () => {
     const bench = new Bench()
     await bench.passUntil(bench.subscribe('channel', '__keyevent@0__:set'))
     bench.keys.failure = new RoundhouseError('COMPACTED', { shard: 0, after: 1, start: 5, cursor: '0:5' })
@@ -123,7 +123,7 @@ describe('notifications of keys', () => {
     assert.equal(bench.heard.length, 1)
   })
 
-  it('cost nothing while nobody listens', async () => {
+  it('cost nothing without subscribers', async () => {
     const bench = new Bench()
     assert.equal(bench.keys.open_, 0)
     const listener = () => {}
@@ -139,7 +139,7 @@ describe('notifications of keys', () => {
 })
 
 describe('expired keys', () => {
-  it('are taken away at once by all nodes while one has listeners', async () => {
+  it('are deleted promptly by all nodes while any node has subscribers', async () => {
     const clock = new HandClock()
     const swept = { a: 0, b: 0 }
     let hasListeners = true

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { CallOrder } from '../../../src/node/routing/call-order.ts'
 
-/** Whether each of these promises is settled by now; null is nothing to wait for. */
+/** Whether each promise has settled. Null means that there is nothing to wait for. */
 async function settled(...promises: readonly (Promise<void> | null)[]): Promise<boolean[]> {
   const seen = promises.map(promise => promise === null)
   for (const [i, promise] of promises.entries())
@@ -13,21 +13,21 @@ async function settled(...promises: readonly (Promise<void> | null)[]): Promise<
   return seen
 }
 
-/** How many shards it remembers: none when nothing is under way. */
+/** The number of shards that are tracked, which is zero when no call is in flight. */
 function remembered(order: CallOrder): number {
   return (order as unknown as { readonly lines: ReadonlyMap<number, unknown> }).lines.size
 }
 
-/** A write to a shard that is led here, and any other call. */
+/** The kinds of call: a write to a locally led shard, and any other call. */
 const write = 1
 const other = null
 
-describe('the order of a stream', () => {
-  it('lets the first call of a shard begin at once', () => {
+describe('the call order of a stream', () => {
+  it('starts the first call of a shard at once', () => {
     assert.equal(new CallOrder().enter(1, other).previous, null)
   })
 
-  it('lets calls of different shards go side by side', () => {
+  it('runs calls of different shards concurrently', () => {
     const order = new CallOrder()
     order.enter(1, other)
     assert.equal(order.enter(2, other).previous, null)
@@ -42,7 +42,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(second.previous), [true])
   })
 
-  it('holds a call until ALL before it are settled, also when they settle out of order', async () => {
+  it('holds a call until all earlier ones are settled, even if they settle out of order', async () => {
     const order = new CallOrder()
     const first = order.enter(1, write)
     const second = order.enter(1, write)
@@ -53,7 +53,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(third.previous), [true])
   })
 
-  it('lets writes to a shard that is led here follow each other at once', () => {
+  it('pipelines writes to a locally led shard', () => {
     const order = new CallOrder()
     order.enter(1, write)
     assert.equal(order.enter(1, write).previous, null)
@@ -69,7 +69,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(read.previous), [true])
   })
 
-  it('lets no write follow one of an earlier leadership, which may yet be lost and tried again', async () => {
+  it('holds a write behind one from an earlier leadership, which may still be lost and retried', async () => {
     const order = new CallOrder()
     const earlier = order.enter(1, 1)
     const { previous } = order.enter(1, 2)
@@ -78,7 +78,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(previous), [true])
   })
 
-  it('lets reads go side by side, all of them after the writes before them', async () => {
+  it('runs reads concurrently, after the writes before them', async () => {
     const order = new CallOrder()
     const first = order.enter(1, write)
     const reads = [order.enter(1, other, true), order.enter(1, other, true)]
@@ -89,7 +89,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(order.enter(1, write).previous), [false])
   })
 
-  it('holds reads behind one that is tried again', async () => {
+  it('holds reads behind one that is retried', async () => {
     const order = new CallOrder()
     const first = order.enter(1, other, true)
     void first.retry()
@@ -99,7 +99,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(second.previous), [true])
   })
 
-  it('holds a write until a read before it is settled: the read must not see it', async () => {
+  it('holds a write until an earlier read is settled, because the read must not see it', async () => {
     const order = new CallOrder()
     const read = order.enter(1, other)
     const after = order.enter(1, write)
@@ -108,7 +108,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(after.previous), [true])
   })
 
-  it('lets nobody overtake a write that waits', async () => {
+  it('lets no call overtake a waiting write', async () => {
     const order = new CallOrder()
     const read = order.enter(1, other)
     const waiting = order.enter(1, write)
@@ -117,7 +117,7 @@ describe('the order of a stream', () => {
     assert.notEqual(order.enter(1, write).previous, null)
   })
 
-  it('lets nobody overtake a call that is tried again', async () => {
+  it('lets no call overtake one that is retried', async () => {
     const order = new CallOrder()
     const first = order.enter(1, write)
     void first.retry()
@@ -128,7 +128,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(second.previous), [true])
   })
 
-  it('tries a call again only after all before it', async () => {
+  it('retries a call only after all earlier ones', async () => {
     const order = new CallOrder()
     const first = order.enter(1, write)
     const second = order.enter(1, write)
@@ -138,7 +138,7 @@ describe('the order of a stream', () => {
     assert.deepEqual(await settled(before), [true])
   })
 
-  it('lets writes follow at once again when what blocked them is settled', () => {
+  it('pipelines writes again once the blocking call is settled', () => {
     const order = new CallOrder()
     const first = order.enter(1, write)
     void first.retry()
@@ -162,7 +162,7 @@ describe('the order of a stream', () => {
     assert.equal(order.enter(1, other).previous, null)
   })
 
-  it('forgets no call that is under way when a later one settles before it', async () => {
+  it('keeps tracking a call in flight when a later one settles first', async () => {
     const order = new CallOrder()
     const first = order.enter(1, write)
     const second = order.enter(1, write)

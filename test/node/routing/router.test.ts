@@ -32,7 +32,7 @@ const result = (text: string, revision = 1): CallResult => ({
   lagMs: 0,
 })
 
-/** A key of that shard, with this letter in it. */
+/** Returns a key of `shard` that contains `letter`. */
 function keyOn(shard: number, letter = 'k'): string {
   for (let i = 0; ; i++) {
     const key = `${letter}${i}`
@@ -42,7 +42,7 @@ function keyOn(shard: number, letter = 'k'): string {
 
 const shardOf = (key: string) => shardOfSlot(slotOf(fromUtf8(key)), shardCount)
 
-/** Time that passes when somebody waits for it. */
+/** A clock that jumps ahead whenever a caller waits on it. */
 class LeapingClock implements Clock {
   private nowMs = 0
   now(): number {
@@ -63,20 +63,20 @@ class LeapingClock implements Clock {
 
 type Response = (caller: Write | Read) => Settled | null
 
-/** What a release brings that is newer than the cluster's level. */
+/** A command that needs a higher feature level than the cluster has. */
 const younger = { ...commands.get('SET')!, name: 'SET2', since: 2 }
 
-/** A node with replicas that answer as a test says, and peers that do. */
+/** A node whose replicas and peers respond as the test specifies. */
 class Bench {
   readonly clock = new LeapingClock()
-  /** What replicas here were asked, and what peers were. */
+  /** The calls that local replicas and peers received. */
   readonly here: { readonly shard: number; readonly caller: Write | Read }[] = []
   readonly there: { readonly address: string; readonly call: Call }[] = []
   candidates: string[] = ['node2', 'node3']
   leaderTerm = 0
   hasQuorum = true
   shardCount: number | null = shardCount
-  /** What may be written, and who supports more. */
+  /** The cluster's feature level, and the nodes that support a higher one. */
   level = 1
   nodes: NodeRecord[] = []
   forwarded: (address: string, call: Call) => Promise<CallResult> = async () => result('there')
@@ -112,12 +112,12 @@ class Bench {
     })
   }
 
-  /** This node leads the shard, and answers so; null leaves the caller waiting. */
+  /** Makes this node the shard's leader. An `answer` that returns null leaves the caller waiting. */
   lead(shard: number, answer: Response): this {
     return this.hold(shard, { isLeader: true }, answer)
   }
 
-  /** This node has a replica of it. */
+  /** Gives this node a replica of the shard. */
   hold(shard: number, replica: Partial<Replica>, answer: Response = () => null): this {
     const enqueue = (caller: Write | Read) => {
       this.here.push({ shard, caller })
@@ -151,7 +151,7 @@ class Bench {
   }
 }
 
-/** Answers one after another; the last one again and again. */
+/** Returns the responses in order, and then repeats the last one. */
 function inTurn<T>(...answers: readonly (() => T)[]): () => T {
   let at = 0
   return () => answers[Math.min(at++, answers.length - 1)]!()
@@ -165,7 +165,7 @@ describe('a command of a newer release', () => {
     ...{ nodeId, level, state, storeId: '', peerAddress: '', clientAddress: '', zone: '', metaReplica: 1 },
   })
 
-  it('is not proposed before the cluster is at its level, and the refusal names who holds it back', async () => {
+  it('is not proposed below its feature level, and the error names the nodes that hold the level back', async () => {
     const bench = new Bench().lead(shardOf('k'), () => answered('ok'))
     bench.nodes = [
       registered('n1', 2),
@@ -181,7 +181,7 @@ describe('a command of a newer release', () => {
     assert.deepEqual(bench.here, [])
   })
 
-  it('is not proposed inside of an atomic entry either', async () => {
+  it('is not proposed inside an atomic entry either', async () => {
     const bench = new Bench().lead(shardOf('k'), () => answered('ok'))
     bench.nodes = [registered('n1', 2)]
     await assert.rejects(bench.run('ATOMIC', ['k', 'SET', '2', 'k', 'v', 'SET2', '2', 'k', 'w']), {
@@ -191,7 +191,7 @@ describe('a command of a newer release', () => {
     assert.deepEqual(bench.here, [])
   })
 
-  it('is asked for again where the leader has not heard of the level yet, which the cluster has reached', async () => {
+  it('is retried if the leader has not yet learned of the level that the cluster has reached', async () => {
     const bench = new Bench()
     bench.level = 2
     bench.candidates = ['node2']
@@ -207,7 +207,7 @@ describe('a command of a newer release', () => {
     await assert.rejects(bench.run('SET2', ['k', 'v']), { code: 'LEVEL_TOO_LOW' })
   })
 
-  it('is proposed from the moment on at which the register says so', async () => {
+  it('is proposed as soon as the cluster metadata has its level', async () => {
     const bench = new Bench().lead(shardOf('k'), () => answered('ok'))
     bench.level = 2
     assert.equal(text(await bench.run('SET2', ['k', 'v'])), 'ok')
@@ -215,14 +215,14 @@ describe('a command of a newer release', () => {
 })
 
 describe('a call', () => {
-  it('without keys is answered where it comes in, also before there is a cluster', async () => {
+  it('without keys runs on the receiving node, even before there is a cluster', async () => {
     const bench = new Bench()
     bench.shardCount = null
     assert.deepEqual(await bench.run('ECHO', ['hello']), { ...result('hello'), revision: 0 })
     await assert.rejects(bench.run('GET', ['k']), { code: 'NOT_READY' })
   })
 
-  it('goes to the replica here when that leads its shard', async () => {
+  it('goes to the local replica if it leads the shard', async () => {
     const bench = new Bench().lead(2, () => answered('here', 9))
     assert.deepEqual(await bench.run('GET', [keyOn(2)]), result('here', 9))
     assert.deepEqual(bench.there, [])
@@ -245,12 +245,12 @@ describe('a call', () => {
     )
   })
 
-  it('that comes from another node runs in the shard that it names', async () => {
+  it('from another node runs in the shard that it names', async () => {
     const bench = new Bench().lead(3, () => answered('3'))
     assert.equal(text(await bench.run('DBSIZE', [], { shard: 3, hops: 1, forward: false })), '3')
   })
 
-  it('is refused for a shard that is none, and with a session that is none', async () => {
+  it('is rejected if its shard or its session is invalid', async () => {
     const bench = new Bench().lead(0, () => answered('v'))
     await assert.rejects(bench.run('GET', ['k'], { shard: 4 }), { code: 'INVALID_ARGUMENT' })
     const key = keyOn(0)
@@ -264,7 +264,7 @@ describe('a call', () => {
     assert.deepEqual(bench.here, [])
   })
 
-  it('waits no longer than the node allows, whatever it asks for', async () => {
+  it('waits no longer than the node allows, whatever timeout it requests', async () => {
     const bench = new Bench()
     bench.candidates = []
     const startedMs = bench.clock.now()
@@ -274,7 +274,7 @@ describe('a call', () => {
 })
 
 describe('a call for several shards', () => {
-  it('answers in the order of its keys', async () => {
+  it('returns results in key order', async () => {
     const bench = new Bench()
     for (let shard = 0; shard < shardCount; shard++)
       bench.lead(shard, caller => {
@@ -296,14 +296,14 @@ describe('a call for several shards', () => {
     assert.equal(bench.here.length, 3, 'one part a shard')
   })
 
-  it('is one part when one hash tag holds its keys together', async () => {
+  it('is not split if its keys share a hash tag', async () => {
     const bench = new Bench()
     bench.lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => answered('OK'))
     assert.equal(text(await bench.run('MSET', ['{t}a', '1', '{t}b', '2'])), 'OK')
     assert.equal(bench.here.length, 1)
   })
 
-  it('asks every shard, here and there, and adds up', async () => {
+  it('queries every shard, local and remote, and sums the results', async () => {
     const bench = new Bench().lead(0, () => ({
       ok: true,
       replies: [{ kind: 'count', count: 5 }],
@@ -328,20 +328,20 @@ describe('a call for several shards', () => {
     )
   })
 
-  it('of which a part fails is refused with what that part was refused with, when it only reads', async () => {
+  it('fails with the error of a failed part if it only reads', async () => {
     const bench = new Bench().lead(0, () => answered('v'))
     bench.lead(1, () => refused(fail('OVERLOADED', { what: 'x', max: 1 })))
     await assert.rejects(bench.run('MGET', [keyOn(0), keyOn(1)]), { code: 'OVERLOADED' })
   })
 
-  it('of which a part fails is of unknown outcome when it writes: another part may be done', async () => {
+  it('has an unknown outcome if it writes and a part fails, because another part may have been applied', async () => {
     const bench = new Bench().lead(0, () => answered('OK'))
     bench.lead(1, () => refused(fail('OVERLOADED', { what: 'x', max: 1 })))
     await assert.rejects(bench.run('MSET', [keyOn(0), '1', keyOn(1), '2']), { code: 'OUTCOME_UNKNOWN' })
   })
 })
 
-describe('a read from shard to shard', () => {
+describe('a read across shards', () => {
   const page = (cursor: string, ...keys: string[]): Settled => ({
     ok: true,
     replies: [{ kind: 'list', items: keys.map(key => ({ key: fromUtf8(key) })), cursor: fromUtf8(cursor) }],
@@ -351,7 +351,7 @@ describe('a read from shard to shard', () => {
   const asked = (bench: Bench) =>
     bench.here.map(({ shard, caller }) => [shard, 'args' in caller && toUtf8(caller.args[0]!)])
 
-  it('goes where its cursor says, here or there', async () => {
+  it('goes to the shard of its cursor, local or remote', async () => {
     const bench = new Bench().lead(2, () => page('2.YQ', 'a'))
     const full = await bench.run('SCAN', ['2.', 'COUNT', '1'])
     assert.deepEqual([cursorOf(full), full.revision, asked(bench)], ['2.YQ', 7, [[2, '2.']]])
@@ -367,7 +367,7 @@ describe('a read from shard to shard', () => {
     )
   })
 
-  it('goes on to the next shard while a page has room, and ends with the last one', async () => {
+  it('continues on the next shard until the page is full, and ends with the last shard', async () => {
     const bench = new Bench()
     for (let shard = 0; shard < shardCount; shard++)
       bench.lead(shard, () => page(`${shard + 1}.`, `${shard}`))
@@ -386,13 +386,13 @@ describe('a read from shard to shard', () => {
     assert.equal(cursorOf(await bench.run('SCAN', ['0', 'COUNT', '2'])), '2.')
   })
 
-  it('is refused for a cursor of another cluster', async () => {
+  it('is rejected if its cursor is from another cluster', async () => {
     const bench = new Bench().lead(0, () => page('1.'))
     await assert.rejects(bench.run('SCAN', ['4.']), { code: 'INVALID_ARGUMENT' })
     assert.deepEqual(bench.here, [])
   })
 
-  it('takes no longer than one call may', async () => {
+  it('stays within the timeout of one call', async () => {
     const bench = new Bench().lead(0, () => page('1.'))
     bench.candidates = []
     const startedMs = bench.clock.now()
@@ -400,7 +400,7 @@ describe('a read from shard to shard', () => {
     assert.ok(bench.clock.now() - startedMs <= 1_000)
   })
 
-  it('asks one shard for a key by chance, and all others at once where that has none', async () => {
+  it('queries one shard for a random key, and all others concurrently if that shard is empty', async () => {
     const bench = new Bench()
     const none: Settled = { ok: true, replies: [{ kind: 'nil' }], index: 1 }
     for (let shard = 0; shard < shardCount; shard++)
@@ -413,20 +413,20 @@ describe('a read from shard to shard', () => {
   })
 })
 
-describe('a call with two keys of one entry', () => {
-  it('goes to the shard of their slot, and nowhere when they have two', async () => {
+describe('a call with two keys in one entry', () => {
+  it('goes to the shard of their slot, and is rejected if their slots differ', async () => {
     const bench = new Bench().lead(shardOfSlot(slotOf(fromUtf8('{t}')), shardCount), () => answered('OK'))
     assert.equal(text(await bench.run('RENAME', ['{t}a', '{t}b'])), 'OK')
     assert.equal(text(await bench.run('COPY', ['{t}a', '{t}b', 'REPLACE'])), 'OK')
-    // One shard, two slots: what is refused must not hang on how many shards a cluster has.
+    // Two slots of one shard: whether a call is rejected must not depend on the number of shards.
     const [a, b] = [keyOn(1), keyOn(1, 'x')]
     await assert.rejects(bench.run('RENAME', [a, b]), { code: 'CROSS_SHARD' })
     assert.deepEqual([bench.here.length, bench.there.length], [2, 0])
   })
 })
 
-describe('a refusal', () => {
-  it('before anything was appended is tried again', async () => {
+describe('a rejection', () => {
+  it('is retried if nothing was appended', async () => {
     const answer = inTurn(
       () => refused(notLeader()),
       () => refused(fail('SHUTTING_DOWN', {})),
@@ -437,7 +437,7 @@ describe('a refusal', () => {
     assert.deepEqual([bench.here.length, bench.router.counters.retried], [3, 2])
   })
 
-  it('by a peer sends the call to the next that may lead', async () => {
+  it('by a peer sends the call to the next possible leader', async () => {
     const bench = new Bench()
     bench.forwarded = async address => {
       if (address === 'node2:peers') throw fail('HOP_LIMIT', { shard: 0 })
@@ -450,7 +450,7 @@ describe('a refusal', () => {
     )
   })
 
-  it('of the command itself is final', async () => {
+  it('by the command itself is final', async () => {
     for (const error of [
       fail('WRONG_TYPE', { actual: 'hash', wanted: 'string' }),
       fail('OVERLOADED', { what: 'x', max: 1 }),
@@ -462,7 +462,7 @@ describe('a refusal', () => {
     }
   })
 
-  it('that lasts until the time is up says that the shard has no leader', async () => {
+  it('that lasts until the timeout reports that the shard has no leader', async () => {
     const bench = new Bench().lead(0, () => refused(notLeader()))
     await assert.rejects(bench.run('SET', [keyOn(0), 'v']), {
       code: 'NO_LEADER',
@@ -472,7 +472,7 @@ describe('a refusal', () => {
     assert.ok(bench.here.length < 50, 'with pauses')
   })
 
-  it('is not tried again for a caller who has gone', async () => {
+  it('is not retried after the caller has disconnected', async () => {
     const abort = new AbortController()
     const bench = new Bench().lead(0, () => {
       abort.abort()
@@ -482,7 +482,7 @@ describe('a refusal', () => {
     assert.equal(bench.here.length, 1)
   })
 
-  it('is told at once where this node reaches no quorum, and not by a call that waits', async () => {
+  it('is returned at once, without waiting, if this node cannot reach a quorum', async () => {
     const bench = new Bench()
     bench.hasQuorum = false
     const error = await bench.run('GET', [keyOn(1)]).catch((each: RoundhouseError) => each)
@@ -490,7 +490,7 @@ describe('a refusal', () => {
     assert.deepEqual([(error as RoundhouseError).code, bench.there, bench.clock.now()], ['NO_LEADER', [], 0])
   })
 
-  it('tells who leads, when the call is not to be forwarded', async () => {
+  it('names the leader if the call must not be forwarded', async () => {
     const bench = new Bench()
     await assert.rejects(bench.run('GET', [keyOn(1)], { forward: false }), {
       code: 'NOT_LEADER',
@@ -504,13 +504,13 @@ describe('a refusal', () => {
     assert.deepEqual(bench.there, [])
   })
 
-  it('meets a call that was forwarded to a node that does not lead: it goes no further', async () => {
+  it('ends a call that was forwarded to a node that is not the leader', async () => {
     const bench = new Bench()
     await assert.rejects(bench.run('GET', [keyOn(1)], { hops: 1, forward: false }), { code: 'HOP_LIMIT' })
     assert.deepEqual(bench.there, [])
   })
 
-  it('of a peer that nobody can reach says that the shard has no leader, when no other one leads', async () => {
+  it('from an unreachable peer reports that the shard has no leader, if no other node leads', async () => {
     const bench = new Bench()
     bench.candidates = ['lost']
     await assert.rejects(bench.run('GET', [keyOn(1)]), { code: 'NO_LEADER' })
@@ -518,13 +518,13 @@ describe('a refusal', () => {
 })
 
 describe('an unknown outcome', () => {
-  it('of a write without a session is final: a second try might apply it twice', async () => {
+  it('of a write without a session is final, because a retry might apply it twice', async () => {
     const bench = new Bench().lead(0, () => ({ ok: false, error: unknown(), isDefinite: false }))
     await assert.rejects(bench.run('SET', [keyOn(0), 'v']), { code: 'OUTCOME_UNKNOWN' })
     assert.equal(bench.here.length, 1)
   })
 
-  it('of a write with a session is tried again: the session makes that harmless', async () => {
+  it('of a write with a session is retried, because the session deduplicates it', async () => {
     const answer = inTurn<Settled>(
       () => ({ ok: false, error: unknown(), isDefinite: false }),
       () => answered('OK'),
@@ -534,7 +534,7 @@ describe('an unknown outcome', () => {
     assert.equal(bench.here.length, 2)
   })
 
-  it('of a forwarded read is tried again', async () => {
+  it('of a forwarded read is retried', async () => {
     const bench = new Bench()
     const answer = inTurn<Promise<CallResult>>(
       () => Promise.reject(fail('DEADLINE', { afterMs: 1, what: 'x' })),
@@ -551,7 +551,7 @@ describe('an unknown outcome', () => {
     assert.equal(bench.there.length, 1)
   })
 
-  it('is not waited for once another node leads: what can be repeated goes there, and nothing else', async () => {
+  it('is not awaited once another node leads, and only repeatable calls go to the new leader', async () => {
     const bench = new Bench()
     bench.forwarded = address =>
       address === 'node2:peers' ? new Promise(() => {}) : Promise.resolve(result('there'))
@@ -582,7 +582,7 @@ describe('an unknown outcome', () => {
     assert.equal(isOver, false)
   })
 
-  it('is not waited for either once a node is elected that had been asked for a mere guess', async () => {
+  it('is not awaited after an election if the call was sent to a guessed leader', async () => {
     const bench = new Bench()
     bench.forwarded = address => {
       if (address === 'node3:peers') return new Promise(() => {})
@@ -603,7 +603,7 @@ describe('an unknown outcome', () => {
     assert.equal(bench.there.length, 3)
   })
 
-  it('stays unknown when later tries are refused before they began', async () => {
+  it('stays unknown if later attempts are rejected before they start', async () => {
     for (const later of [notLeader(), fail('OVERLOADED', { what: 'x', max: 1 }), fail('SHUTTING_DOWN', {})]) {
       const answer = inTurn<Settled>(
         () => ({ ok: false, error: unknown(), isDefinite: false }),
@@ -618,7 +618,7 @@ describe('an unknown outcome', () => {
     }
   })
 
-  it('becomes known when a later try meets what the command itself answers', async () => {
+  it('becomes known when a later attempt gets the reply of the command itself', async () => {
     const answer = inTurn<Settled>(
       () => ({ ok: false, error: unknown(), isDefinite: false }),
       () => refused(fail('WRONG_TYPE', { actual: 'hash', wanted: 'string' })),
@@ -631,7 +631,7 @@ describe('an unknown outcome', () => {
 describe('a stale read', () => {
   const stale = { reply: { kind: 'value', value: fromUtf8('old') }, index: 4, lagMs: 70 } as const
 
-  it('is answered by any replica here', async () => {
+  it('is served by any local replica', async () => {
     const bench = new Bench().hold(0, { readStale: () => stale })
     assert.deepEqual(await bench.run('GET', [keyOn(0)], { read: 'stale' }), {
       ...result('old', 4),
@@ -651,13 +651,13 @@ describe('a stale read', () => {
     assert.equal(text(await bench.run('GET', [keyOn(0)], { read: 'stale' })), 'old')
   })
 
-  it('goes elsewhere when there is none here, or one that is quarantined', async () => {
+  it('goes to another node if the local replica is missing or quarantined', async () => {
     const bench = new Bench().hold(1, { halted: 'rot', readStale: () => stale })
     assert.equal(text(await bench.run('GET', [keyOn(0)], { read: 'stale' })), 'there')
     assert.equal(text(await bench.run('GET', [keyOn(1)], { read: 'stale' })), 'there')
   })
 
-  it('over several shards is as old as its oldest part', async () => {
+  it('across several shards is as stale as its oldest part', async () => {
     const bench = new Bench()
     const part = (lagMs: number) => () => ({
       reply: { kind: 'count', count: 1 } as const,
@@ -670,7 +670,7 @@ describe('a stale read', () => {
 })
 
 describe('a node under load', () => {
-  it('refuses calls beyond its limit at once, and takes them again when others are answered', async () => {
+  it('rejects calls beyond its limit at once, and accepts them again as others complete', async () => {
     const bench = new Bench().lead(0, () => null)
     const key = keyOn(0)
     const waiting = Array.from({ length: 20_000 }, () => bench.run('GET', [key]))
@@ -682,7 +682,7 @@ describe('a node under load', () => {
     assert.equal(text(await bench.run('GET', [key])), 'v')
   })
 
-  it('refuses bytes beyond its limit', async () => {
+  it('rejects bytes beyond its limit', async () => {
     const bench = new Bench().lead(0, () => null)
     const megabyte = new Uint8Array(1024 * 1024)
     const waiting = Array.from({ length: 255 }, () => bench.run('SET', [keyOn(0), megabyte]))
@@ -694,7 +694,7 @@ describe('a node under load', () => {
     await Promise.all(waiting)
   })
 
-  it('counts a call that failed as answered', async () => {
+  it('counts a failed call as completed', async () => {
     const bench = new Bench().lead(0, () => refused(fail('WRONG_TYPE', { actual: 'a', wanted: 'b' })))
     for (let i = 0; i < 20_001; i++)
       await assert.rejects(bench.run('GET', [keyOn(0)]), { code: 'WRONG_TYPE' })
@@ -702,7 +702,7 @@ describe('a node under load', () => {
 })
 
 describe('the calls of one stream', () => {
-  it('follow each other on a shard that is led elsewhere', async () => {
+  it('run sequentially on a shard with a remote leader', async () => {
     const bench = new Bench()
     const order = new CallOrder()
     const first = deferred<CallResult>()
@@ -718,7 +718,7 @@ describe('the calls of one stream', () => {
     assert.deepEqual((await Promise.all(calls)).map(text), ['first', 'second'])
   })
 
-  it('are not sent when their caller went, or their time, while they waited for their turn', async () => {
+  it('are not sent if their caller disconnected or they timed out while queued', async () => {
     const bench = new Bench()
     const order = new CallOrder()
     const first = deferred<CallResult>()
@@ -745,7 +745,7 @@ describe('the calls of one stream', () => {
     )
   })
 
-  it('are not sent again when their caller went during the pause', async () => {
+  it('are not resent if their caller disconnected during the backoff', async () => {
     const bench = new Bench()
     const abort = new AbortController()
     bench.forwarded = () => {
@@ -756,7 +756,7 @@ describe('the calls of one stream', () => {
     assert.equal(bench.there.length, 1)
   })
 
-  it('go at once where this node leads, but a read waits for the writes before it', async () => {
+  it('are pipelined if this node leads, but a read waits for the writes before it', async () => {
     const bench = new Bench().lead(0, () => null)
     const order = new CallOrder()
     const key = keyOn(0)
@@ -774,14 +774,14 @@ describe('the calls of one stream', () => {
     assert.deepEqual((await Promise.all(calls)).map(text), ['OK', 'OK', '2'])
   })
 
-  it('stand behind one that is tried again, in their order', async () => {
+  it('wait in order behind one that is retried', async () => {
     const bench = new Bench()
     const order = new CallOrder()
     const key = keyOn(0)
     const seen: string[] = []
     bench.lead(0, caller => {
       const value = 'operations' in caller ? toUtf8(caller.operations[0]!.args[1]!) : ''
-      // What a change of leadership refuses, it refuses from there on: for a while here.
+      // A leadership change rejects all later writes as well. Here it does so for a short time.
       if (bench.clock.now() < 30) return refused(notLeader())
       seen.push(value)
       return answered(value)
@@ -792,8 +792,8 @@ describe('the calls of one stream', () => {
   })
 })
 
-describe('writes of one stream and session, on a shard that is led elsewhere', () => {
-  /** Two nodes; the second one leads, and notes the values of the writes that it accepts. */
+describe('writes of one stream and session to a shard with a remote leader', () => {
+  /** Two nodes. The second one leads and records the values of the writes that it accepts. */
   function pair(answer: (value: string) => Settled = answered) {
     const [bench, leader, order] = [new Bench(), new Bench(), new CallOrder()]
     bench.level = leader.level = 3
@@ -821,19 +821,19 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
     return { bench, accepted, deliver, send, sent: () => bench.there.map(({ call }) => call.command) }
   }
 
-  it('go together as far as the next read, and each has its own answer', async () => {
+  it('are batched up to the next read, and each gets its own reply', async () => {
     const { send, sent } = pair()
     assert.deepEqual(await send('abc?de'), ['a', 'b', 'c', 'abc', 'd', 'e'])
     assert.deepEqual(sent(), [batchCommand, 'GET', batchCommand])
   })
 
-  it('go in batches of a limited size', async () => {
+  it('are sent in batches of limited size', async () => {
     const { send, sent } = pair()
     await send('x'.repeat(2 * batchLimits.writesMax + 1))
     assert.deepEqual(sent(), [batchCommand, batchCommand, 'SET'])
   })
 
-  it('do not overtake one that is refused and tried again', async () => {
+  it('do not overtake one that is rejected and retried', async () => {
     const second = inTurn(
       () => refused(notLeader()),
       () => answered('b'),
@@ -843,14 +843,14 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
     assert.deepEqual(accepted, [...'abcd'])
   })
 
-  it('go on behind one that is refused for good', async () => {
+  it('continue after one that is permanently rejected', async () => {
     const { send } = pair(value =>
       value === 'b' ? refused(fail('DISK_FULL', { shard: 1 })) : answered(value),
     )
     assert.deepEqual(await send('abc'), ['a', 'DISK_FULL', 'c'])
   })
 
-  it('are all of unknown outcome when the answer was lost and no leader is found again', async () => {
+  it('all have an unknown outcome if the response was lost and no leader is found', async () => {
     const { bench, send } = pair()
     bench.forwarded = inTurn(
       () => Promise.reject(unknown()),
@@ -859,7 +859,7 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
     assert.deepEqual(await send('abc'), Array(3).fill('OUTCOME_UNKNOWN'))
   })
 
-  it('are asked for again where their replies did not fit into the answer', async () => {
+  it('are resent if their replies did not fit into the response', async () => {
     const { send, sent } = pair(value => answered(value.repeat(batchLimits.responseBytes)))
     assert.deepEqual(
       (await send('ab')).map(reply => reply?.at(-1)),
@@ -868,7 +868,7 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
     assert.deepEqual(sent(), [batchCommand, 'SET'])
   })
 
-  it('go one by one to a node that knows no batches', async () => {
+  it('are sent one by one to a node that does not support batches', async () => {
     const { bench, deliver, send, accepted } = pair()
     bench.forwarded = (_, call) =>
       call.command === batchCommand
@@ -880,7 +880,7 @@ describe('writes of one stream and session, on a shard that is led elsewhere', (
 })
 
 describe('a write that may have been applied', () => {
-  it('stays of unknown outcome when the next leader is of a release that does not know its command', async () => {
+  it('keeps its unknown outcome if the next leader runs a release that lacks its command', async () => {
     const bench = new Bench()
     bench.forwarded = inTurn(
       () => Promise.reject(unknown()),

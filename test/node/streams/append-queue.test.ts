@@ -16,7 +16,7 @@ const placeOf = (partition: number): PartitionLocation => ({
 })
 const one = (...texts: string[]) => pack(texts.map(fromUtf8))
 
-/** Logs of partitions that answer when they are told to. */
+/** Partition logs that respond when the test tells them to. */
 class Bench {
   nowMs = 0
   private readonly later: (() => void)[] = []
@@ -55,7 +55,7 @@ class Bench {
     })
   }
 
-  /** The oldest entry is through, or fails; everybody hears of it, then time passes. */
+  /** Completes or fails the oldest entry, notifies its callers, and advances the time. */
   async answer(error: Error | null = null): Promise<void> {
     this.inFlight.shift()!.end(error)
     await new Promise(resolve => setImmediate(resolve))
@@ -65,7 +65,7 @@ class Bench {
 }
 
 describe('appends to a partition', () => {
-  it('leave at once when none is under way, else together, and each gets its own offset', async () => {
+  it('are sent at once if none is in flight and batched otherwise, each with its own offset', async () => {
     const { queue, sent, ...bench } = withBench()
     const first = queue.append(placeOf(0), one('a'), 1_000)
     const others = ['b', 'c'].map(text => queue.append(placeOf(0), one(text), 1_000))
@@ -83,13 +83,13 @@ describe('appends to a partition', () => {
     assert.deepEqual(sent.slice(2), ['0: g'])
   })
 
-  it('do not wait for those to another partition', () => {
+  it('do not wait for appends to another partition', () => {
     const { queue, sent } = withBench()
     for (const partition of [0, 1, 2]) void queue.append(placeOf(partition), one('x'), 1_000)
     assert.deepEqual(sent, ['0: x', '1: x', '2: x'])
   })
 
-  it('share what their entry is refused with; those behind it go on, but for those that are called off by then', async () => {
+  it('share the error of their entry, and later ones proceed unless they were canceled', async () => {
     const { queue, sent, ...bench } = withBench()
     const refusal = new RoundhouseError('NO_SUCH_STREAM', { stream: 's' })
     let isOver = false
@@ -109,7 +109,7 @@ describe('appends to a partition', () => {
     assert.equal(await other, 0)
   })
 
-  it('whose time is up while they wait are not made; an entry has the time of the one that has most', async () => {
+  it('are dropped if they time out while queued, and an entry uses the longest timeout among them', async () => {
     const bench = new Bench()
     const { queue, sent } = bench
     void queue.append(placeOf(0), one('a'), 1_000)
@@ -125,7 +125,7 @@ describe('appends to a partition', () => {
     assert.deepEqual(await Promise.all(waiting), [1, 2])
   })
 
-  it('are put together up to a limit of records and of bytes; what is larger goes by itself', async () => {
+  it('are batched up to record and byte limits, and a larger one is sent alone', async () => {
     const { queue, sent, ...bench } = withBench()
     const { recordsMax, bytesMax } = appendLimits
     const many = one(...Array.from({ length: recordsMax - 1 }, () => 'r'))
@@ -145,7 +145,7 @@ describe('appends to a partition', () => {
     ])
   })
 
-  it('are bounded, all that wait together', async () => {
+  it('have a shared limit on the total that is queued', async () => {
     const { queue } = withBench()
     void queue.append(placeOf(0), one('a'), 1_000)
     for (let i = 0; i < appendLimits.waitingMax; i++) void queue.append(placeOf(0), one('b'), 1_000)

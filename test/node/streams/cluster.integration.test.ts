@@ -29,7 +29,7 @@ const refused = (promise: Promise<unknown>): Promise<ServiceError> =>
   )
 const reasonOf = (error: ServiceError) => errorInfoOf(error.metadata)?.reason
 
-/** Streams through one node of a cluster of three in this process. */
+/** Accesses streams through one node of an in-process cluster of three. */
 class Door {
   readonly log: LogClient
   readonly streams: StreamsClient
@@ -47,7 +47,7 @@ class Door {
     return promised(done => this.log.produce(ProduceRequest.fromPartial(request), done))
   }
 
-  /** What is there, to the linearizable end. */
+  /** Reads all records up to the linearizable end. */
   async all(stream: string, partition = 0, linearizable = true): Promise<string[]> {
     const found: string[] = []
     let next: bigint | null = null
@@ -83,7 +83,7 @@ describe('streams on a cluster', () => {
     await cluster.stop()
   })
 
-  it('are there for every node as soon as one has made them', async () => {
+  it('are visible on every node as soon as one node has created them', async () => {
     for (const [i, door] of doors.entries()) {
       await door.create(`made-${i}`, 2)
       for (const other of doors) {
@@ -117,14 +117,14 @@ describe('streams on a cluster', () => {
     await promised(done => doors[0]!.streams.delete({ name: 'spread' }, done))
   })
 
-  it('hold what was produced through any node, in one order for all', async () => {
+  it('hold the records produced through any node, in the same order on all', async () => {
     await doors[0]!.create('orders')
     for (const [i, value] of numbers(60).entries())
       await doors[i % 3]!.produce({ stream: 'orders', record: text(value) })
     for (const door of doors) assert.deepEqual(await door.all('orders'), numbers(60))
   })
 
-  it('make `default` when it is used, and take a batch as one entry', async () => {
+  it('create `default` on first use, and append a batch as one entry', async () => {
     const offsets = await Promise.all(
       doors.map(door =>
         door.produce({ records: numbers(10).map(text) }).then(({ offset }) => Number(offset)),
@@ -137,7 +137,7 @@ describe('streams on a cluster', () => {
     assert.deepEqual(await doors[1]!.all(''), [...numbers(10), ...numbers(10), ...numbers(10)])
   })
 
-  it('wake followers at every node', async () => {
+  it('wake consumers on every node', async () => {
     await doors[0]!.create('tail')
     const seen = doors.map(() => [] as string[])
     const calls = doors.map((door, i) => {
@@ -154,7 +154,7 @@ describe('streams on a cluster', () => {
     for (const each of seen) assert.deepEqual(each, numbers(20))
   })
 
-  it('put records of one key into one partition, and a retry where the first try went', async () => {
+  it('put records with one key into one partition, and a retry into the partition of the first attempt', async () => {
     await doors[0]!.create('keyed', 4)
     const places = new Set<number>()
     for (const door of doors) {
@@ -172,13 +172,13 @@ describe('streams on a cluster', () => {
     assert.deepEqual(await doors[2]!.produce(again), first)
   })
 
-  it('refuse a batch whose keys are of several partitions', async () => {
+  it('reject a batch whose keys map to several partitions', async () => {
     const records = numbers(20).map(key => ({ ...text('v'), key: Buffer.from(key) }))
     const error = await refused(doors[0]!.produce({ stream: 'keyed', records }))
     assert.match(error.details, /with keys in partitions \d and \d of keyed/)
   })
 
-  it('say the range, wherever it is asked', async () => {
+  it('report the offset range on every node', async () => {
     for (const door of doors) {
       const error = await refused(
         promised(done =>
@@ -190,7 +190,7 @@ describe('streams on a cluster', () => {
     }
   })
 
-  it('are truncated for all, and found by time', async () => {
+  it('are truncated on all nodes, and searched by time', async () => {
     const truncate = (before: bigint) =>
       promised<{ startOffset: bigint }>(done =>
         doors[2]!.streams.truncate({ name: 'orders', partition: 0, beforeOffset: before }, done),
@@ -205,7 +205,7 @@ describe('streams on a cluster', () => {
     assert.ok(found.record!.offset <= 30n && found.record!.timestampMs === record!.timestampMs)
   })
 
-  it('tell where their partitions are and what they hold', async () => {
+  it('report where their partitions are and what they hold', async () => {
     const { stream, partitions } = await promised<DescribeStreamResponse>(done =>
       doors[1]!.streams.describe({ name: 'orders' }, done),
     )
@@ -215,7 +215,7 @@ describe('streams on a cluster', () => {
     assert.ok(only!.replicas.includes(only!.leader) && only!.replicas.length === 3)
   })
 
-  it('begin empty when they are made anew under a name', async () => {
+  it('start empty when they are recreated under the same name', async () => {
     await promised(done => doors[0]!.streams.delete({ name: 'orders' }, done))
     assert.equal(
       reasonOf(await refused(doors[0]!.produce({ stream: 'orders', record: text('x') }))),
@@ -226,7 +226,7 @@ describe('streams on a cluster', () => {
     assert.equal((await doors[0]!.produce({ stream: 'orders', record: text('new') })).offset, 0n)
   })
 
-  it('carry the checksum that was made of a record’s bytes to whoever reads it, through any node', async () => {
+  it('deliver the checksum of a record’s bytes to its reader through any node', async () => {
     await doors[0]!.create('sums')
     const record = {
       value: Buffer.from('value'),
@@ -234,7 +234,7 @@ describe('streams on a cluster', () => {
       type: 300,
       headers: [{ name: 'h', value: Buffer.from('v') }],
     }
-    // As docs/guides/grpc.md draws it.
+    // The layout is the one in docs/guides/grpc.md.
     const crc = crc32(Buffer.from('\xac\x02\x01\x01k\x01\x01h\x01vvalue', 'latin1'))
     for (const door of doors) await door.produce({ stream: 'sums', record })
     await doors[0]!.produce({ stream: 'sums', record: { ...record, crc } })
@@ -252,7 +252,7 @@ describe('streams on a cluster', () => {
     }
   })
 
-  it('refuse names, partitions and retention that can not be', async () => {
+  it('reject invalid names, partitions and retention', async () => {
     for (const wrong of [
       { name: 'a\nb' },
       { name: '' },
@@ -267,7 +267,7 @@ describe('streams on a cluster', () => {
     assert.equal(reasonOf(await refused(doors[1]!.create('keyed'))), 'STREAM_EXISTS')
   })
 
-  it('refuse bad input by its code at every node, lose nothing by it, and go on', async () => {
+  it('reject bad input with its error code on every node, lose nothing, and keep working', async () => {
     await doors[0]!.create('bad', 2)
     await doors[0]!.produce({ stream: 'bad', partition: 0, record: text('kept') })
     const consume = (door: Door, request: Parameters<typeof ConsumeRequest.fromPartial>[0]) =>
@@ -324,7 +324,7 @@ describe('streams on a cluster', () => {
     for (const door of doors) assert.deepEqual(await door.all('bad'), ['kept'])
   })
 
-  it('refuse what a member of a group says who is gone, or whose generation is old', async () => {
+  it('reject requests from a group member that has left or has an old generation', async () => {
     const client = await connect(cluster.addresses)
     try {
       const join = (member: string) =>
@@ -344,7 +344,7 @@ describe('streams on a cluster', () => {
     }
   })
 
-  it('move to a new node while somebody produces and somebody follows, each record once and in order', async () => {
+  it('move to a new node during production and consumption, with each record delivered once and in order', async () => {
     const client = await connect({ addresses: cluster.addresses, timeout: 20_000 })
     try {
       const names = ['m0', 'm1', 'm2', 'm3', 'm4', 'm5']

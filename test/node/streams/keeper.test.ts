@@ -25,10 +25,10 @@ class Bench {
   streams: StreamRecord[] = []
   nextStream = 10
   readonly calls: string[] = []
-  /** What RETAIN proposes, by its arguments; what GONE answers, by shard. */
+  /** The replies of RETAIN by its arguments, and of GONE by shard. */
   proposals: Record<string, number> = {}
   gone: Record<number, readonly number[]> = {}
-  /** What COMPACTABLE answers one after another, by its arguments. */
+  /** The successive replies of COMPACTABLE, by its arguments. */
   steps: Record<string, string[]> = {}
   onCall: (text: string) => void = () => {}
   readonly keeper = new StreamKeeper({
@@ -64,7 +64,7 @@ class Bench {
 }
 
 describe('retention', () => {
-  it('asks for the partitions led here what their stream gives up, and cuts there once', async () => {
+  it('finds the retention point of each locally led partition, and truncates there once', async () => {
     const bench = new Bench()
     bench.led = [1]
     bench.streams = [stream(3, { retentionMs: 1_000, retentionBytes: 64 }), stream(4)]
@@ -78,14 +78,14 @@ describe('retention', () => {
     assert.equal(bench.calls.at(-1), 'STREAM.TRIM s3/1 3 1 18 !')
   })
 
-  it('leaves alone what is kept for ever', async () => {
+  it('skips streams with unlimited retention', async () => {
     const bench = new Bench()
     bench.streams = [stream(3)]
     await bench.keeper.retain()
     assert.deepEqual(bench.calls, [])
   })
 
-  it('asks for the one limit that there is', async () => {
+  it('queries only the limit that is set', async () => {
     const bench = new Bench()
     bench.led = [0]
     bench.streams = [stream(3, { retentionBytes: 64 }), stream(4, { retentionMs: 1 })]
@@ -93,7 +93,7 @@ describe('retention', () => {
     assert.deepEqual(bench.calls, ['STREAM.RETAIN s3/0 3 0 64 -', 'STREAM.RETAIN s4/0 4 0 - 999999'])
   })
 
-  it('tries again in the next round what failed', async () => {
+  it('retries a failure in the next round', async () => {
     const bench = new Bench()
     bench.led = [0]
     bench.streams = [stream(3, { retentionBytes: 64 })]
@@ -109,7 +109,7 @@ describe('retention', () => {
 })
 
 describe('compaction', () => {
-  it('goes by steps, in turns, as far as records are old enough', async () => {
+  it('proceeds in alternating steps, as far as the records are old enough', async () => {
     const bench = new Bench()
     bench.streams = [stream(3, { compactAfterMs: 60_000 }), stream(4)]
     bench.steps = {
@@ -127,7 +127,7 @@ describe('compaction', () => {
 })
 
 describe('the sweep', () => {
-  it('tells each shard led here which streams are gone, and those that know it nothing', async () => {
+  it('notifies each locally led shard of deleted streams, unless it already knows', async () => {
     const bench = new Bench()
     bench.streams = [stream(3), stream(7), stream(9)]
     bench.nextStream = 10
@@ -144,7 +144,7 @@ describe('the sweep', () => {
     assert.deepEqual(bench.calls, ['STREAM.GONE on 0', 'STREAM.GONE on 1'])
   })
 
-  it('tells of a stream that went among others', async () => {
+  it('reports a deleted stream among live ones', async () => {
     const bench = new Bench()
     bench.led = [0]
     bench.streams = [stream(7)]
@@ -153,7 +153,7 @@ describe('the sweep', () => {
     assert.equal(bench.calls.at(-1), 'STREAM.DROP 10 7 on 0 !')
   })
 
-  it('says nothing of streams that this node has not heard of yet, nor to a shard that knows more', async () => {
+  it('skips streams that this node does not know yet, and shards with newer information', async () => {
     const bench = new Bench()
     bench.led = [0]
     bench.nextStream = 5
@@ -163,7 +163,7 @@ describe('the sweep', () => {
     assert.deepEqual(bench.calls, ['STREAM.GONE on 0'])
   })
 
-  it('changes nothing when a stream is made', () => {
+  it('changes nothing when a stream is created', () => {
     const streams = new Map([stream(2), stream(4)].map(each => [each.name, each]))
     assert.deepEqual(goneOf({ streams, nextStream: 5 }), { next: 4, alive: [2] })
     streams.set('s5', stream(5))

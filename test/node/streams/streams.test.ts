@@ -32,7 +32,7 @@ const texts = (...values: number[]): CallResult => ({
 const code = (expected: string) => (error: RoundhouseError) => error.code === expected
 const reading: ReadOptions = { bytesMax: 100, isLinearizable: false, timeoutMs: 1_000 }
 
-/** A node that is only its streams: what it asks of shards and of the meta shard a test answers. */
+/** The streams service of a node. The test responds to its calls to shards and to the meta shard. */
 class Bench {
   streams: StreamRecord[] = []
   nextStream = 1
@@ -85,7 +85,7 @@ class Bench {
     } as unknown as ClusterMetadata
   }
 
-  /** Streams as the register has them from now on. */
+  /** Sets the streams in the cluster metadata. */
   know(...streams: readonly StreamRecord[]): this {
     this.streams = [...streams]
     this.nextStream = Math.max(this.nextStream, ...streams.map(each => each.id + 1))
@@ -103,7 +103,7 @@ class Bench {
 const session = (sequence: number): Session => ({ id: new Uint8Array(16).fill(3), sequence, ackedBelow: 0 })
 
 describe('producing', () => {
-  it('names the partition by its key, the stream by its id', async () => {
+  it('selects the partition by key and names the stream by ID', async () => {
     const bench = new Bench().know(stream('s', 7, 4))
     bench.onCall = () => count(41)
     assert.deepEqual(await bench.produce({ partition: 3 }), { partition: 3, offset: 41, count: 1 })
@@ -111,7 +111,7 @@ describe('producing', () => {
     await assert.rejects(bench.produce({ partition: 4 }), code('NO_SUCH_PARTITION'))
   })
 
-  it('goes round the partitions where nothing else decides, and where a retry went before with a session', async () => {
+  it('uses round robin by default, and sends a retry with a session to the same partition', async () => {
     const bench = new Bench().know(stream('s', 7, 4))
     const inTurn = await Promise.all([0, 1, 2, 3].map(() => bench.produce()))
     assert.deepEqual(inTurn.map(each => each.partition).sort(), [0, 1, 2, 3])
@@ -128,7 +128,7 @@ describe('producing', () => {
     )
   })
 
-  it('makes `default` once, for all who come before it is there, in their order', async () => {
+  it('creates `default` once for all early callers, and preserves their order', async () => {
     const bench = new Bench()
     const made = deferred<unknown>()
     const requests: unknown[] = []
@@ -161,7 +161,7 @@ describe('producing', () => {
     )
   })
 
-  it('asks the meta shard for a name that is not known here, and takes no silence for a no', async () => {
+  it('looks up an unknown name in the meta shard, and does not treat silence as not found', async () => {
     const bench = new Bench()
     bench.onMeta = async (command, request) => {
       assert.equal(command, 'META.STREAM.FIND')
@@ -177,7 +177,7 @@ describe('producing', () => {
     await assert.rejects(bench.produce({ stream: 'a\nb' }), code('INVALID_ARGUMENT'))
   })
 
-  it('refuses what is too large before anything is sent', async () => {
+  it('rejects an oversized request before sending anything', async () => {
     const bench = new Bench().know(stream('s', 1))
     const record = { value: new Uint8Array(0), key: null, headers: [], type: 0 }
     const many = (n: number, value = record.value) => Array.from({ length: n }, () => ({ ...record, value }))
@@ -200,7 +200,7 @@ describe('producing', () => {
 })
 
 describe('reading', () => {
-  it('asks the leader for an offset that this node’s replica does not have', async () => {
+  it('queries the leader for an offset that the local replica does not have', async () => {
     const bench = new Bench().know(stream('s', 7))
     const reads: string[] = []
     bench.onCall = call => {
@@ -218,7 +218,7 @@ describe('reading', () => {
     assert.deepEqual(reads, ['stale', 'linearizable'])
   })
 
-  it('says the range though the leader is another node, whose errors come without facts', async () => {
+  it('reports the range even if the leader is remote and its errors carry no details', async () => {
     const bench = new Bench().know(stream('s', 7))
     bench.onCall = (_, text) => {
       if (text.startsWith('STREAM.INFO')) return texts(2, 5, 1_000, 64)
@@ -230,7 +230,7 @@ describe('reading', () => {
     })
   })
 
-  it('finds the stream of an id alone: none that was made anew, and a new one that is not known here yet', async () => {
+  it('finds a stream by ID: never a recreated one, but a new one that this node does not know yet', async () => {
     const bench = new Bench().know(stream('s', 7))
     assert.equal((await bench.node.find('s', 0, 7)).id, 7)
     await assert.rejects(bench.node.find('s', 0, 6), code('STREAM_REMADE'))
@@ -248,7 +248,7 @@ describe('reading', () => {
     await assert.rejects(bench.node.find('s', 0, 7), code('STREAM_REMADE'))
   })
 
-  it('ends for a place whose stream was deleted, though another has its name now', async () => {
+  it('fails for a position in a deleted stream, even if another stream has its name now', async () => {
     const bench = new Bench().know(stream('s', 7))
     const place = await bench.node.find('s', 0)
     bench.know(stream('s', 8))

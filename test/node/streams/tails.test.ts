@@ -8,10 +8,10 @@ import { StreamTails, tailLimits } from '../../../src/node/streams/tails.ts'
 import type { Replica } from '../../../src/shard/replica.ts'
 import { HandClock, settle } from '../../lib/hand-clock.ts'
 
-/** A node whose replicas have ends that a test sets, and peers that answer as it says. */
+/** A node whose replica end offsets and peer responses the test controls. */
 class Bench {
   readonly clock = new HandClock()
-  /** By shard; a shard without an entry has no replica here. */
+  /** The end offset by shard. A shard without an entry has no local replica. */
   readonly ends = new Map<number, number>()
   readonly asked: { readonly address: string; readonly request: WaitRequest }[] = []
   onAsk: (request: WaitRequest) => Promise<{ end: number }> = () => new Promise(() => {})
@@ -39,7 +39,7 @@ class Bench {
     return { group: shard, halted: null, peek } as unknown as Replica
   }
 
-  /** The replica applies something. */
+  /** Advances the replica's end offset. */
   apply(shard: number, end: number): void {
     this.ends.set(shard, end)
     this.tails.progressed(this.replica(shard))
@@ -60,8 +60,8 @@ class Bench {
   }
 }
 
-describe('waiting at the tail, with a replica here', () => {
-  it('does not wait for what is there', async () => {
+describe('waiting at the tail with a local replica', () => {
+  it('returns at once if the records exist', async () => {
     const bench = new Bench()
     bench.ends.set(1, 5)
     const wait = bench.wait(4)
@@ -70,7 +70,7 @@ describe('waiting at the tail, with a replica here', () => {
     assert.deepEqual([bench.tails.size, bench.clock.pending], [0, 0])
   })
 
-  it('is woken by what the replica applies, those that it concerns', async () => {
+  it('wakes only the affected waiters when the replica applies entries', async () => {
     const bench = new Bench()
     bench.ends.set(1, 5)
     const [near, far, elsewhere] = [bench.wait(5), bench.wait(6), bench.wait(5, 60_000, undefined, 2)]
@@ -87,7 +87,7 @@ describe('waiting at the tail, with a replica here', () => {
     assert.equal(far.answer(), true)
   })
 
-  it('ends when the time is up, and when the caller goes', async () => {
+  it('ends at the timeout and when the caller disconnects', async () => {
     const bench = new Bench()
     bench.ends.set(1, 0)
     const abort = new AbortController()
@@ -110,7 +110,7 @@ describe('waiting at the tail, with a replica here', () => {
     assert.equal(bench.clock.pending, 0)
   })
 
-  it('refuses more than a node can keep', async () => {
+  it('rejects waiters beyond the node’s limit', async () => {
     const bench = new Bench()
     bench.ends.set(1, 0)
     for (let i = 0; i < tailLimits.waitersMax; i++) bench.wait(0)
@@ -122,7 +122,7 @@ describe('waiting at the tail, with a replica here', () => {
     assert.equal(bench.tails.size, 0)
   })
 
-  it('is woken when the stream is gone', async () => {
+  it('wakes up when the stream is deleted', async () => {
     const bench = new Bench()
     bench.ends.set(1, 0)
     const wait = bench.wait(0)
@@ -134,7 +134,7 @@ describe('waiting at the tail, with a replica here', () => {
     assert.equal(wait.answer(), true)
   })
 
-  it('sees by itself that a replica came or went', async () => {
+  it('detects that a replica was added or removed', async () => {
     const bench = new Bench()
     bench.ends.set(1, 3)
     const wait = bench.wait(3)
@@ -151,8 +151,8 @@ describe('waiting at the tail, with a replica here', () => {
   })
 })
 
-describe('waiting at the tail, without a replica here', () => {
-  it('asks another node once for all who wait, and again while somebody does', async () => {
+describe('waiting at the tail without a local replica', () => {
+  it('sends one remote request for all waiters, and repeats it while any remain', async () => {
     const bench = new Bench()
     let answer: (end: { end: number }) => void = () => {}
     bench.onAsk = () => new Promise(resolve => (answer = resolve))
@@ -168,7 +168,7 @@ describe('waiting at the tail, without a replica here', () => {
     assert.deepEqual([bench.asked.length, bench.tails.size], [2, 0])
   })
 
-  it('lets those go on at once who are behind what others have seen', async () => {
+  it('releases a waiter at once if it is behind the known end', async () => {
     const bench = new Bench()
     const ahead = bench.wait(9)
     const behind = bench.wait(5)
@@ -176,7 +176,7 @@ describe('waiting at the tail, without a replica here', () => {
     assert.deepEqual([ahead.answer(), behind.answer()], [null, true])
   })
 
-  it('asks the next node where one does not answer, and does not hurry', async () => {
+  it('tries the next node after a delay if one does not respond', async () => {
     const bench = new Bench()
     bench.onAsk = async () => {
       throw new RoundhouseError('UNREACHABLE', { address: 'n2:1', why: 'for the test' })
@@ -192,7 +192,7 @@ describe('waiting at the tail, without a replica here', () => {
     assert.equal(wait.answer(), true)
   })
 
-  it('waits for no node that is cut off: it asks another when that one falls silent, or leads no more', async () => {
+  it('switches to another node when the current one goes silent or loses leadership', async () => {
     const bench = new Bench()
     const wait = bench.wait(5)
     await settle()
@@ -210,7 +210,7 @@ describe('waiting at the tail, without a replica here', () => {
     assert.equal(wait.answer(), true)
   })
 
-  it('answers others as soon as its own replica has more, or says so when their time is up', async () => {
+  it('responds to other nodes as soon as its own replica advances, or at their timeout', async () => {
     const bench = new Bench()
     const question = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
     await assert.rejects(bench.tails.handle(question), (error: RoundhouseError) => error.code === 'NOT_READY')
@@ -225,7 +225,7 @@ describe('waiting at the tail, without a replica here', () => {
     assert.deepEqual(await late, { end: 8 })
   })
 
-  it('sends all who wait away when its node stops, and takes no more', async () => {
+  it('fails all waiters when its node stops, and accepts no more', async () => {
     const bench = new Bench()
     bench.ends.set(1, 5)
     const question = { shard: 1, id: 7, partition: 0, offset: 5, timeoutMs: 400 }
@@ -236,7 +236,7 @@ describe('waiting at the tail, without a replica here', () => {
     assert.equal(bench.tails.size, 0)
   })
 
-  it('takes no question that is none', () => {
+  it('rejects a malformed request', () => {
     for (const wrong of [{}, { shard: 1, id: 7, partition: 0, offset: -1, timeoutMs: 1 }, { shard: '1' }])
       assert.throws(
         () => parsePeerRequest('STREAM.WAIT', JSON.stringify(wrong)),

@@ -9,8 +9,8 @@ const change = (key: string, value: Uint8Array | null, number = 0): Change => ({
 })
 const answerOf = (...changes: Change[]): ChangesResponse => ({ start: 3, end: 9, upTo: 9, changes })
 
-describe('an answer to WATCH.READ', () => {
-  it('is what it was, whatever bytes keys and values have', () => {
+describe('a WATCH.READ response', () => {
+  it('round-trips arbitrary bytes in keys and values', () => {
     const all = String.fromCharCode(...Array(256).keys())
     const given = answerOf(
       change(all, Buffer.from(all, 'latin1')),
@@ -20,7 +20,7 @@ describe('an answer to WATCH.READ', () => {
     assert.deepEqual(readResponse(JSON.parse(JSON.stringify(writeResponse(given)))), given)
   })
 
-  it('fits into a message between nodes, though the ring is full of keys that JSON would blow up', () => {
+  it('fits into a peer message even if the ring is full of keys that JSON would expand', () => {
     const key = '\0'.repeat(1_024)
     const count = Math.ceil(changeLimits.bytesMax / key.length)
     const text = JSON.stringify(

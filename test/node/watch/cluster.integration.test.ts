@@ -23,7 +23,7 @@ const bytes = (text: string) => Buffer.from(text)
 const key = (text: string): Wish => ({ target: { $case: 'key', value: bytes(text) } })
 const prefix = (text: string): Wish => ({ target: { $case: 'prefix', value: bytes(text) } })
 
-/** A watch at one node, as its wire has it. */
+/** A watch on one node, as the protocol delivers it. */
 class Watching {
   readonly changes: string[] = []
   readonly raw: (WatchChange & { readonly shard: number })[] = []
@@ -31,7 +31,7 @@ class Watching {
   readonly ended: Promise<ServiceError>
   readonly created: Promise<void>
   compacted = false
-  /** All that came was given out. */
+  /** Whether everything that arrived has been consumed. */
   isRead = false
   error: ServiceError | null = null
   progressed = 0
@@ -83,12 +83,15 @@ class Watching {
     return { cursor: Object.fromEntries(this.cursor) }
   }
 
-  /** For who is to read the keys anew. grpc-js may drop the message that tells; then from now on is as good. */
+  /**
+   * The cursor for a client that must reread the keys. If grpc-js dropped the message with it, starting now is
+   * equivalent.
+   */
   get goOn(): { cursor: Record<number, bigint> } {
     return this.compacted ? this.from : { cursor: {} }
   }
 
-  /** The status that says so has come, and all before it that was to come. */
+  /** Whether the status has arrived, along with everything that precedes it. */
   get isOvertaken(): boolean {
     return this.isRead && this.error !== null && errorInfoOf(this.error.metadata)?.reason === 'COMPACTED'
   }
@@ -126,7 +129,7 @@ function countBy<Item, Name>(items: readonly Item[], nameOf: (item: Item) => Nam
   return counts
 }
 
-/** Each shard's indexes rise, and the numbers of an entry follow each other. */
+/** Checks that each shard's indexes increase and that the numbers within an entry are consecutive. */
 function checkOrder(raw: Watching['raw']): void {
   const last = new Map<number, { readonly index: bigint; readonly number: number }>()
   for (const { shard, index, number } of raw) {
@@ -159,7 +162,7 @@ describe('watches on a cluster', () => {
     await cluster.stop()
   })
 
-  it('show what comes after them, through every node, whoever holds the key', async () => {
+  it('show later changes through every node, whichever node holds the key', async () => {
     await client.set('{k}one', 'before')
     const all = await Promise.all([0, 1, 2, 3].map(node => watch(node, key('{k}one'))))
     const ofPrefix = await Promise.all([0, 1, 2, 3].map(node => watch(node, prefix('{k}'))))
@@ -185,7 +188,7 @@ describe('watches on a cluster', () => {
     }
   })
 
-  it('show all shards in their order, and go on from a cursor at any node: nothing twice, nothing missed', async () => {
+  it('show each shard in order, and resume from a cursor on any node without duplicates or gaps', async () => {
     const begin = await watch(0, prefix('many:'))
     assert.equal(begin.cursor.size, 8)
     const written: string[] = []
@@ -214,7 +217,7 @@ describe('watches on a cluster', () => {
     assert.deepEqual(seen.sort(), written.sort())
   })
 
-  it('go on from the revision that a reply told', async () => {
+  it('resume from the revision in a reply', async () => {
     await client.set('rev', '1')
     const { revision } = await client.execute('GET', 'rev')
     await client.set('rev', '2')
@@ -224,7 +227,7 @@ describe('watches on a cluster', () => {
     assert.equal((await ofPrefix.ended).code, status.INVALID_ARGUMENT)
   })
 
-  it('say where they stand while nothing comes', async () => {
+  it('report their position while idle', async () => {
     const idle = await watch(2, { ...key('idle'), progressMs: 100 })
     const [[shard, place]] = [...idle.cursor] as [[number, bigint]]
     const other = `idle{idle}`
@@ -233,7 +236,7 @@ describe('watches on a cluster', () => {
     assert.deepEqual(idle.changes, [])
   })
 
-  it('are refused with a cursor that can’t be: of the wrong shards, or ahead of them', async () => {
+  it('reject a cursor that has the wrong shards or is ahead of them', async () => {
     const refused = async (wish: Wish, text: RegExp) => {
       const { code, details } = await (await watch(0, wish)).ended
       assert.equal(code, status.INVALID_ARGUMENT)
@@ -247,7 +250,7 @@ describe('watches on a cluster', () => {
     await refused({ ...key('x'), progressMs: 3 }, /100 to 600000/)
   })
 
-  it('give long entries in parts that end where the entry does', async () => {
+  it('deliver long entries in parts that end at the entry boundary', async () => {
     const whole = await watch(3, prefix('{long}'))
     const value = 'v'.repeat(4_000)
     const fields = Object.fromEntries(Array.from({ length: 400 }, (_, i) => [`{long}${i}`, value]))
@@ -263,7 +266,7 @@ describe('watches on a cluster', () => {
     checkOrder(whole.raw)
   })
 
-  it('tell who was overtaken, and where to go on', { timeout: 180_000 }, async t => {
+  it('notify a reader that fell too far behind, and say where to resume', { timeout: 180_000 }, async t => {
     // The nodes are in this process.
     const { changesMax } = changeLimits
     Object.assign(changeLimits, { changesMax: 1_600 })
@@ -276,7 +279,7 @@ describe('watches on a cluster', () => {
           Array.from({ length: ofEntry }, (_, i) => [`{slow}${'x'.repeat(200)}${i}`, entry] as const),
         ),
       )
-    // What lies in buffers between the ring and the reader can't overtake it: he pauses for twice as long until he was.
+    // Buffers between the ring and the reader absorb some lag, so the pause doubles until the reader is overtaken.
     for (let entries = 0, paused = 12; !slow.isOvertaken; paused *= 2) {
       slow.call.pause()
       for (let i = 0; i < paused; i++) await write(++entries)
@@ -286,7 +289,7 @@ describe('watches on a cluster', () => {
     }
     assert.equal(slow.error!.code, status.OUT_OF_RANGE)
     checkOrder(slow.raw)
-    // Whole entries: only the last may lack its end, where grpc-js dropped that with the message that tells.
+    // Entries are whole. Only the last may be incomplete, if grpc-js dropped its end along with the final message.
     const whole = [...countBy(slow.raw, each => each.index).values()].slice(
       0,
       slow.compacted ? undefined : -1,
@@ -295,7 +298,7 @@ describe('watches on a cluster', () => {
       whole.every(count => count === ofEntry),
       `${whole}`,
     )
-    // Another node may keep less of them than the one that told where to go on: then it tells anew.
+    // Another node may retain fewer changes than the one that gave the cursor. It then returns a new cursor.
     let again = await watch(1, { ...prefix('{slow}'), ...slow.goOn })
     for (let last = 1; ; last++) {
       const { changes } = again
@@ -308,7 +311,7 @@ describe('watches on a cluster', () => {
     }
   })
 
-  it('go on at a node that was started anew with what others still have', async () => {
+  it('resume on a restarted node with the changes that other nodes retain', async () => {
     const first = await watch(0, prefix('kept:'))
     const { from } = first
     for (let i = 0; i < 50; i++) await client.set(`kept:${i}`, i)
@@ -317,7 +320,7 @@ describe('watches on a cluster', () => {
     assert.equal((await first.ended).code, status.UNAVAILABLE)
     await cluster.nodes[0]!.start()
     await cluster.settled()
-    // Its own rings begin with its start; the others' don't.
+    // The restarted node's rings are empty at startup, but the others still have the changes.
     const second = await watch(0, { ...prefix('kept:'), ...from })
     await second.until(() => second.changes.length >= 50)
     assert.deepEqual(second.changes.sort(), first.changes.sort())

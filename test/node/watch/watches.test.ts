@@ -24,7 +24,7 @@ interface Copy {
   revision: number
 }
 
-/** Nodes that share one shard: a log that a test writes, replicas that have come as far in it as the test says. */
+/** Nodes that share one shard. The test writes the log and controls how far each replica has applied it. */
 class Bench {
   readonly clock = new HandClock()
   /** What each entry sets, from index 1 on. */
@@ -68,7 +68,7 @@ class Bench {
       }),
   )
 
-  /** A replica that begins so far in the log. */
+  /** Creates a replica that starts at `revision`. */
   place(node: number, revision: number): void {
     const changes = new ChangeRing()
     changes.reset(revision)
@@ -81,7 +81,7 @@ class Bench {
     return this.log.length
   }
 
-  /** The replica applies what it lacks, or so many entries of it. */
+  /** Makes the replica apply up to `count` of its missing entries. */
   apply(node: number, count = many): void {
     const copy = this.copies[node]
     if (copy == null) return
@@ -124,7 +124,7 @@ class Bench {
 const text = ({ index, number, key }: Change) => `${index}.${number} ${key}`
 
 describe('watches of a node', () => {
-  it('get what fits them, when it is applied', async () => {
+  it('receive matching changes when they are applied', async () => {
     const bench = new Bench()
     bench.place(0, 0)
     bench.write('a')
@@ -151,7 +151,7 @@ describe('watches of a node', () => {
     assert.equal(bench.nodes[0]!.size, 0)
   })
 
-  it('begin behind all that was acknowledged, though their replica lags', async () => {
+  it('start after all acknowledged writes, even if their replica lags', async () => {
     const bench = new Bench()
     bench.place(0, 0)
     bench.place(1, 0)
@@ -163,7 +163,7 @@ describe('watches of a node', () => {
     assert.deepEqual(await bench.all(watch), ['2.0 new'])
   })
 
-  it('are idle after as long as was asked for', async () => {
+  it('report idleness after the requested time', async () => {
     const bench = new Bench()
     bench.place(0, 0)
     const watch = await bench.open(0, '')
@@ -172,7 +172,7 @@ describe('watches of a node', () => {
     assert.deepEqual(await next, { kind: 'idle' })
   })
 
-  it('ask others for what their own ring does not reach back to, and are COMPACTED when nobody has it', async () => {
+  it('fetch changes older than their ring from other nodes, and fail with COMPACTED if no node has them', async () => {
     const bench = new Bench()
     bench.place(1, 0)
     bench.write('a')
@@ -194,7 +194,7 @@ describe('watches of a node', () => {
     assert.deepEqual(parseCursor(error.facts.cursor), { 0: 3 })
   })
 
-  it('do not call lost what only can’t be asked for now', async () => {
+  it('do not report changes as lost when they are only unreachable', async () => {
     const bench = new Bench()
     bench.place(1, 0)
     bench.write('a')
@@ -209,7 +209,7 @@ describe('watches of a node', () => {
     assert.deepEqual(await all, ['1.0 a'])
   })
 
-  it('go on with another node’s replica when the one that they follow is cut off', async () => {
+  it('switch to another node’s replica when the one that they follow is partitioned', async () => {
     const bench = new Bench()
     bench.place(1, 0)
     bench.place(2, 0)
@@ -223,7 +223,7 @@ describe('watches of a node', () => {
     assert.equal((await next).kind, 'changes')
   })
 
-  it('follow another node’s replica where they have none, with one question for all', async () => {
+  it('follow a remote replica if there is no local one, with one request for all watches', async () => {
     const bench = new Bench()
     bench.place(1, 0)
     const watches = await Promise.all([bench.open(0, 'a'), bench.open(0, 'a'), bench.open(0, 'b')])
@@ -236,7 +236,7 @@ describe('watches of a node', () => {
     for (const each of await Promise.all(next)) assert.equal(each.kind, 'changes')
     await bench.clock.pass(60_000)
     assert.ok(bench.asked - before <= 5, `${bench.asked - before} questions in a minute`)
-    // It comes here itself.
+    // The node gets its own replica.
     bench.place(0, 1)
     await bench.clock.pass(60_000)
     const asked = bench.asked
@@ -246,7 +246,7 @@ describe('watches of a node', () => {
     assert.equal(bench.asked, asked)
   })
 
-  it('open without a leader where they are lenient, and begin with what a replica has', async () => {
+  it('open without a leader if they are lenient, and start from what a replica has', async () => {
     const bench = new Bench()
     bench.place(1, 0)
     bench.write('a')
@@ -280,7 +280,7 @@ describe('watches of a node', () => {
     await assert.rejects(bench.open(0, ''), { code: 'SHUTTING_DOWN' })
   })
 
-  it('show each entry once and in order, whatever happens to replicas, but for what they say is COMPACTED', async () => {
+  it('show each entry once and in order under any replica failure, except for ranges reported as COMPACTED', async () => {
     const node = fc.integer({ min: 0, max: 2 })
     const event = fc.oneof(
       {
@@ -348,7 +348,7 @@ describe('watches of a node', () => {
           else if ('read' in event) read(event.read)
           else if ('pass' in event) await bench.clock.pass(event.pass)
           else if ('restart' in event) {
-            // From a checkpoint, and what the journal has comes again.
+            // The replica restarts from a checkpoint and replays the journal.
             for (const each of event.restart) {
               const copy = bench.copies[each]
               if (copy == null) continue
@@ -356,7 +356,7 @@ describe('watches of a node', () => {
               bench.apply(each, event.back)
             }
           } else if ('leave' in event) {
-            // What was applied is never lost: others have it before one that had it goes.
+            // An applied entry is never lost: other replicas get it before one that has it is removed.
             const others = bench.copies.filter((copy, each) => copy !== null && each !== event.leave)
             if (others.some(copy => copy!.revision >= (bench.copies[event.leave]?.revision ?? 0)))
               bench.copies[event.leave] = null
@@ -383,7 +383,7 @@ describe('watches of a node', () => {
               : [],
           ),
         )
-        // Within a gap part may have been shown before the watch found out.
+        // The watch may have shown part of a gap before it detected the gap.
         assert.deepEqual(seen, wanted)
       },
     )

@@ -1,5 +1,5 @@
 /**
- * The text format of the scripts: a directive, optional input, `----`, and what it must answer.
+ * The text format of the scripts: a directive, optional input, `----`, and the expected output.
  *
  *   # comment
  *   directive arg key=value list=(a,b)
@@ -10,7 +10,7 @@
 export interface Directive {
   readonly line: number
   readonly name: string
-  /** In order; a bare word has no values. */
+  /** The arguments in order. A bare word has no values. */
   readonly args: readonly { readonly key: string; readonly values: readonly string[] }[]
   readonly input: readonly string[]
   readonly expected: readonly string[]
@@ -59,7 +59,7 @@ function parseHead(head: string): Pick<Directive, 'name' | 'args'> {
   return { name, args }
 }
 
-/** The values of `key`, null when it is not given. */
+/** The values of `key`, or null if it is absent. */
 export function argsOf(directive: Directive, key: string): readonly string[] | null {
   return directive.args.find(arg => arg.key === key)?.values ?? null
 }
@@ -68,14 +68,14 @@ export function argOf(directive: Directive, key: string): string | null {
   return argsOf(directive, key)?.[0] ?? null
 }
 
-/** Bare words that are numbers: the replicas a directive is about. */
+/** The IDs of the replicas that a directive applies to: its bare numeric words. */
 export function idsOf(directive: Directive): number[] {
   return directive.args
     .filter(arg => arg.values.length === 0 && /^\d+$/.test(arg.key))
     .map(arg => Number(arg.key))
 }
 
-/** What a machine says beside its task is not judged; saying nothing else is `ok`. */
+/** Drops log lines, which are not compared. Empty output becomes `ok`. */
 export function judged(lines: readonly string[]): string[] {
   const kept = lines.filter(line => !/^\s*(DEBUG|INFO|WARN|ERROR|FATAL)\b/.test(line))
   return kept.length === 0 ? ['ok'] : kept

@@ -1,4 +1,4 @@
-/** Raft's values as the scripts print them. */
+/** Formats Raft values as the scripts print them. */
 import { toUtf8 } from '../../../src/lib/bytes.ts'
 import { decodeConfChange } from '../../../src/raft/conf-change.ts'
 import type { Progress } from '../../../src/raft/tracker.ts'
@@ -23,7 +23,7 @@ export const roleNames: Record<Role, string> = {
 
 const stateNames = { probe: 'StateProbe', replicate: 'StateReplicate', snapshot: 'StateSnapshot' } as const
 
-/** What marks a change that was proposed in the scripts' older form; Raft has one form for both. */
+/** Marks a change that was proposed in the scripts' older form. Our Raft has one form for both. */
 export const firstForm = 'v1'
 
 const letters = { addNode: 'v', addLearner: 'l', removeNode: 'r', updateNode: 'u' } as const

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { parse } from './datadriven.ts'
 import { InteractionScript } from './interaction.ts'
 
-/** Plays directives, a line each, and answers what the last of them printed. */
+/** Runs one directive per line and returns the output of the last one. */
 function play(...heads: readonly string[]): string[] {
   const script = new InteractionScript()
   const printed = heads.flatMap(head => parse(`${head}\n----\n`)).map(directive => script.run(directive))
@@ -16,7 +16,7 @@ const elected = (options = '') => [
 ]
 
 describe('an interaction script', () => {
-  it('refuses a directive and an option that it does not know', () => {
+  it('rejects unknown directives and options', () => {
     assert.throws(
       () => play('add-nodes 1 voters=(1) index=2 colour=red'),
       /unknown option colour of add-nodes/,
@@ -31,7 +31,7 @@ describe('an interaction script', () => {
     assert.equal(lines[1], '2: StateReplicate match=11 next=14 paused inflight=2[full]')
   })
 
-  it('lets a follower that was reported unreachable be probed, and found again', () => {
+  it('probes a follower that was reported unreachable, and resumes replication', () => {
     assert.equal(
       play(...elected(), 'report-unreachable 1 2', 'status 1')[1],
       '2: StateProbe match=11 next=12',
@@ -40,13 +40,13 @@ describe('an interaction script', () => {
     assert.equal(after[1], '2: StateReplicate match=11 next=12')
   })
 
-  it('keeps a follower to its leader while reads go by lease', () => {
+  it('keeps a follower loyal to its leader with lease-based reads', () => {
     const state = (options: string) => play(...elected(options), 'forget-leader 2', 'raft-state')[1]
     assert.equal(state('checkquorum=true'), '2: StateFollower (Voter) Term:1 Lead:0')
     assert.equal(state('checkquorum=true read-only=lease-based'), '2: StateFollower (Voter) Term:1 Lead:1')
   })
 
-  it('sends a snapshot that its receiver takes', () => {
+  it('sends a snapshot that the receiver accepts', () => {
     const joined = ['add-nodes 1 voters=(1,2,3) index=5', 'campaign 1', 'stabilize 1 2', 'raft-log 3']
     const two = 'add-nodes 2 voters=(1,2,3) index=10'
     assert.deepEqual(play(two, ...joined), ['log is empty: first index=6, last index=5'])

@@ -1,6 +1,6 @@
 /**
- * The interaction scripts: replicas with storage in memory, whose messages, writes and applies happen when the script
- * says so. Everything real is src/raft; this is the host, one that waits to be told.
+ * Runs the interaction scripts: replicas with in-memory storage whose messages, writes and applies happen when the
+ * script says so. The logic under test is src/raft. This file is only its host.
  */
 import { emptyBytes, fromUtf8 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
@@ -29,7 +29,9 @@ import {
 } from './describe.ts'
 import { ScriptNode } from './script-node.ts'
 
-/** The options of each directive. One that is not here is refused: ignored, it would change what the script shows. */
+/**
+ * The options of each directive. Any other option is rejected, because ignoring it would change what the script shows.
+ */
 const options: Readonly<Record<string, readonly string[]>> = {
   'add-nodes': [
     ...[
@@ -77,7 +79,7 @@ class Node {
     this.storage.append(entries)
   }
 
-  /** The state machine is its configuration; a snapshot of it is always at hand. */
+  /** The state machine consists of its configuration, so a snapshot is always available. */
   apply(entries: readonly Entry[]): void {
     for (const entry of entries) {
       if (entry.kind === 'confChange')
@@ -287,7 +289,7 @@ export class InteractionScript {
     this.messages.push(...responses)
   }
 
-  /** One that nobody asked for: the latest snapshot, whatever the leader thinks of its receiver. */
+  /** Sends the latest snapshot unsolicited, regardless of the leader's progress for the receiver. */
   private sendSnapshot(from: number, to: number): void {
     const { raw, storage } = this.node(from)
     const message: Message = {
@@ -314,7 +316,7 @@ export class InteractionScript {
     }
   }
 
-  /** Ready, receive, write, apply, round after round until nothing happens. */
+  /** Repeats Ready, receive, write and apply until nothing happens. */
   private stabilize(directive: Directive, some: readonly number[]): void {
     const wasQuiet = this.isQuiet
     if (argOf(directive, 'log-level') === 'none') this.isQuiet = true

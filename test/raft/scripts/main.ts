@@ -1,4 +1,6 @@
-/** `npm run test:scripts -- FOLDER`: runs every *.txt under it against src/raft. Exit 1 when one fails. */
+/**
+ * `npm run test:scripts -- FOLDER` runs every *.txt under FOLDER against src/raft. It exits with status 1 if one fails.
+ */
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { usage } from '../../command-line.ts'

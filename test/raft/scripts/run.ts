@@ -1,4 +1,4 @@
-/** Runs one script file: which machine it drives is told by its folder, as its publisher has sorted them. */
+/** Runs one script file against the machine that it is written for. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -20,7 +20,9 @@ export function scriptsUnder(folder: string): string[] {
     .sort()
 }
 
-/** The directives whose answer was wrong. After one that threw nothing more is run: the machine is broken. */
+/**
+ * Returns the directives whose output was wrong. It stops after one that throws, because the machine is then broken.
+ */
 export function runScript(folder: string, name: string): Failure[] {
   const file = join(folder, name)
   const directives = parse(readFileSync(file, 'utf8'))
@@ -40,7 +42,7 @@ export function runScript(folder: string, name: string): Failure[] {
   return failures
 }
 
-/** By the first directive: a copied script runs wherever it lies. */
+/** Selects the machine by the first directive, so that a copied script runs from any folder. */
 function machineFor(first: Directive, folder: string): (directive: Directive) => string[] {
   if (first.name === 'committed' || first.name === 'vote') return quorum
   if (folder === 'confchange' || ['simple', 'enter-joint', 'leave-joint'].includes(first.name)) {

@@ -1,6 +1,6 @@
 /**
- * A replica as etcd's scripts drive and print it: a Ready says beside its messages what changed. Without
- * `async-storage-writes` the script's host writes and applies what a Ready contains and then calls `advance`.
+ * A replica as etcd's scripts drive and print it: a Ready reports state changes as well as messages. Without
+ * `async-storage-writes`, the script's host writes and applies the contents of a Ready and then calls `advance`.
  */
 import type { Config } from '../../../src/raft/raft.ts'
 import type { Ready } from '../../../src/raft/raw-node.ts'
@@ -22,13 +22,13 @@ interface SoftState {
 }
 
 export interface ScriptReady extends Ready {
-  /** null = unchanged. */
+  /** Null if unchanged. */
   readonly softState: SoftState | null
   readonly hardState: HardState | null
   readonly entries: readonly Entry[]
   readonly snapshot: Snapshot | null
   readonly committedEntries: readonly Entry[]
-  /** A term, a vote or an entry is to be written: a commit index alone need not be synced. */
+  /** Whether a term, a vote or an entry must be written. A commit index alone needs no sync. */
   readonly mustSync: boolean
 }
 
@@ -75,14 +75,14 @@ export class ScriptNode extends ShownNode {
     }
   }
 
-  /** What leaves for others; what is for this replica waits for `advance`. */
+  /** Returns the messages for other replicas. Those for this replica wait for `advance`. */
   private withoutStorage(message: Message): readonly Message[] {
     if (!isLocalTarget(message.to)) return [message]
     this.stepsOnAdvance.push(...message.responses.filter(({ to }) => to === this.id))
     return message.responses.filter(({ to }) => to !== this.id)
   }
 
-  /** What the last Ready said is done. */
+  /** Acknowledges that the last Ready has been processed. */
   advance(): void {
     for (const message of this.stepsOnAdvance.splice(0)) this.raft.step(message)
   }

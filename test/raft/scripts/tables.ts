@@ -11,7 +11,7 @@ import { ProgressTracker } from '../../../src/raft/tracker.ts'
 import { argOf, argsOf, type Directive } from './datadriven.ts'
 import { describeConfig, describeProgress, parseChanges } from './describe.ts'
 
-/** `cfg=(…)` alone asks for a majority; with `cfgj` (perhaps `zero`: nobody) for a joint quorum. */
+/** `cfg=(…)` alone describes a majority quorum. With `cfgj`, which is `zero` if empty, it describes a joint quorum. */
 export function quorum(directive: Directive): string[] {
   const ids = (key: string) => (argsOf(directive, key) ?? []).filter(id => id !== 'zero').map(Number)
   const voters = ids('cfg')
@@ -36,7 +36,7 @@ export function quorum(directive: Directive): string[] {
   return all.length === 0 ? [`<empty majority quorum>${text}`] : [...bars(all, known), text]
 }
 
-/** For each voter a bar as long as there are voters behind it. */
+/** Draws a bar for each voter, whose length is the number of voters behind it. */
 function bars(all: readonly number[], known: ReadonlyMap<number, number>): string[] {
   const lines = [...all]
     .sort((a, b) => a - b)
@@ -61,7 +61,7 @@ const refusals: Record<ChangeRejection, string> = {
 /** One configuration that all directives of a script change in turn. */
 export class ConfChangeScript {
   private readonly tracker = new ProgressTracker(10, 0)
-  /** Grows with every directive, so that `next` shows when a progress was made. */
+  /** Increases with every directive, so that `next` shows when a Progress was created. */
   private lastIndex = 0
 
   run(directive: Directive): string[] {

@@ -84,7 +84,7 @@ for (const endpoint of endpoints)
       await until('its memory is freed', async () => (await node.counters()).calls_bytes! < 2 * callBytes)
     })
 
-    it('bounds what a client that does not read holds, serves others, and responds to all once it reads', async t => {
+    it('bounds the memory of a client that does not read, serves others, and sends every response once it reads', async t => {
       const node = await startNode(t, endpoint, { connectionBytesMax: 48 * mebibyte })
       const value = Buffer.alloc(mebibyte / 4)
       node.service.onExecute = async call => resultOf(call, value)

@@ -20,7 +20,7 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 
 const bytes = (text: string) => Buffer.from(text)
 
-describe('Atomic, on a node', () => {
+describe('Atomic on a node', () => {
   let cluster: Cluster
   let node: ClusterNodeClient
   let log: LogClient
@@ -76,8 +76,8 @@ describe('Atomic, on a node', () => {
       (error: ServiceError) => error,
     )
 
-  it('writes keys and appends to a stream of one hash tag as one entry, once however often it is sent', async () => {
-    // Made by the first who names it, as for any producer; others are created first.
+  it('writes keys and appends to a stream of one hash tag as one entry, exactly once despite retries', async () => {
+    // As for any producer, only `default` is created on first use. Other streams must exist.
     await assert.rejects(run([append('{u1}orders', 'x')]), { code: status.FAILED_PRECONDITION })
     await new Promise<void>((resolve, reject) =>
       log.produce(ProduceRequest.fromPartial({ record: { value: bytes('first') } }), error =>
@@ -113,7 +113,7 @@ describe('Atomic, on a node', () => {
     assert.deepEqual(response, { $case: 'value', value: bytes('7') })
   })
 
-  it('names both slots when its keys are of two, and what is accepted when it can’t be an entry', async () => {
+  it('names both slots if its keys span two, and says what is expected if it cannot be one entry', async () => {
     const crossing = await refusal([command('SET', 'a', '1'), command('SET', 'b', '2')])
     assert.equal(crossing.code, status.INVALID_ARGUMENT)
     assert.match(crossing.details, /"a" is in 15495, "b" in 3300/)
@@ -121,7 +121,7 @@ describe('Atomic, on a node', () => {
       assert.equal((await refusal(operations)).code, status.INVALID_ARGUMENT)
   })
 
-  it('refuses what a command in it asks for itself and can not have', async () => {
+  it('rejects an option that a single command in it cannot have', async () => {
     const session = { session: Buffer.alloc(16, 1), sequence: 1n }
     const own: Partial<CommandRequest>[] = [session, { read: 1 }, { noForward: true }, { hops: 1 }]
     for (const more of own) {

@@ -39,7 +39,7 @@ describe('a unary call over bare HTTP/2', () => {
     await h.close()
   })
 
-  /** Sends the parts one by one, and ends the request. */
+  /** Sends the parts one by one and ends the request. */
   const call = (parts: readonly Buffer[], more: OutgoingHttpHeaders = {}): Promise<Said> =>
     new Promise((resolve, reject) => {
       const stream = session.request({
@@ -75,7 +75,7 @@ describe('a unary call over bare HTTP/2', () => {
     return CommandResponse.decode(body.subarray(5))
   }
 
-  it('is answered with a message and status 0, in however many pieces it comes', async () => {
+  it('returns a message and status 0, however the request is fragmented', async () => {
     h.service.onExecute = async () => value('v')
     const whole = framed(request)
     for (const parts of [
@@ -88,7 +88,7 @@ describe('a unary call over bare HTTP/2', () => {
     }
   })
 
-  it('is refused with the text of the error, percent-encoded', async () => {
+  it('fails with the percent-encoded text of the error', async () => {
     h.service.onExecute = () =>
       Promise.reject(new RoundhouseError('UNREACHABLE', { address: 'ñandú:1', why: '100 %' }))
     const said = await call([framed(request)])
@@ -96,7 +96,7 @@ describe('a unary call over bare HTTP/2', () => {
     assert.match(said.message, /ñandú:1.*100 %/)
   })
 
-  it('is none without a message, with half of one, with two, or with bytes after it', async () => {
+  it('is rejected with no message, half a message, two messages or trailing bytes', async () => {
     const calls = h.service.calls.length
     const one = framed(request)
     for (const parts of [
@@ -120,12 +120,12 @@ describe('a unary call over bare HTTP/2', () => {
       ['deflate', deflateSync(request)],
     ] as const) {
       answered(await call([framed(compressed, 1)], { 'grpc-encoding': encoding }))
-      // Some messages are not worth it.
+      // A sender may leave individual messages uncompressed.
       answered(await call([framed(request)], { 'grpc-encoding': encoding }))
     }
   })
 
-  it('is refused where what is compressed is damaged, too long, or of an encoding that nobody knows', async () => {
+  it('is rejected if its compressed data is corrupt, too long or in an unknown encoding', async () => {
     const calls = h.service.calls.length
     const bomb = gzipSync(Buffer.alloc(grpcLimits.messageBytesMax + 1))
     for (const [encoding, message, code] of [
@@ -138,7 +138,7 @@ describe('a unary call over bare HTTP/2', () => {
     assert.equal(h.service.calls.length, calls)
   })
 
-  it('takes its deadline from grpc-timeout; one that can’t be read is refused', async () => {
+  it('takes its deadline from grpc-timeout and rejects a malformed one', async () => {
     h.service.onExecute = async () => nothing
     answered(await call([framed(request)], { 'grpc-timeout': '700m' }))
     const { timeoutMs } = h.service.calls.at(-1)!
@@ -146,11 +146,11 @@ describe('a unary call over bare HTTP/2', () => {
     assert.equal((await call([framed(request)], { 'grpc-timeout': 'soon' })).status, status.INTERNAL)
   })
 
-  it('must be of gRPC', async () => {
+  it('must be a gRPC request', async () => {
     assert.equal((await call([framed(request)], { 'content-type': 'text/plain' })).http, 415)
   })
 
-  it('aborts what it began when its stream is reset', async () => {
+  it('aborts its work when its stream is reset', async () => {
     let aborted = false
     h.service.onExecute = ({ signal }) =>
       new Promise(() => signal?.addEventListener('abort', () => (aborted = true)))

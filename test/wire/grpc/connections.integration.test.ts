@@ -60,7 +60,7 @@ function session({ address }: Harness): ClientHttp2Session {
   return opened
 }
 
-/** A call whose answer nobody reads, until somebody resumes it. */
+/** Starts a call whose response is not read until the caller resumes the stream. */
 function call(from: ClientHttp2Session, method = 'RunCommand'): ClientHttp2Stream {
   const stream = from.request({
     ':method': 'POST',
@@ -79,7 +79,7 @@ function framed(request: Partial<CommandRequest>, length?: number): Buffer {
   return Buffer.concat([head, message])
 }
 
-/** grpc-status once all is read; null where the stream was reset. */
+/** Resolves to the grpc-status once the response is read, or to null if the stream was reset. */
 function ended(stream: ClientHttp2Stream): Promise<number | null> {
   return new Promise(resolve => {
     let code: number | null = null
@@ -101,17 +101,17 @@ const answered = ({ client }: Harness) =>
     )
   })
 
-/** Long enough for a server that would read on to have read on. */
+/** Waits long enough that a server that kept reading would have done so. */
 async function answeredOften(h: Harness): Promise<void> {
   h.service.onExecute = async () => value('v')
   for (let i = 0; i < 200; i++) await answered(h)
 }
 
 describe('connections', () => {
-  it('beyond the limit are closed at once, counted and told; room that is given back is used', async () => {
+  it('beyond the limit are closed at once, counted and reported, and freed capacity is reused', async () => {
     await withServer({ connectionsMax: 5 }, async h => {
       h.service.onExecute = async () => value('v')
-      // Two of them: a client for commands, one for Admin.
+      // This opens two connections: one for commands and one for Admin.
       await answered(h)
       await h.counters()
       const sockets = [open(h), open(h), open(h)]
@@ -138,7 +138,7 @@ describe('connections', () => {
     })
   })
 
-  it('are counted over all addresses that are listened on', async () => {
+  it('are counted across all listening addresses', async () => {
     await withServer({ connectionsMax: 4 }, async h => {
       h.service.onExecute = async () => value('v')
       await answered(h)
@@ -156,20 +156,20 @@ describe('connections', () => {
     })
   })
 
-  it('leave half of the files that may be open to others', () => {
+  it('leave half of the file descriptor limit for other uses', () => {
     assert.equal(connectionsWithin(1_024), 512)
     assert.equal(connectionsWithin(1_000_000), connectionLimits.connectionsMax)
     assert.equal(connectionsWithin(null), connectionLimits.connectionsMax)
   })
 
-  it('are closed if their first request is slow, but may be silent before and after it', async () => {
+  it('are closed if their first request is slow, but may be idle before and after it', async () => {
     await withServer({ handshakeMsMax: 150 }, async h => {
       const [mute, partly, nearly, complete] = [open(h), open(h), open(h), open(h)]
       partly.write(preface.subarray(0, 10))
       nearly.write(preface)
       complete.write(Buffer.concat([preface, emptySettings]))
       await until('they are closed', () => [partly, nearly].every(socket => socket.isClosed))
-      // The deadline of those that came later has gone by, so that of `complete` has.
+      // The deadline of later connections has passed, so the deadline of `complete` has too.
       const last = open(h)
       last.write('P')
       await until('the last is closed', () => last.isClosed)
@@ -182,11 +182,11 @@ describe('connections', () => {
   })
 })
 
-describe('answers that a connection does not read', () => {
+describe('unread responses on a connection', () => {
   const large = 'x'.repeat(512 * 1024)
   const unreadBytesMax = 4 * 1024 * 1024
 
-  it('make its further calls wait, and nobody else’s; once it reads, all are answered', async () => {
+  it('block only its own further calls, which all complete once it reads', async () => {
     await withServer({ unreadBytesMax }, async h => {
       h.service.onExecute = async () => value(large)
       const silent = session(h)
@@ -195,7 +195,7 @@ describe('answers that a connection does not read', () => {
       await until('the others wait', async () => (await h.counters()).calls_waited! > 0)
       await answered(h)
       const begun = h.service.calls.length - 1
-      // The first are taken for small ones.
+      // The first responses are assumed to be small.
       assert.ok(begun >= 7 && begun <= unreadBytesMax / firstResponseBytes, `${begun} were begun`)
       assert.ok((await h.counters()).calls_bytes! < 2 * unreadBytesMax + 102 * callBytes)
       assert.deepEqual(
@@ -204,13 +204,13 @@ describe('answers that a connection does not read', () => {
       )
       assert.equal(h.service.calls.length, 102 - 1)
       silent.destroy()
-      // Stats itself is the call that is left.
+      // The one remaining call is Stats itself.
       await until('nothing is held', async () => (await h.counters()).calls_bytes! < 2 * callBytes)
       assert.deepEqual(h.refusals, [])
     })
   })
 
-  it('let what waits in vain be OVERLOADED, and begin nothing of it', async () => {
+  it('make calls that time out while waiting fail with OVERLOADED without starting', async () => {
     await withServer({ unreadBytesMax, messageTimeoutMs: 200 }, async h => {
       h.service.onExecute = async () => value(large)
       const silent = session(h)
@@ -231,7 +231,7 @@ describe('answers that a connection does not read', () => {
     })
   })
 
-  it('are forgotten with those that wait for them when the connection goes', async () => {
+  it('are released with the calls that wait for them when the connection closes', async () => {
     await withServer({ unreadBytesMax }, async h => {
       h.service.onExecute = async () => value(large)
       const socket = connect(h.port, '127.0.0.1')
@@ -249,7 +249,7 @@ describe('answers that a connection does not read', () => {
     })
   })
 
-  it('are few at first, so that an answer of any size finds room', async () => {
+  it('are few at first, so that a response of any size fits', async () => {
     await withServer({ unreadBytesMax: 100_000 }, async h => {
       h.service.onExecute = async () => value(large)
       const reader = session(h)
@@ -269,8 +269,8 @@ describe('answers that a connection does not read', () => {
   })
 })
 
-describe('calls that are taken back', () => {
-  it('are too many when too much of them is at work still, which costs nobody else anything', async () => {
+describe('canceled calls', () => {
+  it('are limited by how many are still running, without affecting other clients', async () => {
     await withServer({ unreadBytesMax: 2 ** 32 }, async h => {
       const ends: (() => void)[] = []
       h.service.onExecute = call =>
@@ -303,7 +303,7 @@ describe('calls that are taken back', () => {
     })
   })
 
-  it('for their deadlines may be any number', async () => {
+  it('are not limited if their deadlines expired', async () => {
     await withServer({ unreadBytesMax: 2 ** 30 }, async h => {
       h.service.onExecute = ({ signal }) =>
         new Promise((_, reject) =>
@@ -352,7 +352,7 @@ describe('a call with 70 kB of metadata', () => {
 })
 
 describe('reflection', () => {
-  it('asks no further where its answers are not read', async () => {
+  it('stops reading requests while its responses are unread', async () => {
     await withServer({}, async h => {
       const explorer = session(h)
       const stream = explorer.request({
@@ -362,7 +362,7 @@ describe('reflection', () => {
         te: 'trailers',
       })
       stream.on('error', () => {})
-      // { 4 file_containing_symbol }, of one that is not there: the answers are soon read.
+      // { 4 file_containing_symbol } for a missing symbol, so that the responses are quick to read.
       const symbol = Buffer.alloc(1_000, 'x')
       const question = Buffer.concat([Buffer.from([0, 0, 0, 3, 235, 0x22, 232, 7]), symbol])
       const flood = Buffer.concat(Array.from({ length: 1_500 }, () => question))
@@ -381,10 +381,10 @@ describe('reflection', () => {
   })
 })
 
-describe('a connection that holds too much', () => {
+describe('a connection that holds too much memory', () => {
   const part = Buffer.alloc(256 * 1024)
 
-  it('is cut: by requests that never end', async () => {
+  it('is closed if the cause is requests that never end', async () => {
     await withServer({ connectionBytesMax: 8 * 1024 * 1024 }, async h => {
       h.service.onExecute = async () => value('v')
       const greedy = session(h)
@@ -403,7 +403,7 @@ describe('a connection that holds too much', () => {
     })
   })
 
-  it('is cut: by answers of pipelined calls, though it does not read what would tell it', async () => {
+  it('is closed if the cause is responses to pipelined calls, even though it does not read the notice', async () => {
     await withServer({ connectionBytesMax: 8 * 1024 * 1024 }, async h => {
       h.service.onExecute = async () => value('x'.repeat(1024 * 1024))
       const greedy = session(h)
@@ -416,7 +416,7 @@ describe('a connection that holds too much', () => {
     })
   })
 
-  it('counts frames of peers that never end as well, and not those that have come whole', async () => {
+  it('is charged for incomplete peer frames, but not for complete ones', async () => {
     await withServer({ connectionBytesMax: 2 * 1024 * 1024 }, async h => {
       const [encoded] = encodeFrames([
         {
@@ -457,7 +457,7 @@ describe('a connection that holds too much', () => {
     })
   })
 
-  it('counts a long stream by what it holds, not by what has gone through it', async () => {
+  it('is charged for what a long stream holds, not for its total traffic', async () => {
     await withServer({ connectionBytesMax: 2 * 1024 * 1024 }, async h => {
       h.service.onExecute = async () => value('x'.repeat(100_000))
       const reader = session(h)
@@ -478,7 +478,7 @@ describe('a connection that holds too much', () => {
     })
   })
 
-  it('is the one that is cut when all together hold too much', async () => {
+  it('is the one that is closed when all connections together exceed the limit', async () => {
     await withServer({ allBytesMax: 8 * 1024 * 1024 }, async h => {
       const wait = deferred<void>()
       h.service.onExecute = () => wait.promise.then(() => value('v'))

@@ -1,4 +1,4 @@
-/** A node that is only its ports: it notes what it is asked and answers what a test says. */
+/** A fake node behind the service ports. It records calls and returns what the test specifies. */
 import { RoundhouseError } from '../../../src/errors.ts'
 import { fromUtf8 } from '../../../src/lib/bytes.ts'
 import { silentLogger } from '../../../src/lib/logger.ts'

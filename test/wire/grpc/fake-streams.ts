@@ -1,4 +1,4 @@
-/** Streams in memory behind the port that wires see: one replica, which is always right. */
+/** In-memory streams behind the port that the protocols use. The single replica is always up to date. */
 import type { Operation } from '../../../src/commands/machine/envelope.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
 import { keepRecord, recordStamp, timestampOf } from '../../../src/keyspace/streams/record.ts'
@@ -27,14 +27,14 @@ interface FakeStream {
 export class FakeStreams implements StreamService {
   readonly batches: Batch[] = []
   readonly reads: { readonly from: number; readonly options: ReadOptions }[] = []
-  /** Before a batch is taken; it may take its time, or throw. */
+  /** Runs before a batch is appended. It may delay or throw. */
   onProduce: (batch: Batch) => Promise<void> | void = () => {}
   lagMs = 0
   nowMs = 1_000
   waiting = 0
   private readonly streams = new Map<string, FakeStream>()
   private readonly waiters = new Set<() => void>()
-  /** By session and sequence: what was answered is answered again. */
+  /** Results by session and sequence number, so that a retry gets the same result. */
   private readonly answered = new Map<string, Produced>()
   private nextId = 1
 

@@ -1,12 +1,12 @@
-/** Watches behind the port that wires see, of which a test says what comes. */
+/** Fake watches behind the port that the protocols use. The test supplies their results. */
 import type { OpenWatch, WatchOptions, WatchResult, WatchService } from '../../../src/node/watch/ports.ts'
 
 export class FakeWatches implements WatchService {
   readonly opened: WatchOptions[] = []
   readonly open_ = new Set<FakeWatch>()
-  /** Answered before a watch waits; null: nothing yet. */
+  /** Called before a watch waits. Returns null if there is no result yet. */
   onNext: () => WatchResult | Error | null = () => null
-  /** Where a watch stands. */
+  /** The position of a watch. */
   place = 7
 
   async open(options: WatchOptions): Promise<OpenWatch> {

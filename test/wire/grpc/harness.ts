@@ -1,4 +1,4 @@
-/** A server on a free port with fakes behind it, and a generated grpc-js client before it. */
+/** A server on a free port, backed by fakes, and a generated grpc-js client for it. */
 import { credentials } from '@grpc/grpc-js'
 import { ClusterNodeClient } from '../../../src/gen/clusterpb/cluster.ts'
 import { AdminClient } from '../../../src/gen/roundhouse/v1/admin.ts'
@@ -16,7 +16,7 @@ export interface Harness {
   readonly address: string
   readonly client: ClusterNodeClient
   readonly admin: AdminClient
-  /** What the server called unexpected. */
+  /** The errors that the server reported as unexpected. */
   readonly unexpected: unknown[]
   readonly refusals: readonly Rejection[]
   counters(): Promise<Readonly<Record<string, number>>>

@@ -27,8 +27,8 @@ const record = fc.record(
 )
 const amount = fc.maxSafeNat()
 
-describe('an acknowledgement', () => {
-  it('has the bytes that the generated code gives it', () => {
+describe('an acknowledgment', () => {
+  it('has the same bytes as with the generated code', () => {
     fc.assert(
       fc.property(amount, fc.nat(1024), fc.nat(10_000), (offset, partition, count) => {
         const generated = ProduceResponse.encode({ offset: BigInt(offset), partition, count }).finish()
@@ -38,8 +38,8 @@ describe('an acknowledgement', () => {
   })
 })
 
-describe('records on the wire of log.v1', () => {
-  it('leave as the contract says, by the generated code’s reading', () => {
+describe('log.v1 records', () => {
+  it('are encoded according to the contract, as the generated code reads it', () => {
     const around = fc.record(
       { start: amount, end: amount, lagMs: fc.integer({ min: 0, max: 2 ** 31 }), streamId: amount },
       plain,
@@ -77,7 +77,7 @@ describe('records on the wire of log.v1', () => {
     )
   })
 
-  it('arrive as the generated code writes them', () => {
+  it('are decoded as the generated code writes them', () => {
     const request = fc.record(
       {
         stream: text,
@@ -106,7 +106,7 @@ describe('records on the wire of log.v1', () => {
     )
   })
 
-  it('are no more in memory than are accepted, and one', () => {
+  it('are decoded only up to one more than the limit', () => {
     const { recordsMax, headersMax } = produceLimits
     const records = Buffer.from(Array.from({ length: recordsMax + 500 }, () => [0x92, 0x01, 0x00]).flat())
     assert.equal(decodeMessage(produceRequestType, records).records.length, recordsMax + 1)
@@ -117,7 +117,7 @@ describe('records on the wire of log.v1', () => {
     assert.equal(found!.headers.length, headersMax + 1)
   })
 
-  it('are refused where they are broken', () => {
+  it('are rejected if they are malformed', () => {
     const whole = ProduceRequest.encode(
       ProduceRequest.fromPartial({
         stream: 's',
@@ -129,7 +129,7 @@ describe('records on the wire of log.v1', () => {
       try {
         read = decodeMessage(produceRequestType, whole.subarray(0, length))
       } catch {}
-      // What ends between two fields of the request is a request.
+      // A request that is truncated between two fields is still valid.
       if (read !== null) assert.ok(length === 4, `${length} of ${whole.length} bytes are taken`)
     }
     fc.assert(

@@ -45,20 +45,20 @@ describe('a consumer that names its group', () => {
     return texts.join(' ')
   }
 
-  it('begins at the beginning while nothing is committed', async () => assert.equal(await read(), 'r0 r1 r2'))
+  it('starts at the beginning if nothing is committed', async () => assert.equal(await read(), 'r0 r1 r2'))
 
-  it('begins at what was committed', async () => {
+  it('starts at the committed offset', async () => {
     committed = '2'
     assert.equal(await read(), 'r2')
   })
 
-  it('begins where it says itself, if it does', async () => {
+  it('starts at an explicit offset if it gives one', async () => {
     committed = '2'
     assert.equal(await read({ offset: 1n }), 'r1 r2')
     assert.equal(await read({ from: From.EARLIEST }), 'r0 r1 r2')
   })
 
-  it('begins at the first record there is, when what was committed is gone', async () => {
+  it('starts at the first retained record if the committed offset was deleted', async () => {
     committed = '0'
     await h.service.streams.truncate('orders', 0, 2)
     assert.equal(await read(), 'r2')

@@ -27,7 +27,7 @@ import { deferred } from '../../../src/lib/deferred.ts'
 import { errorInfoOf } from '../../../src/net/grpc/error-info.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
-/** The contract of the seeds, and nothing of ours. */
+/** The original log.v1 contract, without Roundhouse's extensions. */
 const seedsProto = `
   syntax = "proto3";
   package log.v1;
@@ -78,7 +78,7 @@ const refused = (promise: Promise<unknown>): Promise<ServiceError> =>
     (error: ServiceError) => error,
   )
 
-/** What comes until the call ends or `count` messages are there; then it is cancelled. */
+/** Collects messages until the call ends or `count` have arrived, and then cancels the call. */
 async function take<T>(stream: ClientReadableStream<T>, count = Number.POSITIVE_INFINITY): Promise<T[]> {
   const found: T[] = []
   const over = deferred<void>()
@@ -97,7 +97,7 @@ async function take<T>(stream: ClientReadableStream<T>, count = Number.POSITIVE_
 
 const bytes = (text: string) => Buffer.from(text)
 
-describe('log.v1.Log, asked by a client that knows only the seeds’ contract', () => {
+describe('log.v1.Log with a client that knows only the original contract', () => {
   let h: Harness
   let client: SeedsClient
   before(async () => {
@@ -111,7 +111,7 @@ describe('log.v1.Log, asked by a client that knows only the seeds’ contract', 
   const produce = (text: string) =>
     promised<{ offset: string }>(done => client.produce({ record: { value: bytes(text) } }, done))
 
-  it('gives offsets from 0 on, in the stream `default`', async () => {
+  it('assigns offsets from 0 in the stream `default`', async () => {
     assert.equal((await produce('first')).offset, '0')
     assert.equal((await produce('second')).offset, '1')
     assert.deepEqual(
@@ -120,12 +120,12 @@ describe('log.v1.Log, asked by a client that knows only the seeds’ contract', 
     )
   })
 
-  it('gives a record back, with value, offset, term and type', async () => {
+  it('returns a record with its value, offset, term and type', async () => {
     const { record } = await promised<{ record: unknown }>(done => client.consume({ offset: 1 }, done))
     assert.deepEqual(record, { value: bytes('second'), offset: '1', term: '3', type: 0 })
   })
 
-  it('says OUT_OF_RANGE with the offset, the range, and a LocalizedMessage, where there is no record', async () => {
+  it('returns OUT_OF_RANGE with the offset, the range and a LocalizedMessage for a missing record', async () => {
     const error = await refused(promised(done => client.consume({ offset: 7 }, done)))
     assert.equal(error.code, status.OUT_OF_RANGE)
     assert.match(error.details, /\b7; default\/0 holds 0 to 1, and its next offset is 2/)
@@ -135,12 +135,12 @@ describe('log.v1.Log, asked by a client that knows only the seeds’ contract', 
     assert.match(details.toString('latin1'), /start.*0.*end.*2/s)
   })
 
-  it('says so of the end as well, which has no record yet', async () => {
+  it('returns OUT_OF_RANGE for the end offset, which has no record yet', async () => {
     const error = await refused(promised(done => client.consume({ offset: 2 }, done)))
     assert.equal(error.code, status.OUT_OF_RANGE)
   })
 
-  it('follows the tail, woken by what is produced', async () => {
+  it('follows the tail and wakes up when a record is produced', async () => {
     const stream = client.consumeStream({ offset: 0 })
     const found = take(stream, 3)
     await until('it waits at the tail', () => h.service.streams.waiting === 1)
@@ -156,7 +156,7 @@ describe('log.v1.Log, asked by a client that knows only the seeds’ contract', 
     await until('nobody waits any more', () => h.service.streams.waiting === 0)
   })
 
-  it('answers a stream of produces in order', async () => {
+  it('responds to a stream of produce requests in order', async () => {
     const stream = client.produceStream()
     for (const text of ['a', 'b', 'c']) stream.write({ record: { value: bytes(text) } })
     stream.end()
@@ -169,18 +169,18 @@ describe('log.v1.Log, asked by a client that knows only the seeds’ contract', 
     assert.deepEqual(answers, ['3', '4', '5'])
   })
 
-  it('takes empty records', async () => {
+  it('accepts empty records', async () => {
     const { offset } = await promised<{ offset: string }>(done => client.produce({ record: {} }, done))
     const { record } = await promised<{ record: { value: Buffer } }>(done => client.consume({ offset }, done))
     assert.equal(record.value.byteLength, 0)
   })
 
-  it('refuses a request without record, and lives', async () => {
+  it('rejects a request without a record and keeps serving', async () => {
     assert.equal((await refused(promised(done => client.produce({}, done)))).code, status.INVALID_ARGUMENT)
     await produce('still here')
   })
 
-  it('names the servers and the leader', async () => {
+  it('lists the servers and the leader', async () => {
     const { servers } = await promised<{ servers: unknown }>(done => client.getServers({}, done))
     assert.deepEqual(servers, [
       { id: 'n1', rpc_addr: 'n1.example:8080', is_leader: true },
@@ -219,7 +219,7 @@ describe('log.v1.Log', () => {
     client.consumeStream(ConsumeRequest.fromPartial({ stream: 'orders', ...request }))
   const record = (text: string) => ({ value: bytes(text) })
 
-  it('takes a batch as one, and says where it lies', async () => {
+  it('appends a batch atomically and returns its position', async () => {
     const records = ['a', 'b', 'c'].map(record)
     assert.deepEqual(await produce({ partition: 1, records }), { offset: 0n, partition: 1, count: 3 })
     assert.equal(h.service.streams.batches.at(-1)?.records.length, 3)
@@ -254,13 +254,13 @@ describe('log.v1.Log', () => {
     assert.match(wrong.details, /session of 3 bytes/)
   })
 
-  it('refuses acknowledgements that would promise nothing', async () => {
+  it('rejects an acknowledgment mode that guarantees nothing', async () => {
     const error = await refused(produce({ record: record('x'), acks: 2 }))
     assert.equal(error.code, status.INVALID_ARGUMENT)
     assert.match(error.details, /acks 2.*majority/)
   })
 
-  it('gives batches where they are asked for, within the bytes and records that were named', async () => {
+  it('returns batches on request, within the given byte and record limits', async () => {
     const all = await consume({ partition: 1, batches: true, maxBytes: 1_000_000 })
     assert.deepEqual(
       all.records.slice(0, 3).map(each => [Number(each.offset), each.value.toString()]),
@@ -275,14 +275,14 @@ describe('log.v1.Log', () => {
     assert.equal((await consume({ partition: 1, batches: true, maxRecords: 2n })).records.length, 2)
   })
 
-  it('tells how far the replica that answered is', async () => {
+  it('reports the progress of the replica that responded', async () => {
     h.service.streams.lagMs = 250
     const { startOffset, endOffset, lagMs } = await consume({ partition: 1, offset: 1n })
     h.service.streams.lagMs = 0
     assert.deepEqual([startOffset, endOffset > 3n, lagMs], [0n, true, 250])
   })
 
-  it('begins at the start, the end, or a time', async () => {
+  it('starts at the beginning, at the end or at a timestamp', async () => {
     const first = await consume({ partition: 1, from: From.EARLIEST })
     assert.equal(first.record?.offset, 0n)
     const { timestampMs } = (await consume({ partition: 1, offset: 2n })).record!
@@ -294,20 +294,20 @@ describe('log.v1.Log', () => {
     assert.equal((await latest)[0]?.record?.offset, offset)
   })
 
-  it('ends at the tail or after an idle time where that is asked for, with OK', async () => {
+  it('ends with OK at the tail or after an idle time, on request', async () => {
     const found = await take(follow({ partition: 1, idleMs: 0, batches: true }))
     assert.equal(found.flatMap(each => each.records)[0]?.value.toString(), 'a')
     assert.equal((await take(follow({ partition: 1, idleMs: 0, maxRecords: 2n }))).length, 2)
   })
 
-  it('says OUT_OF_RANGE to a follower beyond the end and before the start', async () => {
+  it('returns OUT_OF_RANGE to a consumer beyond the end or before the start', async () => {
     await h.service.streams.truncate('orders', 1, 2)
     for (const offset of [1n, 99n])
       assert.equal((await refused(take(follow({ partition: 1, offset })))).code, status.OUT_OF_RANGE)
     assert.equal((await take(follow({ partition: 1, from: From.EARLIEST }), 1))[0]?.record?.offset, 2n)
   })
 
-  it('says so of the servers of what is not there, and makes no `default` to tell its own', async () => {
+  it('fails to list the servers of a missing stream, and does not create `default` to list them', async () => {
     const servers = (stream: string, partition = 0) =>
       promised<{ servers: unknown[] }>(done => client.getServers({ stream, partition }, done))
     const unknown = await refused(servers('nobody'))
@@ -320,7 +320,7 @@ describe('log.v1.Log', () => {
     assert.equal(names().includes('default'), false)
   })
 
-  it('names what is not there', async () => {
+  it('names the missing resource in the error', async () => {
     const unknown = await refused(consume({ stream: 'nobody' }))
     assert.equal(errorInfoOf(unknown.metadata)?.reason, 'NO_SUCH_STREAM')
     const partition = await refused(take(follow({ partition: 2 })))
@@ -328,7 +328,7 @@ describe('log.v1.Log', () => {
     assert.match(partition.details, /orders has partitions 0 to 1/)
   })
 
-  it('ends a follower of a stream that is deleted', async () => {
+  it('ends the call of a consumer whose stream is deleted', async () => {
     await h.service.streams.create({
       name: 'short',
       partitions: 1,
@@ -342,7 +342,7 @@ describe('log.v1.Log', () => {
     assert.equal(errorInfoOf((await found).metadata)?.reason, 'NO_SUCH_STREAM')
   })
 
-  it('goes on in the stream that was read, and not in another that was made under its name', async () => {
+  it('resumes in the original stream, not in a new stream with the same name', async () => {
     const make = () =>
       h.service.streams.create({
         ...{ name: 'anew', partitions: 1, ifMissing: false },
@@ -368,7 +368,7 @@ describe('log.v1.Log', () => {
     assert.equal((await consume({ ...later, streamId: 0n })).record?.value.toString(), 'd')
   })
 
-  it('reads no further than a consumer takes', async () => {
+  it('reads no further ahead than the consumer accepts', async () => {
     await h.service.streams.create({
       name: 'large',
       partitions: 1,
@@ -392,7 +392,7 @@ describe('log.v1.Log', () => {
     })
     stream.on('error', () => {})
     await first.promise
-    // The client’s own buffer takes 16 messages, the server some more; 256 are there, each a read.
+    // The client buffers 16 messages and the server a few more. The stream has 256, each of which takes one read.
     let reads = -1
     while (reads !== h.service.streams.reads.length) {
       reads = h.service.streams.reads.length
@@ -404,7 +404,7 @@ describe('log.v1.Log', () => {
     stream.cancel()
   })
 
-  it('ends a stream of produces with the status of the first that failed, after the answers before it', async () => {
+  it('ends a produce stream with the status of the first failure, after the earlier responses', async () => {
     const stream = client.produceStream()
     const answers: bigint[] = []
     stream.on('data', ({ offset }: ProduceResponse) => answers.push(offset))
@@ -427,7 +427,7 @@ describe('log.v1.Log', () => {
     assert.equal(answers.length, 1)
   })
 
-  it('has nothing under way left when callers go', async () => {
+  it('leaves nothing in flight when callers disconnect', async () => {
     const streams = [follow({}), follow({}), client.produceStream()]
     for (const each of streams) each.on('error', () => {})
     await until('they wait', () => h.service.streams.waiting === 2)
@@ -442,7 +442,7 @@ describe('log.v1.Log', () => {
     assert.match(error.details, /batch of 10001 records: expected 1 to 10000/)
   })
 
-  it('ends followers at shutdown with UNAVAILABLE', async () => {
+  it('ends consumers with UNAVAILABLE at shutdown', async () => {
     const other = await startServer()
     const its = new LogClient(other.address, credentials.createInsecure())
     const found = refused(take(its.consumeStream(ConsumeRequest.fromPartial({}))))

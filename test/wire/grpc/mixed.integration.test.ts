@@ -1,4 +1,4 @@
-/** Calls of all kinds side by side on the connections of ordinary clients. */
+/** Concurrent calls of all kinds on the connections of ordinary clients. */
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
 import {
@@ -34,7 +34,7 @@ describe('one connection', { timeout: 30_000 }, () => {
   let h: Harness
   before(async () => {
     h = await startServer()
-    // An answer is its key, twice.
+    // Each response is the key, repeated twice.
     h.service.onExecute = async call => {
       const key = Buffer.from(call.args[0]!)
       return value(Buffer.concat([key, key]).toString('latin1'))
@@ -74,7 +74,7 @@ describe('one connection', { timeout: 30_000 }, () => {
     ['as they are', 0],
     ['compressed', 2],
   ] as const)
-    it(`carries commands, checks and watches of health in any order: requests ${what}`, async () => {
+    it(`carries commands, health checks and health watches in any order: requests ${what}`, async () => {
       const options = {
         'grpc.default_compression_algorithm': compression,
         'grpc.use_local_subchannel_pool': 1,
@@ -116,7 +116,7 @@ describe('one connection', { timeout: 30_000 }, () => {
       assert.deepEqual(h.unexpected, [])
     })
 
-  it('that has only checks of health is one, too', async () => {
+  it('works if it carries only health checks', async () => {
     const health = new Health(h.address, insecure) as unknown as HealthClient
     for (let i = 0; i < 20; i++) assert.equal(await check(health), 'SERVING')
     health.close()

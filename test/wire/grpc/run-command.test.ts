@@ -55,7 +55,7 @@ describe('RunCommand', () => {
     assert.deepEqual([call.read, call.forward, call.hops, call.session], ['linearizable', true, 0, null])
   })
 
-  it('warns nobody of a call that is asked of many shards, each of which listens for its end', async () => {
+  it('emits no listener warning when a call fans out to many shards that each listen for its abort', async () => {
     const warnings: Error[] = []
     const onWarning = (warning: Error) => warnings.push(warning)
     process.on('warning', onWarning)
@@ -74,14 +74,14 @@ describe('RunCommand', () => {
     assert.deepEqual([...h.service.calls.at(-1)!.args[0]!], [0xff, 0x00, 0xfe])
   })
 
-  it('gives a command without keys its non-empty key as an argument, and nothing for an empty one', async () => {
+  it('passes a nonempty key as an argument to a keyless command, and omits an empty one', async () => {
     await run({ command: 'PING', key: 'hello' })
     assert.deepEqual(texts(h.service.calls.at(-1)!.args), ['hello'])
     await run({ command: 'ping' })
     assert.deepEqual(texts(h.service.calls.at(-1)!.args), [])
   })
 
-  it('gives a command with keys its key even where it is empty', async () => {
+  it('passes even an empty key to a command that takes keys', async () => {
     await run({ command: 'GET', args: [bytes('not the key')] })
     assert.deepEqual(texts(h.service.calls.at(-1)!.args), ['', 'not the key'])
   })
@@ -113,7 +113,7 @@ describe('RunCommand', () => {
     ['no command', { command: '' }],
     ['a transfer', { transfer: { shard: 1n, snapshot: 's', part: 'p', position: 0n, length: 1 } }],
   ] as const) {
-    it(`refuses ${what} as INVALID_ARGUMENT`, async () => {
+    it(`rejects ${what} with INVALID_ARGUMENT`, async () => {
       const before = h.service.calls.length
       const error = (await run({ command: 'SET', key: 'k', ...request }).catch(e => e)) as ServiceError
       assert.equal(error.code, status.INVALID_ARGUMENT)
@@ -122,23 +122,23 @@ describe('RunCommand', () => {
     })
   }
 
-  it('echoes the id, all 64 bits of it', async () => {
+  it('echoes all 64 bits of the ID', async () => {
     h.service.onExecute = async () => nothing
     assert.equal((await run({ command: 'GET', key: 'k', id: 2n ** 64n - 1n })).id, 2n ** 64n - 1n)
   })
 
-  it('answers a missing key with no field of the oneof and no error', async () => {
+  it('responds to a missing key with an unset oneof and no error', async () => {
     const response = await answering({ kind: 'nil' })
     assert.equal(response.response, undefined)
     assert.equal(response.error, '')
   })
 
-  it('tells an empty value from a missing one', async () => {
+  it('distinguishes an empty value from a missing one', async () => {
     const response = await answering({ kind: 'value', value: new Uint8Array(0) })
     assert.deepEqual(response.response, { $case: 'value', value: Buffer.alloc(0) })
   })
 
-  it('answers success, with the integer of Redis beside it', async () => {
+  it('returns success together with the Redis integer reply', async () => {
     const response = await answering({ kind: 'success', success: true, integer: 0 })
     assert.deepEqual(response.response, { $case: 'success', value: true })
     assert.equal(response.affected, 0n)
@@ -146,13 +146,13 @@ describe('RunCommand', () => {
   })
 
   for (const count of [0, -1, Number.MAX_SAFE_INTEGER, 2n ** 63n - 1n, -(2n ** 63n)]) {
-    it(`answers the count ${count} exactly`, async () => {
+    it(`returns the count ${count} exactly`, async () => {
       const response = await answering({ kind: 'count', count })
       assert.deepEqual(response.response, { $case: 'count', value: BigInt(count) })
     })
   }
 
-  it('answers lists in order, with missing values absent and empty ones empty', async () => {
+  it('returns lists in order, with missing values absent and empty values empty', async () => {
     const items = [
       { value: fromUtf8('a') },
       {},
@@ -181,7 +181,7 @@ describe('RunCommand', () => {
     assert.deepEqual([...cursor!], [1, 0xff])
   })
 
-  it('answers revision and lag', async () => {
+  it('returns the revision and the lag', async () => {
     const response = await answering({ kind: 'nil' }, { revision: 2 ** 50, lagMs: 12.3 })
     assert.deepEqual([response.revision, response.lagMs], [2n ** 50n, 13])
   })
@@ -194,7 +194,7 @@ describe('RunCommand', () => {
     [new RoundhouseError('OVERLOADED', { what: 'x', max: 1 }), status.RESOURCE_EXHAUSTED],
     [new RoundhouseError('CORRUPT', { where: 'x', what: 'y' }), status.DATA_LOSS],
   ] as const) {
-    it(`answers ${error.code} as ${status[code]} with google.rpc.ErrorInfo`, async () => {
+    it(`maps ${error.code} to ${status[code]} with google.rpc.ErrorInfo`, async () => {
       const refused = await refusing(error)
       assert.equal(refused.code, code)
       assert.equal(refused.details, error.message)
@@ -202,7 +202,7 @@ describe('RunCommand', () => {
     })
   }
 
-  it("says with NOT_LEADER where to go, whether this node knows or another one's answer said it", async () => {
+  it('names the leader in NOT_LEADER, whether the hint is local or comes from another node', async () => {
     const own = new RoundhouseError('NOT_LEADER', { shard: 1, leader: 'n2', address: '10.0.0.2:8080' })
     const remote = new RemoteError('NOT_LEADER', own.message, '10.0.0.2:8080')
     for (const error of [own, remote]) {
@@ -212,7 +212,7 @@ describe('RunCommand', () => {
     }
   })
 
-  it('keeps the text of what it did not expect inside, and reports it', async () => {
+  it('hides the text of an unexpected error from the client and reports it', async () => {
     const fault = new TypeError('secret')
     const refused = await refusing(fault)
     assert.equal(refused.code, status.INTERNAL)
@@ -220,7 +220,7 @@ describe('RunCommand', () => {
     assert.equal(h.unexpected.pop(), fault)
   })
 
-  it('answers also where the service throws before it promises, and where a text is long or broken', async () => {
+  it('responds if the service throws synchronously, or if an error text is long or malformed', async () => {
     h.service.onExecute = () => {
       throw new RoundhouseError('UNKNOWN_COMMAND', { command: `\ud800${'x'.repeat(100_000)}` })
     }
@@ -257,7 +257,7 @@ describe('RunCommand', () => {
     assert.equal(((await result) as ServiceError).code, status.CANCELLED)
   })
 
-  it('does not abort a call that was answered', async () => {
+  it('does not abort a completed call', async () => {
     let signal: AbortSignal | undefined
     h.service.onExecute = async call => {
       signal = call.signal

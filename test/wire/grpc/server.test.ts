@@ -40,7 +40,7 @@ describe('the gRPC server', () => {
   })
   after(() => h.close())
 
-  it('says PORT_IN_USE, with the address, where the port is taken', async () => {
+  it('fails with PORT_IN_USE and the address if the port is taken', async () => {
     const other = createTcpServer()
     await new Promise<void>(resolve => other.listen(0, '127.0.0.1', resolve))
     const { port } = other.address() as AddressInfo
@@ -53,13 +53,13 @@ describe('the gRPC server', () => {
     other.close()
   })
 
-  it('says CONFIG where the address is not of this machine', async () => {
+  it('fails with CONFIG if the address is not local', async () => {
     const second = await startServer()
     await assert.rejects(second.server.listen('192.0.2.1', 0), error => isError(error, 'CONFIG'))
     await second.close()
   })
 
-  it('survives bytes that are no HTTP/2, a half preface and a connection that breaks', async () => {
+  it('survives bytes that are not HTTP/2, a partial preface and a broken connection', async () => {
     const preface = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
     const garbage = [
       Buffer.from('GET / HTTP/1.1\r\nHost: x\r\n\r\n'),
@@ -83,7 +83,7 @@ describe('the gRPC server', () => {
     assert.deepEqual(h.unexpected, [])
   })
 
-  it('refuses a body that is not the protobuf message, and a string that is not UTF-8, as INVALID_ARGUMENT', async () => {
+  it('rejects a malformed protobuf body and a string that is not UTF-8 with INVALID_ARGUMENT', async () => {
     const client = new Client(h.address, credentials.createInsecure())
     const raw = (bytes: Buffer) => bytes
     const notUtf8 = Buffer.from([0x0a, 0x03, 0x47, 0x45, 0x54, 0x12, 0x02, 0xff, 0xfe])
@@ -99,7 +99,7 @@ describe('the gRPC server', () => {
     client.close()
   })
 
-  it('refuses a request beyond its limit in its own words, however far beyond', async () => {
+  it('rejects an oversized request with its own error message, however large the request is', async () => {
     const error = await refused(
       run(h, { command: 'SET', key: 'k', args: [Buffer.alloc(grpcLimits.requestBytesMax)] }),
     )
@@ -114,7 +114,7 @@ describe('the gRPC server', () => {
     assert.equal((await run(h, { command: 'GET', key: 'k', id: 9n })).id, 9n)
   })
 
-  it('answers a reply of the largest size', async () => {
+  it('sends a reply of the maximum size', async () => {
     h.service.onExecute = async () => ({
       reply: { kind: 'value', value: Buffer.alloc(8 * 1024 * 1024, 1) },
       revision: 0,
@@ -124,7 +124,7 @@ describe('the gRPC server', () => {
     assert.equal(response?.$case === 'value' && response.value.length, 8 * 1024 * 1024)
   })
 
-  it('answers UNIMPLEMENTED to methods it has not', async () => {
+  it('returns UNIMPLEMENTED for unknown methods', async () => {
     const client = new Client(h.address, credentials.createInsecure())
     const raw = (bytes: Buffer) => bytes
     const error = await refused(
@@ -136,7 +136,7 @@ describe('the gRPC server', () => {
     client.close()
   })
 
-  it('describes its services to whoever asks by reflection', async () => {
+  it('describes its services by reflection', async () => {
     const reflection = new GrpcReflection(h.address, credentials.createInsecure())
     assert.deepEqual((await reflection.listServices()).sort(), [
       'clusterpb.ClusterNode',
@@ -181,7 +181,7 @@ describe('the gRPC server', () => {
       return new Health(h.address, credentials.createInsecure())
     }
 
-    it('is SERVING as long as the node says so, at every check', async () => {
+    it('is SERVING as long as the node reports it, evaluated at every check', async () => {
       const client = connectHealth()
       const check = (service: string) => promised<Response>(done => client.check!({ service }, done))
       assert.equal((await check('')).status, 'SERVING')
@@ -194,7 +194,7 @@ describe('the gRPC server', () => {
       client.close()
     })
 
-    it('tells watchers of a change by itself', async () => {
+    it('pushes changes to watchers', async () => {
       const client = connectHealth()
       const seen: string[] = []
       const call = client.watch!({ service: '' })
@@ -229,7 +229,7 @@ describe('the gRPC server', () => {
     const beat = (request: Parameters<typeof HeartbeatRequest.create>[0]) =>
       promised<HeartbeatResponse>(done => h.client.heartbeat(HeartbeatRequest.create(request), done))
 
-    it('hands on the whole view, the sender first, and answers with ours', async () => {
+    it('passes on the whole view, sender first, and responds with the local view', async () => {
       h.service.view = [{ ...record, nodeId: 'n1' }]
       const other = { ...record, nodeId: 'n3', state: 'dead' as const, leads: [] }
       const answer = await beat({
@@ -249,7 +249,7 @@ describe('the gRPC server', () => {
       assert.deepEqual([answer.wallMs, answer.clusterMs], [1_700_000_000_000n, 1_700_000_000_005n])
     })
 
-    it('answers a predecessor’s heartbeat, whose records say nothing that gossip could use', async () => {
+    it('responds to a predecessor’s heartbeat, whose records gossip cannot use', async () => {
       const answer = await beat({
         self: { nodeId: 'old', nodeAddr: 'old:1', alive: true, lastSeen: 5n },
         peers: [],
@@ -258,7 +258,7 @@ describe('the gRPC server', () => {
       assert.equal(answer.peers.length, 1)
     })
 
-    it('drops hints that are broken and keeps the record', async () => {
+    it('drops malformed hints and keeps the record', async () => {
       for (const hints of [
         '{',
         'null',
@@ -272,7 +272,7 @@ describe('the gRPC server', () => {
       }
     })
 
-    it('drops a record whose state or numbers are broken', async () => {
+    it('drops a record with an invalid state or invalid numbers', async () => {
       const whole = writeMember(record)
       await beat({ peers: [{ ...whole, state: 'zombie' }, { ...whole, heartbeat: 2n ** 63n }, whole] })
       assert.deepEqual(h.service.heartbeats.at(-1)!.view, [record])
@@ -280,7 +280,7 @@ describe('the gRPC server', () => {
   })
 
   describe('Admin', () => {
-    it('answers Status with what the node knows', async () => {
+    it('returns the node’s view for Status', async () => {
       const answer = await promised<StatusResponse>(done => h.admin.status({}, done as never))
       const { level: featureLevel, ...node } = someStatus.nodes[0]!
       assert.deepEqual([answer.clusterId, answer.epoch, answer.featureLevel], ['c1', 7n, 1])
@@ -298,14 +298,14 @@ describe('the gRPC server', () => {
       )
     })
 
-    it('answers Map with the leader of each shard', async () => {
+    it('returns the leader of each shard for Map', async () => {
       const answer = await promised<{ leaders: string[]; shardCount: number }>(done =>
         h.admin.map({}, done as never),
       )
       assert.deepEqual([answer.shardCount, answer.leaders], [2, ['n1', '']])
     })
 
-    it('answers Stats of the process and the node', async () => {
+    it('returns process and node statistics for Stats', async () => {
       const answer = await promised<{ nodeId: string; rssBytes: bigint; counters: Record<string, number> }>(
         done => h.admin.stats({}, done as never),
       )
@@ -316,7 +316,7 @@ describe('the gRPC server', () => {
       assert.ok(connections! > 0)
     })
 
-    it('passes Leave on and refuses one without a node', async () => {
+    it('passes Leave on and rejects it without a node', async () => {
       await promised(done => h.admin.leave({ nodeId: 'n1', allowUnderReplicated: true }, done as never))
       assert.deepEqual(h.service.left, [{ node: 'n1', allowUnderReplicated: true }])
       const unknown = promised(done =>
@@ -327,7 +327,7 @@ describe('the gRPC server', () => {
       assert.equal((await refused(none)).code, status.INVALID_ARGUMENT)
     })
 
-    it('passes Rebalance on and refuses actions that are none', async () => {
+    it('passes Rebalance on and rejects unknown actions', async () => {
       const answer = await promised<{ rebalance: { state: string; blockedBy: string; etaS?: number } }>(
         done => h.admin.rebalance({ action: 'pause' }, done as never),
       )
@@ -342,7 +342,7 @@ describe('the gRPC server', () => {
   })
 
   describe('closing', () => {
-    it('answers what was begun, ends open streams, and refuses new connections', async () => {
+    it('completes calls in flight, ends open streams and rejects new connections', async () => {
       const own = await startServer()
       const slow = deferred<CallResult>()
       own.service.onExecute = () => slow.promise
@@ -369,7 +369,7 @@ describe('the gRPC server', () => {
         ...{ receiveWindowBytes: 65_535, onSettings: () => {}, onClosed },
       })
 
-    it('loses no call of a client that calls until it is told to go elsewhere', async () => {
+    it('loses no call of a client that keeps calling until it is sent elsewhere', async () => {
       const own = await startServer()
       own.service.onExecute = async () => nothing
       const client = connected(own)
@@ -402,7 +402,7 @@ describe('the gRPC server', () => {
       await own.close()
     })
 
-    it('ends streams of clients when it drains, and leaves peers connected until it closes', async () => {
+    it('ends client streams while draining, and keeps peers connected until it closes', async () => {
       const own = await startServer()
       let isGone = false
       const peer = connected(own, () => (isGone = true))
@@ -426,7 +426,7 @@ describe('the gRPC server', () => {
       await until('the peer is cut', () => isGone)
     })
 
-    it('cuts what does not end within its grace', async () => {
+    it('aborts calls that outlast the grace period', async () => {
       const own = await startServer()
       own.service.onExecute = () => new Promise(() => {})
       const unary = refused(run(own, { command: 'GET', key: 'a' }))

@@ -20,7 +20,7 @@ describe('StreamCommand', () => {
   })
   after(() => h.close())
 
-  /** A stream and what came over it. */
+  /** Opens a stream and collects its responses. */
   const open = () => {
     const stream: Stream = h.client.streamCommand()
     const responses: CommandResponse[] = []
@@ -34,7 +34,7 @@ describe('StreamCommand', () => {
     return { stream, responses, ended, send }
   }
 
-  it('answers in request order, however the calls end', async () => {
+  it('responds in request order, whatever order the calls complete in', async () => {
     const open1 = new Map<string, Deferred<CallResult>>()
     h.service.onExecute = call => {
       const d = deferred<CallResult>()
@@ -61,7 +61,7 @@ describe('StreamCommand', () => {
     )
   })
 
-  it('begins the calls in the order in which they came', async () => {
+  it('starts the calls in arrival order', async () => {
     h.service.onExecute = async () => nothing
     const from = h.service.calls.length
     const { stream, responses, ended, send } = open()
@@ -77,7 +77,7 @@ describe('StreamCommand', () => {
     )
   })
 
-  it('tells errors in band and goes on', async () => {
+  it('reports errors in band and continues', async () => {
     h.service.onExecute = async call => {
       if (call.command === 'LPUSH')
         throw new RoundhouseError('WRONG_TYPE', { actual: 'hash', wanted: 'list' })
@@ -105,7 +105,7 @@ describe('StreamCommand', () => {
     assert.match(responses[0]!.error, /^WRONGTYPE /)
   })
 
-  it('keeps what it did not expect inside, and goes on', async () => {
+  it('hides an unexpected error from the client and continues', async () => {
     h.service.onExecute = call =>
       call.command === 'SET' ? Promise.reject(new TypeError('secret')) : Promise.resolve(nothing)
     const { stream, responses, ended, send } = open()
@@ -121,7 +121,7 @@ describe('StreamCommand', () => {
     assert.equal((h.unexpected.pop() as Error).message, 'secret')
   })
 
-  it('finishes answering after the client has half-closed', async () => {
+  it('finishes responding after the client has half-closed', async () => {
     const slow = deferred<CallResult>()
     h.service.onExecute = () => slow.promise
     const { stream, responses, ended, send } = open()
@@ -149,7 +149,7 @@ describe('StreamCommand', () => {
     assert.equal((await ended)?.code, status.CANCELLED)
   })
 
-  it('stops reading when its window of requests is full, holds up no other call, and goes on when answers leave', async () => {
+  it('stops reading when its request window is full, blocks no other call, and resumes as responses are sent', async () => {
     const waiting: Deferred<CallResult>[] = []
     h.service.onExecute = call => {
       if (call.command === 'PING') return Promise.resolve(nothing)
@@ -164,11 +164,11 @@ describe('StreamCommand', () => {
     stream.end()
     const first = grpcLimits.windowBytesMax / firstResponseBytes
     await until('the first ones are begun', () => waiting.length === first)
-    // Nobody knew how long their answers would be; now the others may be begun.
+    // The size of their responses was unknown. Now that it is known, the other requests can start.
     for (const each of waiting) each.resolve(nothing)
     const full = first + grpcLimits.windowRequestsMax
     await until('the window is full', () => waiting.length === full)
-    // A call over the same connection: it comes after whatever was still on its way.
+    // A call on the same connection arrives after everything that was still in transit.
     await new Promise<void>((resolve, reject) =>
       h.client.runCommand(CommandRequest.create({ command: 'PING' }), error =>
         error === null ? resolve() : reject(error),
@@ -187,7 +187,7 @@ describe('StreamCommand', () => {
     )
   })
 
-  it('stops reading when its window of bytes is full', async () => {
+  it('stops reading when its byte window is full', async () => {
     const waiting: Deferred<CallResult>[] = []
     h.service.onExecute = () => {
       const d = deferred<CallResult>()
@@ -210,7 +210,7 @@ describe('StreamCommand', () => {
     assert.equal(responses.length, 2 * fits)
   })
 
-  it('stops reading when the client does not read its answers', async () => {
+  it('stops reading when the client does not read its responses', async () => {
     const reply: CallResult = {
       reply: { kind: 'value', value: Buffer.alloc(256 * 1024) },
       revision: 0,
@@ -231,7 +231,7 @@ describe('StreamCommand', () => {
     assert.equal(count, total)
   })
 
-  it('begins few requests while their answers are long, many while they are short', async () => {
+  it('starts few requests while responses are large, and many while they are small', async () => {
     const waiting: Deferred<CallResult>[] = []
     h.service.onExecute = () => {
       const d = deferred<CallResult>()
@@ -266,7 +266,7 @@ describe('StreamCommand', () => {
     await ended
   })
 
-  it('moves bulk data when its first message says so: chunks with their CRC', async () => {
+  it('transfers bulk data in chunks with CRCs if its first message requests it', async () => {
     const data = Buffer.from('0123456789')
     h.service.onReadChunk = async ({ snapshot, position, length }) => {
       if (snapshot !== 's1') throw new RoundhouseError('NO_SUCH_TRANSFER', { id: snapshot })
@@ -294,7 +294,7 @@ describe('StreamCommand', () => {
     assert.equal(responses[0]!.id, BigInt(crc32(Buffer.from('0123'))))
   })
 
-  it('refuses a transfer on a stream of commands', async () => {
+  it('rejects a transfer on a command stream', async () => {
     h.service.onExecute = async () => nothing
     const { stream, responses, ended, send } = open()
     send({ command: 'GET', key: 'k' })

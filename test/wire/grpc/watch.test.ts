@@ -7,7 +7,7 @@ import { WatchClient, WatchRequest, WatchResponse } from '../../../src/gen/round
 import type { WatchResult } from '../../../src/node/watch/ports.ts'
 import { type Harness, startServer, until } from './harness.ts'
 
-/** One entry that sets so many keys. */
+/** Returns one entry that sets `count` keys. */
 const entry = (index: number, count: number, valueBytes = 0): WatchResult => ({
   kind: 'changes',
   shard: 0,
@@ -41,12 +41,12 @@ describe('roundhouse.v1.Watch', () => {
     await h.close()
   })
 
-  it('reads no further for a client that does not', async () => {
+  it('stops reading when the client does not read', async () => {
     let reads = 0
     h.service.watches.onNext = () => entry(++reads, 8, 64 * 1024)
     const call = open()
     call.on('error', () => {})
-    // grpc-js takes all there is until it was read for the first time.
+    // grpc-js buffers without limit until the first read.
     call.once('data', () => call.pause())
     await isOpen(1)
     let before = -1
@@ -64,7 +64,7 @@ describe('roundhouse.v1.Watch', () => {
     await isOpen(0)
   })
 
-  it('may ask of all shards at once without a warning of listeners', async () => {
+  it('watches all shards at once without a listener warning', async () => {
     const call = open()
     call.on('error', () => {})
     await isOpen(1)
@@ -80,7 +80,7 @@ describe('roundhouse.v1.Watch', () => {
     await isOpen(0)
   })
 
-  it('closes the watch of a client that goes', async () => {
+  it('closes the watch when the client disconnects', async () => {
     const call = open()
     call.on('error', () => {})
     await isOpen(1)
@@ -88,7 +88,7 @@ describe('roundhouse.v1.Watch', () => {
     await isOpen(0)
   })
 
-  it('hands on what is asked, and the cursor with what comes', async () => {
+  it('passes the request on and returns the cursor with the events', async () => {
     const news = [entry(9, 2), null] as (WatchResult | null)[]
     h.service.watches.onNext = () => news.shift() ?? null
     const call = open({ cursor: { 0: 7n }, progressMs: 100, values: false })
@@ -114,10 +114,10 @@ describe('roundhouse.v1.Watch', () => {
     setImmediate(() => call.cancel())
   })
 
-  it('ends with the cursor before COMPACTED, and a short one in the status as well', async () => {
+  it('sends the cursor before it ends with COMPACTED, and repeats a short cursor in the status', async () => {
     h.service.watches.onNext = () =>
       new RoundhouseError('COMPACTED', { shard: 0, after: 1, start: 5, cursor: '0:7' })
-    // Over bare HTTP/2, for grpc-js may hand out the status and drop what came before it.
+    // This uses bare HTTP/2, because grpc-js may deliver the status and drop the messages before it.
     const session = connect(`http://${h.address}`)
     try {
       const stream = session.request({
@@ -155,7 +155,7 @@ describe('roundhouse.v1.Watch', () => {
     }
   })
 
-  it('ends as UNAVAILABLE when the node stops', async () => {
+  it('ends with UNAVAILABLE when the node stops', async () => {
     h.service.watches.onNext = () => null
     const other = open()
     other.resume()
@@ -166,7 +166,7 @@ describe('roundhouse.v1.Watch', () => {
     await closed
   })
 
-  it('refuses what can’t be', async () => {
+  it('rejects invalid requests', async () => {
     for (const request of [
       { progressMs: 5 },
       { revision: 1n, cursor: { 0: 1n } },

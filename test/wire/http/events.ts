@@ -1,4 +1,4 @@
-/** What a browser's EventSource makes of an event stream. */
+/** Parses an event stream as a browser's EventSource does. */
 import { get } from 'node:http'
 
 export interface SeenEvent {
@@ -9,7 +9,7 @@ export interface SeenEvent {
 
 export interface Source {
   readonly events: SeenEvent[]
-  /** Of the last event, or what was told without one. */
+  /** The last event ID, which may have been sent without an event. */
   id: string
   status: number
   isOver: boolean

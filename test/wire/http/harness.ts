@@ -1,4 +1,4 @@
-/** A server with one shard's real machine behind it, and requests by Node's own client. */
+/** A server backed by one shard's real state machine, and requests through the Node.js HTTP client. */
 import { request } from 'node:http'
 import { atomicReply, operationsOf } from '../../../src/commands/server/atomic.ts'
 import { RoundhouseError } from '../../../src/errors.ts'
@@ -16,7 +16,7 @@ export interface Seen {
 
 export interface HttpHarness extends Harness {
   readonly shard: Shard
-  /** `path` goes out as it is: fetch would tidy it up. */
+  /** Sends `path` unchanged, whereas fetch would normalize it. */
   call(method: string, path: string, headers?: Record<string, string>, body?: string | Buffer): Promise<Seen>
 }
 
@@ -47,7 +47,7 @@ export async function startHttp(options: Partial<ServerOptions> = {}): Promise<H
   return { ...harness, shard, call }
 }
 
-/** A call on one shard's machine. */
+/** Runs a call on one shard's state machine. */
 export function runOn(shard: Shard, { command, args }: Call): CallResult {
   const result = shard.read('PING', [], shard.nowMs)
   if (result.kind === 'refused') throw result.error

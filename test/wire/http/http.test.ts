@@ -15,7 +15,7 @@ describe('HTTP on the node’s port', () => {
   after(() => h.close())
 
   describe('/kv', () => {
-    it('stores, answers and deletes bytes as they are', async () => {
+    it('stores, returns and deletes bytes unchanged', async () => {
       const bytes = Buffer.from([0, 255, 13, 10, 128])
       assert.equal((await h.call('PUT', '/kv/photo', {}, bytes)).status, 204)
       const got = await h.call('GET', '/kv/photo')
@@ -27,7 +27,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal(errorOf((await h.call('GET', '/kv/photo')).text).code, 'NO_SUCH_KEY')
     })
 
-    it('takes the key as it stands behind the slash', async () => {
+    it('takes the rest of the path as the key, without normalizing it', async () => {
       const keys: [path: string, key: string][] = [
         ['..', '..'],
         ['a%2Fb', 'a/b'],
@@ -44,7 +44,7 @@ describe('HTTP on the node’s port', () => {
       }
     })
 
-    it('has the revision of the last change as its ETag, and writes only over that one', async () => {
+    it('uses the revision of the last change as the ETag, and makes writes conditional on it', async () => {
       const first = (await h.call('PUT', '/kv/doc', {}, '1')).headers.etag as string
       assert.equal((await h.call('GET', '/kv/doc')).headers.etag, first)
       assert.equal((await h.call('GET', '/kv/doc', { 'if-none-match': first })).status, 304)
@@ -60,7 +60,7 @@ describe('HTTP on the node’s port', () => {
       )
     })
 
-    it('knows ?nx and ?ex', async () => {
+    it('supports ?nx and ?ex', async () => {
       assert.equal((await h.call('PUT', '/kv/lock?nx&ex=60', {}, 'me')).status, 204)
       assert.equal((await h.call('PUT', '/kv/lock?nx&ex=60', {}, 'you')).status, 412)
       assert.equal((await h.call('PUT', '/kv/lock', { 'if-none-match': '*' }, 'you')).status, 412)
@@ -69,7 +69,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal((await h.call('PUT', '/kv/lock?nx', {}, 'you')).status, 204)
     })
 
-    it('refuses a key of another type, and a value that is too large, before it is sent', async () => {
+    it('rejects a key of another type, and rejects an oversized value before it is sent', async () => {
       await h.call('POST', '/command', {}, '{"command": "HSET user name Ada"}')
       assert.equal((await h.call('GET', '/kv/user')).status, 409)
       const large = { 'content-length': '99999999', expect: '100-continue' }
@@ -81,7 +81,7 @@ describe('HTTP on the node’s port', () => {
     const run = async (body: string) =>
       JSON.parse((await h.call('POST', '/command', {}, body)).text) as unknown
 
-    it('takes words and lines, and answers as `run -o json` does', async () => {
+    it('accepts argument lists and command lines, and responds like `run -o json`', async () => {
       assert.deepEqual(await run('{"command":["SET","name","Ada L."]}'), {
         type: 'success',
         reply: true,
@@ -94,7 +94,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal(typeof replyJson, 'function')
     })
 
-    it('says what is wrong', async () => {
+    it('explains what is wrong with a request', async () => {
       for (const body of [
         '',
         '{',
@@ -129,7 +129,7 @@ describe('HTTP on the node’s port', () => {
     const status = async (headers: Record<string, string>, path = '/kv/doc') =>
       (await h.call('GET', path, headers)).status
 
-    it('may not call from a foreign page', async () => {
+    it('may not make cross-origin calls', async () => {
       const host = `127.0.0.1:${h.port}`
       assert.equal(await status({ host, origin: 'https://evil.example' }), 403)
       assert.equal(await status({ host, origin: 'null' }), 403)
@@ -139,7 +139,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal(await status({ host, origin: `http://${host}`, 'sec-fetch-site': 'same-origin' }), 404)
     })
 
-    it('may follow a link to the first page, and to no other', async () => {
+    it('may follow a link to the home page only', async () => {
       const link = {
         'sec-fetch-site': 'cross-site',
         'sec-fetch-mode': 'navigate',
@@ -149,7 +149,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal(await status(link, '/status'), 403)
     })
 
-    it('is refused a name that is none of the cluster’s', async () => {
+    it('is rejected if the host name is not one of the cluster’s', async () => {
       assert.equal(await status({ host: 'rebound.example' }), 421)
       for (const host of [
         'localhost',
@@ -163,7 +163,7 @@ describe('HTTP on the node’s port', () => {
       assert.equal(await status({ host: 'rebound.example' }, '/livez'), 200)
     })
 
-    it('gets nothing that could act as a page', async () => {
+    it('receives nothing that could be rendered as a page', async () => {
       await h.call('PUT', '/kv/page', { 'content-type': 'text/html' }, '<script>alert(1)</script>')
       const { headers } = await h.call('GET', '/kv/page')
       assert.equal(headers['content-type'], 'application/octet-stream')
@@ -172,14 +172,14 @@ describe('HTTP on the node’s port', () => {
     })
   })
 
-  it('answers paths and methods that it does not know', async () => {
+  it('responds to unknown paths and methods with an error', async () => {
     assert.equal((await h.call('GET', '/nope')).status, 404)
     assert.equal((await h.call('GET', '/kv/')).status, 404)
     const wrong = await h.call('POST', '/kv/a')
     assert.deepEqual([wrong.status, wrong.headers.allow], [405, 'GET, PUT, DELETE'])
   })
 
-  it('tells Loggerhead’s scripts of all nodes, also of one that does not answer', async () => {
+  it('lists all nodes for Loggerhead’s scripts, including an unresponsive one', async () => {
     const { metrics } = h.service
     Object.assign(h.service, { metrics: { ...metrics, of: () => new Promise(() => {}) } })
     const data = JSON.parse((await h.call('GET', '/admin-data')).text)
@@ -193,7 +193,7 @@ describe('HTTP on the node’s port', () => {
     assert.deepEqual(Object.keys(data.MemStats), ['Alloc', 'TotalAlloc', 'Sys'])
   })
 
-  it('tells whether the node lives and is ready', async () => {
+  it('reports liveness and readiness', async () => {
     assert.equal((await h.call('GET', '/livez')).text, 'ok\n')
     assert.equal((await h.call('GET', '/readyz')).text, 'ok\n')
     h.service.serving = false
@@ -225,7 +225,7 @@ describe('HTTP on the node’s port', () => {
     assert.equal(await statusWith(['n2', 'n3', 'n4'], ['n2']), 200)
   })
 
-  it('serves one request after the other on a connection, and pipelined ones in order', async () => {
+  it('serves consecutive requests on a connection, and pipelined ones in order', async () => {
     const socket = connect(h.port, '127.0.0.1')
     let seen = ''
     socket.on('data', data => {
@@ -239,7 +239,7 @@ describe('HTTP on the node’s port', () => {
     socket.destroy()
   })
 
-  it('has a port of its own where one is asked for, which serves nothing else', async () => {
+  it('can have a dedicated port that serves no other protocol', async () => {
     const port = await h.server.listen('127.0.0.1', 0, 'http')
     assert.equal((await fetch(`http://127.0.0.1:${port}/livez`)).status, 200)
     const other = connect(port, '127.0.0.1')
@@ -253,5 +253,5 @@ describe('HTTP on the node’s port', () => {
     await until('it is closed', () => isClosed)
   })
 
-  it('has met nothing unexpected', () => assert.deepEqual(h.unexpected, []))
+  it('reports no unexpected errors', () => assert.deepEqual(h.unexpected, []))
 })

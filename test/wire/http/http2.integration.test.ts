@@ -30,7 +30,7 @@ function call(session: Session, headers: Record<string, string>, body?: Buffer):
   })
 }
 
-describe('HTTP/2 beside gRPC', () => {
+describe('HTTP/2 alongside gRPC', () => {
   let h: HttpHarness
   let session: Session
   before(async () => {
@@ -57,18 +57,18 @@ describe('HTTP/2 beside gRPC', () => {
     assert.match((await get('/metrics')).body.toString(), /^roundhouse_ready 1$/m)
   })
 
-  it('refuses a body that is too large, and goes on', async () => {
+  it('rejects an oversized body and keeps serving', async () => {
     const put = { ':path': '/kv/a', ':method': 'PUT' }
     assert.equal((await call(session, put, Buffer.alloc(9_000_000))).headers[':status'], 413)
     assert.equal((await get('/livez')).headers[':status'], 200)
   })
 
-  it('has the guards against browsers', async () => {
+  it('applies the browser guards', async () => {
     assert.equal((await get('/kv/a', { ':authority': 'rebound.example' })).headers[':status'], 421)
     assert.equal((await get('/kv/a', { origin: 'https://evil.example' })).headers[':status'], 403)
   })
 
-  it('follows streams, side by side with other requests', async () => {
+  it('follows streams concurrently with other requests', async () => {
     await call(session, { ':path': '/streams/orders', ':method': 'PUT' })
     const stream = session.request({ ':path': '/streams/orders/records', accept: 'text/event-stream' })
     stream.on('error', () => {})
@@ -83,10 +83,10 @@ describe('HTTP/2 beside gRPC', () => {
     await until('nobody waits', () => h.service.streams.waiting === 0)
   })
 
-  it('has met nothing unexpected', () => assert.deepEqual(h.unexpected, []))
+  it('reports no unexpected errors', () => assert.deepEqual(h.unexpected, []))
 })
 
-describe('HTTP behind TLS', () => {
+describe('HTTP over TLS', () => {
   let home: CertificateDirectory
   let server: TlsServer
   before(async () => {
@@ -100,7 +100,7 @@ describe('HTTP behind TLS', () => {
     return { cert: readFileSync(cert), key: readFileSync(key), ca: readFileSync(ca) }
   }
 
-  it('is HTTP/2 for who offers it, and needs a certificate where callers are checked', async () => {
+  it('uses HTTP/2 if the client offers it, and requires a certificate if clients are verified', async () => {
     const known = connect(`https://127.0.0.1:${server.port}`, filesOf('ada'))
     assert.equal((await call(known, { ':path': '/kv/a' })).headers[':status'], 404)
     assert.equal((await call(known, { ':path': '/status' })).headers[':status'], 403)
@@ -111,7 +111,7 @@ describe('HTTP behind TLS', () => {
     stranger.close()
   })
 
-  it('is HTTP/1.1 for others', async () => {
+  it('uses HTTP/1.1 for other clients', async () => {
     const options = { host: '127.0.0.1', port: server.port, path: '/kv/a', agent: false }
     const status = await new Promise((resolve, reject) => {
       const sent = request({ ...options, ...filesOf('ada') }, response => {

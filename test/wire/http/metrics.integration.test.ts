@@ -37,7 +37,7 @@ describe('GET /metrics', () => {
 
   const scrape = async () => (await h.call('GET', '/metrics')).text
 
-  it('has the node, its commands by time and its failures by kind', async () => {
+  it('reports the node, its commands by duration and its failures by kind', async () => {
     const text = await scrape()
     const lines = new Set(text.split('\n'))
     for (const line of [
@@ -61,7 +61,7 @@ describe('GET /metrics', () => {
     assert.match(text, /^process_resident_memory_bytes \d+$/m)
   })
 
-  it('has how far consumer groups are behind, without waiting for it', async () => {
+  it('reports consumer group lag without waiting for it', async () => {
     const { streams } = h.service
     const { id } = await streams.create({
       ...{ name: 'orders', partitions: 2, retentionMs: null, retentionBytes: null, ifMissing: true },
@@ -83,12 +83,12 @@ describe('GET /metrics', () => {
     await own.close()
   })
 
-  it('is what Prometheus’ own linter accepts', { skip }, async () => {
+  it('passes the Prometheus linter', { skip }, async () => {
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'metrics'], { input: await scrape() })
     assert.equal(status, 0, `${stdout}${stderr}`)
   })
 
-  it('has the expiry of the certificate only with TLS', async () => {
+  it('reports the certificate expiry only with TLS', async () => {
     assert.doesNotMatch(await scrape(), /^roundhouse_certificate_expiry/m)
     const { status } = h.service
     const plain = h.service.status()
@@ -100,7 +100,7 @@ describe('GET /metrics', () => {
     h.service.status = status
   })
 
-  it('has all that alerts and the dashboard ask for', async () => {
+  it('includes every metric that the alerts and the dashboard use', async () => {
     const known = new Set(families.map(({ name }) => name))
     for (const file of ['prometheus/alerts.yml', 'grafana/roundhouse.json']) {
       const text = readFileSync(new URL(file, deploy), 'utf8')
@@ -110,9 +110,9 @@ describe('GET /metrics', () => {
     }
   })
 
-  it('has a line for each in docs/reference/metrics.md', () => assertShown('metrics'))
+  it('has every metric documented in docs/reference/metrics.md', () => assertShown('metrics'))
 
-  it('has alerts that Prometheus takes', { skip }, () => {
+  it('has alert rules that Prometheus accepts', { skip }, () => {
     const file = new URL('prometheus/alerts.yml', deploy).pathname
     const { status, stdout, stderr } = spawnSync('promtool', ['check', 'rules', file])
     assert.equal(status, 0, `${stdout}${stderr}`)

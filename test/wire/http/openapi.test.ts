@@ -12,7 +12,7 @@ describe('docs/reference/openapi.json', () => {
   })
   after(() => h.close())
 
-  it('has all routes as they are served (UPDATE=1 writes it anew)', async () => {
+  it('matches the served routes (UPDATE=1 regenerates it)', async () => {
     const served: unknown = JSON.parse((await h.call('GET', '/openapi.json')).text)
     if (process.env.UPDATE === '1') writeFileSync(file, `${JSON.stringify(served, null, 2)}\n`)
     assert.deepEqual(JSON.parse(readFileSync(file, 'utf8')), served)

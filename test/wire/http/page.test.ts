@@ -9,8 +9,8 @@ import { type HttpHarness, startHttp } from './harness.ts'
 
 const buckets = (at: Readonly<Record<number, number>>) => Array.from({ length: 18 }, (_, i) => at[i] ?? 0)
 
-describe('seconds of several nodes', () => {
-  it('are added up, and latencies taken from the sum', () => {
+describe('per-second metrics of several nodes', () => {
+  it('are summed, and latencies are computed from the sum', () => {
     const seconds = new Seconds()
     seconds.add('a', 11, [
       [1, 2, 0, ...buckets({ 4: 3 })],
@@ -26,20 +26,20 @@ describe('seconds of several nodes', () => {
     assert.deepEqual([seconds.lastOf('a'), seconds.lastOf('b')], [11, 0])
   })
 
-  it('have no latency where nothing was asked, and the last bound beyond all buckets', () => {
+  it('have no latency without requests, and use the last bound for values beyond all buckets', () => {
     assert.equal(quantile(buckets({}), 0.5), null)
     assert.equal(quantile(buckets({ 17: 1 }), 0.5), 10_000)
   })
 })
 
-describe('the page', () => {
+describe('the web UI', () => {
   let h: HttpHarness
   before(async () => {
     h = await startHttp()
   })
   after(() => h.close())
 
-  /** Messages as they come, until the connection is closed. */
+  /** Collects messages as they arrive, until the connection is closed. */
   const follow = () => {
     const messages: Partial<Overview>[] = []
     const request = get(`http://${h.address}/page/events`, response => {
@@ -55,7 +55,7 @@ describe('the page', () => {
     return { messages, close: () => request.destroy() }
   }
 
-  it('is for browsers; others get the list of routes', async () => {
+  it('is served to browsers, while other clients get the list of routes', async () => {
     const page = await h.call('GET', '/', { accept: 'text/html,*/*' })
     assert.equal(page.status, 200, page.text)
     assert.match(String(page.headers['content-security-policy']), /default-src 'none'; script-src 'self'/)
@@ -72,12 +72,12 @@ describe('the page', () => {
     assert.match((await h.call('GET', '/')).text, /\/kv\/\*/)
   })
 
-  it('has no files but its own', async () => {
+  it('serves only its own files', async () => {
     for (const name of ['nothing.js', '..%2Fmain.js', '%2e%2e', 'index.html%00', '.'])
       assert.equal((await h.call('GET', `/page/files/${name}`)).status, 404, name)
   })
 
-  it('gets all of the cluster at first, then what has changed, from one look for all readers', async () => {
+  it('receives the whole cluster view and then its changes, from one poll shared by all readers', async () => {
     const { status } = h.service
     let looks = 0
     h.service.status = () => {
@@ -95,7 +95,7 @@ describe('the page', () => {
     ])
     assert.deepEqual(first!.cluster!.verdict, JSON.parse((await h.call('GET', '/status')).text).verdict)
     assert.equal(second!.shards, undefined)
-    // One more to tell which names the cluster has.
+    // One extra poll finds the cluster's host names.
     assert.ok(looks <= 6, `${looks} looks for two or three messages`)
     h.service.status = status
   })
@@ -109,7 +109,7 @@ describe('the page', () => {
     assert.deepEqual([view.records, view.parts[0]!.records], [2, 2])
   })
 
-  it('pauses a rebalance by POST alone, and not for other sites', async () => {
+  it('pauses a rebalance only by POST, and not for other sites', async () => {
     assert.equal((await h.call('GET', '/rebalance/pause')).status, 405)
     assert.equal((await h.call('POST', '/rebalance/pause', { origin: 'http://evil.example' })).status, 403)
     assert.deepEqual(h.service.actions, [])

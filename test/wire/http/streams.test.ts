@@ -13,7 +13,7 @@ const linesOf = (text: string) =>
     .filter(line => line !== '')
     .map(line => JSON.parse(line) as Record<string, unknown>)
 
-describe('streams by HTTP', () => {
+describe('streams over HTTP', () => {
   let h: HttpHarness
   before(async () => {
     h = await startHttp()
@@ -64,7 +64,7 @@ describe('streams by HTTP', () => {
     }
   })
 
-  it('are made, listed, described and deleted', async () => {
+  it('are created, listed, described and deleted', async () => {
     const made = await h.call('PUT', '/streams/audit?partitions=2&retention=7d&retention_bytes=1GiB')
     assert.equal(made.status, 200)
     assert.equal((await h.call('PUT', '/streams/audit?partitions=2')).status, 200)
@@ -77,7 +77,7 @@ describe('streams by HTTP', () => {
     assert.equal((await h.call('PUT', '/streams/audit?partitions=none')).status, 400)
   })
 
-  it('take JSON lines, and any other body as one record', async () => {
+  it('accept JSON lines, and any other body as one record', async () => {
     await h.call('PUT', '/streams/orders')
     assert.deepEqual(
       await produce('/streams/orders/records', '{"value":"a","key":"k"}\n\n{"value":"b"}\r\n'),
@@ -102,7 +102,7 @@ describe('streams by HTTP', () => {
     )
   })
 
-  it('say which line is no record, and take none then', async () => {
+  it('name the line that is not a record, and append nothing', async () => {
     const refused = await h.call('POST', '/streams/orders/records', ndjson, '{"value":"a"}\n{"valu":"b"}')
     assert.equal(refused.status, 400)
     assert.match(refused.text, /line 2/)
@@ -110,7 +110,7 @@ describe('streams by HTTP', () => {
     assert.equal(linesOf((await h.call('GET', '/streams/orders/records?from=4')).text).length, 0)
   })
 
-  it('spread records by their keys, and take a request once for each Idempotency-Key', async () => {
+  it('partition records by key, and apply a request once for each Idempotency-Key', async () => {
     await h.call('PUT', '/streams/wide?partitions=4')
     const lines = Array.from({ length: 12 }, (_, i) => `{"value":"${i}","key":"k${i}"}`).join('\n')
     const once = { ...ndjson, 'idempotency-key': '01890a5d-ac96-774b-bcce-b302099a8057' }
@@ -121,7 +121,7 @@ describe('streams by HTTP', () => {
     assert.equal(linesOf((await h.call('GET', '/streams/wide/records')).text).length, 12)
   })
 
-  it('say what was appended where a part failed', async () => {
+  it('report what was appended after a partial failure', async () => {
     h.service.streams.onProduce = ({ partition }) => {
       if (partition === 1) throw new RoundhouseError('NO_LEADER', { shard: 1 })
     }
@@ -149,7 +149,7 @@ describe('streams by HTTP', () => {
     assert.equal(seen.length, all.length)
   })
 
-  it('are followed live, and again from the last event that was seen', async () => {
+  it('are followed live, and resume from the last event received', async () => {
     const source = openEvents(h.port, '/streams/orders/records?from=2')
     await until('what is there', () => source.events.length === 2)
     await produce('/streams/orders/records', '{"value":"new"}')
@@ -165,7 +165,7 @@ describe('streams by HTTP', () => {
     await until('nobody waits', () => h.service.streams.waiting === 0)
   })
 
-  it('tell a follower what retention took before it came', async () => {
+  it('notify a consumer of records that retention deleted before it connected', async () => {
     await h.service.streams.truncate('orders', 0, 4)
     const source = openEvents(h.port, '/streams/orders/records?from=1')
     await until('events', () => source.events.length === 3)
@@ -182,7 +182,7 @@ describe('streams by HTTP', () => {
     assert.equal((await h.call('GET', '/streams/orders/records?from=1970-01-01T00:00:00Z')).status, 200)
   })
 
-  it('refuse an offset that is still to come, but where only some partitions lack it', async () => {
+  it('reject a future offset, unless only some partitions lack it', async () => {
     const events = { accept: 'text/event-stream' }
     for (const headers of [{}, events, { ...events, 'last-event-id': '0:99' }])
       assert.equal((await h.call('GET', '/streams/orders/records?from=99', headers)).status, 404)
@@ -199,7 +199,7 @@ describe('streams by HTTP', () => {
     assert.match((await h.call('GET', '/')).text, /\/streams\/:name\/records/)
   })
 
-  it('end with the node', async () => {
+  it('end when the node stops', async () => {
     const own = await startHttp()
     await own.call('PUT', '/streams/a')
     const source = openEvents(own.port, '/streams/a/records')
@@ -208,7 +208,7 @@ describe('streams by HTTP', () => {
     await until('it is over', () => source.isOver)
   })
 
-  it('has met nothing unexpected', () => assert.deepEqual(h.unexpected, []))
+  it('report no unexpected errors', () => assert.deepEqual(h.unexpected, []))
 })
 
 describe('GET /watch', () => {
@@ -218,7 +218,7 @@ describe('GET /watch', () => {
   })
   after(() => h.close())
 
-  it('sends changes as events, and goes on after the last one', async () => {
+  it('sends changes as events and resumes after the last one', async () => {
     const { watches } = h.service
     const change = { kind: 'set', type: 'string', key: 'user:1', number: 0, timeMs: 1, index: 9 } as const
     let isDue = true
@@ -242,7 +242,7 @@ describe('GET /watch', () => {
     await until('it is closed', () => watches.open_.size === 0)
   })
 
-  it('tells by an event that changes are missing, and where to go on', async () => {
+  it('sends an event that reports missed changes and where to resume', async () => {
     const { watches } = h.service
     watches.onNext = () => new RoundhouseError('COMPACTED', { shard: 0, after: 1, start: 5, cursor: '0:9' })
     const source = openEvents(h.port, '/watch?key=a&from=0:1')
@@ -250,7 +250,7 @@ describe('GET /watch', () => {
     assert.deepEqual([source.events[0]!.name, source.events[0]!.id], ['compacted', '0:9'])
   })
 
-  it('says what it takes', async () => {
+  it('says which parameters it expects', async () => {
     for (const query of ['', '?key=a&prefix=b', '?key=a&from=x'])
       assert.equal((await h.call('GET', `/watch${query}`)).status, 400, query)
   })

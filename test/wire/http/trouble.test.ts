@@ -1,4 +1,4 @@
-/** Clients that are slow, silent or no clients at all: each costs a bounded time, and nobody else pays. */
+/** Slow, silent and malformed clients each cost a bounded time and do not affect other clients. */
 
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
@@ -16,7 +16,7 @@ import { openCredentials } from '../unauthenticated.ts'
 
 const limits = { headersMsMax: 150, requestMsMax: 300, idleMsMax: 200, checkMs: 20 }
 
-describe('the port of HTTP/1.1', () => {
+describe('the HTTP/1.1 port', () => {
   const refusals = new RejectionReporter(systemClock, () => {})
   const connections = new Connections({ ...connectionLimits, handshakeMsMax: 200 }, systemClock, refusals)
   const listener = new Listener(connections, () => openCredentials(), systemClock, null)
@@ -55,14 +55,14 @@ describe('the port of HTTP/1.1', () => {
   const head = 'POST /echo HTTP/1.1\r\nhost: localhost\r\n'
   const whole = `${head}content-length: 2\r\n\r\nhi`
 
-  it('ends a connection whose first request does not come whole', async () => {
+  it('closes a connection whose first request stays incomplete', async () => {
     for (const first of ['P', 'POST /echo', head]) {
       const client = open(first)
       await until('it is closed', () => client.isClosed, 1_500)
     }
   })
 
-  it('ends one whose next request does not, and one that asks nothing more', async () => {
+  it('closes a connection whose next request stays incomplete, and an idle one', async () => {
     const client = open(whole + head)
     await until('the answer', () => client.heard.endsWith('hi'))
     await until('it is closed', () => client.isClosed, 1_500)
@@ -70,7 +70,7 @@ describe('the port of HTTP/1.1', () => {
     await until('it is closed', () => idle.heard.endsWith('hi') && idle.isClosed, 1_500)
   })
 
-  it('ends one whose body comes too slowly, though it comes', async () => {
+  it('closes a connection whose body arrives too slowly', async () => {
     const client = open(`${head}content-length: 1000\r\n\r\n`)
     const drip = setInterval(() => client.socket.write('.'), 20)
     await until('it is closed', () => client.isClosed, 2_000)
@@ -78,7 +78,7 @@ describe('the port of HTTP/1.1', () => {
     assert.doesNotMatch(client.heard, /200 OK/)
   })
 
-  it('refuses what is no request, and answers others meanwhile', async () => {
+  it('rejects a malformed request and keeps serving other clients', async () => {
     const others = [
       ...['GET / HTTP/1.1\r\n\0\r\n\r\n', 'GET / HTTP/1.1\r\nhost: a\r\nhost : b\r\n\r\n', '\r\n\r\n'],
       ...[
@@ -96,7 +96,7 @@ describe('the port of HTTP/1.1', () => {
     }
   })
 
-  it('answers the next request of an open connection while it drains, and says that it closes', async () => {
+  it('responds to the next request on an open connection while draining, and announces the close', async () => {
     const last = new Listener(connections, () => openCredentials(), systemClock, null)
     const client = open(whole, await last.listen('127.0.0.1', 0, [wire]))
     await until('the first answer', () => client.heard.endsWith('hi'))
@@ -110,7 +110,7 @@ describe('the port of HTTP/1.1', () => {
     last.close()
   })
 
-  it('holds nothing of them', async () => {
+  it('retains nothing from these connections', async () => {
     await until('all are gone', () => connections.stats().connections === 0)
     assert.equal(connections.stats().calls_bytes, 0)
   })

@@ -16,7 +16,7 @@ import { until } from '../grpc/harness.ts'
 import { type HttpHarness, runOn, startHttp } from '../http/harness.ts'
 
 describe('Loggerhead’s numbers', () => {
-  it('are written as %f writes them', () => {
+  it('are formatted like %f', () => {
     const written = [0.0078125, 0.0234375, -0, -1e-9, 1 / 3, 180, 0.5, 33.5, -112.2, 0.9999999, 179.9921875]
     assert.deepEqual(written.map(formatFloat), [
       ...['0.007812', '0.023438', '-0.000000', '-0.000000', '0.333333', '180.000000', '0.500000'],
@@ -24,7 +24,7 @@ describe('Loggerhead’s numbers', () => {
     ])
   })
 
-  it('are read as Go reads them, without those that are no coordinate', () => {
+  it('are parsed as Go parses them, except for values that are not coordinates', () => {
     assert.deepEqual(['+5', '.5', '5.', '1E1', '-0', '1e-400'].map(parseFloat64), [5, 0.5, 5, 10, -0, 0])
     for (const text of ['', ' 1', 'NaN', 'Inf', '-inf', '0x10', '0x1p3', '1e999', '1_0', '1,5', '.', '1e'])
       assert.equal(parseFloat64(text), undefined, text)
@@ -32,7 +32,7 @@ describe('Loggerhead’s numbers', () => {
 })
 
 describe('lines', () => {
-  it('are the same whatever pieces they come in, and too long ones are null', () => {
+  it('are the same however the input is split, and null if they are too long', () => {
     const text = Buffer.from(
       `a b\r\n\n${'x'.repeat(lineBytesMax)}\n${'y'.repeat(lineBytesMax + 1)}\nlast\nhalf`,
     )
@@ -66,7 +66,7 @@ describe('Loggerhead’s ports', () => {
 
   const open = (port: keyof typeof ports): Socket =>
     connect({ port: ports[port], host: '127.0.0.1', allowHalfOpen: true })
-  /** As `printf … | nc` does: says all, ends its side, and reads until the other side ends. */
+  /** Like `printf … | nc`: sends everything, half-closes, and reads until the server closes. */
   const ask = (port: keyof typeof ports, text: string | Buffer): Promise<string> =>
     new Promise((resolve, reject) => {
       let heard = ''
@@ -77,7 +77,7 @@ describe('Loggerhead’s ports', () => {
       socket.end(text)
     })
 
-  it('answer each line, in order, to a client that has ended its input', async () => {
+  it('respond to each line in order after the client has ended its input', async () => {
     assert.equal(
       await ask(
         'write',
@@ -94,7 +94,7 @@ describe('Loggerhead’s ports', () => {
     )
   })
 
-  it('keep the order of what is written to one thing, and of nothing else', async () => {
+  it('preserve the order of writes to the same geo object only', async () => {
     const run = h.service.onExecute
     const orders = new Map<string, unknown[]>()
     h.service.onExecute = async call => {
@@ -111,7 +111,7 @@ describe('Loggerhead’s ports', () => {
     assert.deepEqual([new Set(orders.get('x')).size, new Set([...orders.values()].flat()).size], [1, 21])
   })
 
-  it('refuse in Loggerhead’s own words', async () => {
+  it('reject bad requests with Loggerhead’s error texts', async () => {
     const lines = {
       'SAVE n i x 0': 'Invalid float64 value for latitude',
       'SAVE n i 0 NaN': 'Invalid float64 value for longitude',
@@ -130,7 +130,7 @@ describe('Loggerhead’s ports', () => {
     assert.equal(await ask('read', 'POLY n 0 0 0 Inf\n'), '1.0,"Invalid float64 value for longitude2"\n')
   })
 
-  it('take ids of any bytes, go on behind a line that is too long, and act on no half line', async () => {
+  it('accept binary IDs, continue after an oversized line, and never run a partial line', async () => {
     const id = Buffer.from([0xff, 0x2c, 0x22, 0x01, 0x0d, 0x78])
     const line = Buffer.concat([Buffer.from('SAVE b '), id, Buffer.from(' 1 2\n')])
     const long = Buffer.from(`SAVE b ${'x'.repeat(70_000)} 1 2\n`)
@@ -168,7 +168,7 @@ describe('Loggerhead’s ports', () => {
     }
   })
 
-  it('end at an empty line, and keep a silent client', async () => {
+  it('close the connection at an empty line, and keep an idle one', async () => {
     const silent = open('read')
     let heard = ''
     silent.setEncoding('latin1').on('data', data => (heard += data))
@@ -179,7 +179,7 @@ describe('Loggerhead’s ports', () => {
     silent.destroy()
   })
 
-  it('tell a subscriber what is there, and then what is saved there, never within another answer', async () => {
+  it('send a subscriber the existing points and then new saves, never inside another response', async () => {
     const news: Change[] = []
     const wakers = new Set<() => void>()
     const save = (key: string, more: Partial<Change> = {}) => {
@@ -215,7 +215,7 @@ describe('Loggerhead’s ports', () => {
     socket.write('SUBPOLY n s1 true 0 0 3 3\nSUBPOLY n s2 false 0 0 3 3\nGET n none\n')
     let text = '1.0,s1,n,there,1.000000,2.000000\n1.0,subscribed\n1.0,subscribed\n1.0,done\n'
     await hears(text)
-    // One that is given again replaces the first.
+    // A subscription with the same ID replaces the first.
     socket.write('SUBPOLY n s2 false 3 3 0 0\n')
     text += '1.0,subscribed\n'
     await hears(text)
@@ -228,7 +228,7 @@ describe('Loggerhead’s ports', () => {
       ...['', '1.0,s1,n,truck,1.500000,2.000000', '1.0,s2,n,truck,1.500000,2.000000'],
     ])
     text = heard
-    // Who has said all is still told.
+    // A client that has half-closed still receives updates.
     socket.end()
     save('late')
     await until('the late one', () => heard.length > text.length + 40)
@@ -245,7 +245,7 @@ describe('Loggerhead’s ports', () => {
     )
   })
 
-  it('have a limit of connections, and places are free again at once', async () => {
+  it('limit connections and reuse freed capacity at once', async () => {
     const held = Array.from({ length: 8 }, () => open('read'))
     for (const each of held) each.write('GET n x\n')
     await Promise.all(held.map(each => new Promise(resolve => each.once('data', resolve))))
@@ -257,7 +257,7 @@ describe('Loggerhead’s ports', () => {
 })
 
 describe('Loggerhead’s ports with TLS', () => {
-  it('answer who has a certificate of the cluster’s, and nobody else', async () => {
+  it('serve only clients with a certificate of the cluster', async () => {
     const home = new CertificateDirectory()
     const server = await startTlsServer('node1', home.of('node1'))
     try {

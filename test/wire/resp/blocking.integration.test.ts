@@ -4,7 +4,7 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
 
-describe('a pop that waits', () => {
+describe('a blocking pop', () => {
   let cluster: Cluster
   const connections: RedisConnection[] = []
   let other: RedisConnection
@@ -15,7 +15,7 @@ describe('a pop that waits', () => {
     return connection
   }
   const call = (connection: RedisConnection, line: string) => connection.call(line.split(' '))
-  /** Begins a call that waits, and is back once it does. */
+  /** Starts a blocking call and returns once it is blocked. */
   const block = async (line: string) => {
     const connection = await open()
     const id = await call(connection, 'CLIENT ID')
@@ -34,7 +34,7 @@ describe('a pop that waits', () => {
     await cluster.stop()
   })
 
-  it('gets the first element that comes, the first client before the second', async () => {
+  it('gets the first element that arrives, and clients are served in order', async () => {
     const first = await block('BLPOP jobs 10')
     const second = await block('BLPOP jobs urgent 10')
     await call(other, 'RPUSH jobs a b c')
@@ -43,7 +43,7 @@ describe('a pop that waits', () => {
     assert.deepEqual(await call(other, 'LRANGE jobs 0 -1'), ['c'])
   })
 
-  it('takes one element, though several of its keys have some at once', async () => {
+  it('takes one element even if several of its keys receive elements at once', async () => {
     const { answer } = await block('BZPOPMIN {z}a {z}b 10')
     await call(other, 'MULTI')
     for (const name of ['a', 'b']) await call(other, `ZADD {z}${name} 1 m`)
@@ -52,7 +52,7 @@ describe('a pop that waits', () => {
     assert.equal(await call(other, 'EXISTS {z}a {z}b'), 1)
   })
 
-  it('ends with nothing when its time is over, or somebody unblocks it', async () => {
+  it('returns null when it times out or is unblocked', async () => {
     assert.equal(await call(other, 'BLPOP nothing 0.01'), null)
     const { id, answer } = await block('BLMOVE {q}a {q}b LEFT RIGHT 0')
     assert.match(String(await call(other, 'INFO clients')), /^blocked_clients:1\r$/m)
@@ -61,7 +61,7 @@ describe('a pop that waits', () => {
     assert.match(String(await call(other, 'INFO clients')), /^blocked_clients:0\r$/m)
   })
 
-  it('ends with an error where whoever unblocks it says so', async () => {
+  it('returns an error if it is unblocked with ERROR', async () => {
     const { id, answer } = await block('BLPOP nothing 0')
     const refused = '-ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR'
     assert.equal(await call(other, `CLIENT UNBLOCK ${id} NOW`), refused)
@@ -69,7 +69,7 @@ describe('a pop that waits', () => {
     assert.equal(await answer, '-UNBLOCKED client unblocked via CLIENT UNBLOCK')
   })
 
-  it('waits on where its key becomes one of another type, which refuses who comes then', async () => {
+  it('keeps waiting if its key changes type, while new callers are rejected', async () => {
     const { answer } = await block('BLPOP turns 10')
     await call(other, 'SET turns x')
     assert.match(String(await call(await open(), 'BLPOP turns 10')), /^-WRONGTYPE /)

@@ -4,13 +4,13 @@ import { type Cluster, startCluster } from '../../../src/testing.ts'
 import { inOneSlot, redisCases, runCase, wordsOf } from '../../commands/redis/cases.ts'
 import { freePort, RedisConnection } from '../../commands/redis/real-redis.ts'
 
-/** What is not there yet: Redis answers as to any command that it does not know. */
+/** Commands that are not implemented. They get Redis's reply to an unknown command. */
 const missing = /^(X[A-Z]+|EVAL(SHA)?(_RO)?|SCRIPT|FUNCTION|FCALL(_RO)?|RESTORE|DUMP)$/
 const moves = [...inOneSlot, 'BLMOVE', 'BRPOPLPUSH']
 
 const nameOf = (line: string) => wordsOf(line)[0]!.toUpperCase()
 
-describe('the cases of resp-compatibility on a connection', () => {
+describe('the resp-compatibility cases over a connection', () => {
   let cluster: Cluster
   const ports = { standalone: 0, cluster: 0 }
   before(async () => {
@@ -23,10 +23,10 @@ describe('the cases of resp-compatibility on a connection', () => {
   for (const mode of ['standalone', 'cluster'] as const) {
     const cases = redisCases(mode)
     if (cases === null) {
-      it('are not on this machine', { skip: 'set ROUNDHOUSE_REFERENCE to their folder' }, () => {})
+      it('are not installed', { skip: 'set ROUNDHOUSE_REFERENCE to their folder' }, () => {})
       return
     }
-    // Those for both modes have no keys of several slots: once is enough.
+    // Cases that apply to both modes have no cross-slot keys, so one run is enough.
     const own = cases.filter(({ tags }) => mode === 'standalone' || tags === mode)
     for (const each of own.filter(({ command }) => !command.some(line => missing.test(nameOf(line))))) {
       if (each.tags === 'standalone' && each.command.some(line => moves.includes(nameOf(line)))) continue

@@ -1,4 +1,4 @@
-/** Redis's own clients, as people use them, on a node: each on the port for everything and on that for a cluster. */
+/** Typical use of real Redis clients against a node, on both the shared port and the Redis Cluster port. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { after, before, describe, it } from 'node:test'
@@ -51,7 +51,7 @@ describe('ioredis', () => {
     })
   }
 
-  it('scans all keys, and hears messages', async () => {
+  it('scans all keys and receives messages', async () => {
     const redis = new Redis({ host: '127.0.0.1', port })
     const names = Array.from({ length: 50 }, (_, i) => `scan:${i}`)
     await redis.mset(names.flatMap(name => [name, '1']))
@@ -71,7 +71,7 @@ describe('ioredis', () => {
 })
 
 describe('redis for Node.js', () => {
-  it('runs a transaction that a watched key cancels, scans and listens', async () => {
+  it('runs a transaction that a watched key aborts, scans and subscribes', async () => {
     const client = await createClient({ url: `redis://127.0.0.1:${port}` }).connect()
     const other = await client.duplicate().connect()
     await client.set('{w}a', '1')
@@ -93,7 +93,7 @@ describe('redis for Node.js', () => {
     client.destroy()
   })
 
-  it('finds its way as a cluster client', async () => {
+  it('routes commands as a cluster client', async () => {
     const client = await createCluster({
       rootNodes: [{ url: `redis://127.0.0.1:${clusterPort}` }],
     }).connect()
@@ -105,9 +105,9 @@ describe('redis for Node.js', () => {
 })
 
 const run = promisify(execFile)
-/** Debian's, which has python3-redis. */
+/** Debian's Python, which has python3-redis. */
 const python3 = '/usr/bin/python3'
-/** Undefined where the program is missing: the test is skipped then. */
+/** Returns the reason to skip a test if the program is missing. */
 const missing = async (program: string, ...args: string[]) =>
   run(program, args).then(
     () => false,
@@ -146,7 +146,7 @@ const [noPython, noCli, noBenchmark] = await Promise.all([
   missing('redis-benchmark', '--version'),
 ])
 
-describe('Redis’s clients outside of Node.js', () => {
+describe('Redis clients outside Node.js', () => {
   it('redis-py runs pipelines, transactions, locks and scans', { skip: noPython }, async () => {
     const { stdout } = await run(python3, ['-c', python, `${port}`, `${clusterPort}`])
     assert.equal(stdout, 'done\n')

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { ProtocolError, RespParser, respLimits } from '../../../src/wire/resp/parser.ts'
 
-/** The commands of these bytes, as they come in pieces that end at `cuts`. */
+/** Parses the commands in `bytes`, fed in chunks that end at `cuts`. */
 function parse(bytes: Buffer, cuts: readonly number[] = []): (string[] | null)[] {
   const commands: (string[] | null)[] = []
   const parser = new RespParser(words => commands.push(words?.map(word => word.toString('latin1')) ?? null))
@@ -23,7 +23,7 @@ const encode = (words: readonly Uint8Array[]) =>
   ])
 
 describe('commands of a Redis client', () => {
-  it('are the same however their bytes are cut', () => {
+  it('are the same however their bytes are split', () => {
     const words = fc.array(fc.uint8Array({ maxLength: 40 }), { minLength: 1, maxLength: 5 })
     const cuts = fc.array(fc.nat(), { maxLength: 12 })
     fc.assert(
@@ -35,20 +35,20 @@ describe('commands of a Redis client', () => {
     )
   })
 
-  it('may be a line, with quotes as redis-cli has them', () => {
+  it('may be inline, with the quoting rules of redis-cli', () => {
     assert.deepEqual(parse(Buffer.from('SET k "a \\x41\\n\\"b"\r\n\r\n  get \'it\\\'s\'  \n')), [
       ['SET', 'k', 'a A\n"b'],
       ['get', "it's"],
     ])
   })
 
-  it('have nothing of an argument that is too large, and go on behind it', () => {
+  it('discard an oversized argument, and parsing continues after it', () => {
     const large = Buffer.alloc(respLimits.bulkBytesMax + 1, 120)
     const bytes = Buffer.concat([encode([Buffer.from('SET'), large]), encode([Buffer.from('PING')])])
     assert.deepEqual(parse(bytes, [100_000, 5_000_000]), [null, ['PING']])
   })
 
-  it('end with what is no RESP', () => {
+  it('end at input that is not RESP', () => {
     for (const text of [
       '*x\r\n',
       '*9999999999\r\n',
@@ -62,7 +62,7 @@ describe('commands of a Redis client', () => {
     assert.throws(() => parse(Buffer.alloc(respLimits.lineBytesMax + 2, 97)), ProtocolError)
   })
 
-  it('may be anything: the parser refuses it or waits', () => {
+  it('may be arbitrary bytes, which the parser rejects or waits on', () => {
     const piece = fc.oneof(
       fc.constantFrom('*1\r\n', '$3\r\n', 'GET', '\r\n', '"', '*-1\r\n', '$0\r\n'),
       fc.string({ maxLength: 5 }),

@@ -23,7 +23,7 @@ describe('a Redis client on the node’s port', () => {
       seen += data
     })
   })
-  /** Sends lines, and waits for all of this. */
+  /** Sends `lines` and waits for all of `expected`. */
   const answers = async (lines: string, expected: string) => {
     seen = ''
     socket.write(`${lines}\r\n`)
@@ -31,7 +31,7 @@ describe('a Redis client on the node’s port', () => {
     assert.equal(seen, expected)
   }
 
-  it('is answered in the order of its commands', async () => {
+  it('gets replies in command order', async () => {
     await answers(
       'SET a 1\r\nGET a\r\nINCR a\r\nGET nope\r\nNOPE x',
       [
@@ -41,19 +41,19 @@ describe('a Redis client on the node’s port', () => {
     )
   })
 
-  it('speaks RESP3 once it has said so', async () => {
+  it('speaks RESP3 after HELLO 3', async () => {
     await answers('HSET h f v\r\nHGETALL h', ':1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n')
     socket.write('HELLO 3\r\n')
     await until('HELLO', () => seen.includes('modules'))
     await answers('HGETALL h\r\nGET nope', '%1\r\n$1\r\nf\r\n$1\r\nv\r\n_\r\n')
   })
 
-  it('has the commands on located things as well', async () => {
+  it('can use the geo object commands', async () => {
     await answers('geo.save fleet truck 33.5 -112.2\r\nGEO.GET fleet truck', '+OK\r\n$11\r\n33.5 -112.2\r\n')
     await answers('GEO.NEAREST fleet 33.5 -112.2', '*2\r\n$5\r\ntruck\r\n$13\r\n33.5 -112.2 0\r\n')
   })
 
-  it('hears of errors in Redis’s own words', async () => {
+  it('gets Redis’s error texts', async () => {
     await answers(
       'HSET h f v\r\nGET h\r\nGET\r\nSELECT 1',
       [
@@ -65,7 +65,7 @@ describe('a Redis client on the node’s port', () => {
     )
   })
 
-  it('may switch on the notifications that there are, and not off', async () => {
+  it('may enable the supported notifications, but not disable them', async () => {
     await answers(
       "CONFIG SET notify-keyspace-events Egx\r\nCONFIG GET notify*\r\nCONFIG SET notify-keyspace-events ''",
       [
@@ -75,7 +75,7 @@ describe('a Redis client on the node’s port', () => {
     )
   })
 
-  it('may say how Redis is to lay out its memory, and flush the functions that there are not', async () => {
+  it('may set Redis’s memory layout options and flush the empty function library', async () => {
     await answers(
       [
         'CONFIG SET hash-max-ziplist-entries 32 list-compress-depth 1',
@@ -92,7 +92,7 @@ describe('a Redis client on the node’s port', () => {
     )
   })
 
-  it('is not answered where it wants no answers', async () => {
+  it('gets no replies after it turns them off', async () => {
     const lines = [
       'CLIENT REPLY SKIP',
       'GET a',
@@ -106,7 +106,7 @@ describe('a Redis client on the node’s port', () => {
     await answers('CLIENT REPLY SKIP\r\nCLIENT REPLY ON\r\nECHO 3', '+OK\r\n$1\r\n3\r\n')
   })
 
-  it('has nothing of a transaction with a mistake in it', async () => {
+  it('applies nothing of a transaction that contains an error', async () => {
     await answers(
       'MULTI\r\nSET m 1\r\nGET\r\nEXEC\r\nGET m',
       [
@@ -116,7 +116,7 @@ describe('a Redis client on the node’s port', () => {
     )
   })
 
-  it('ends other clients by what they are, and none where it names none', async () => {
+  it('kills the clients that match a filter, and none without a filter', async () => {
     const other = connect(h.port, '127.0.0.1')
     other.write('PING\r\n')
     let heard = ''
@@ -143,22 +143,22 @@ describe('a Redis client on the node’s port', () => {
     await answers('COMMAND LIST FILTERBY ACLCAT nope\r\nCOMMAND LIST x', '*0\r\n-ERR syntax error\r\n')
   })
 
-  it('may not save inside of a transaction, as in Redis', async () => {
+  it('may not save inside a transaction, as in Redis', async () => {
     const refused = '-ERR Command not allowed inside a transaction'
     await answers('MULTI\r\nSAVE\r\nDISCARD', ['+OK', refused, '+OK\r\n'].join('\r\n'))
   })
 
-  it('is told what it did wrong, and let go', async () => {
+  it('gets an error and is disconnected after a protocol violation', async () => {
     socket.write('*1\r\nGET\r\n')
     await until('the end', () => socket.readableEnded)
     assert.equal(seen, "-ERR Protocol error: expected '$', got 'G'\r\n")
   })
 
-  it('gets what it asked for before it quits', async () => {
+  it('gets the replies to its commands before QUIT', async () => {
     socket.write('GET a\r\nQUIT\r\nGET a\r\n')
     await until('the end', () => socket.readableEnded)
     assert.equal(seen, '$1\r\n2\r\n+OK\r\n')
   })
 
-  it('has met nothing unexpected', () => assert.deepEqual(h.unexpected, []))
+  it('causes no unexpected errors', () => assert.deepEqual(h.unexpected, []))
 })

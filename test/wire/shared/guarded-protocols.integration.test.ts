@@ -34,7 +34,7 @@ p, anonymous, geo:public, write
 const names = ['alice', 'bob', 'rita', 'will', 'ops', 'idle']
 const secret = 'a secret that nodes share'
 
-/** What each is refused with; ok: the node is asked. */
+/** The error code of a rejected request, or `ok` if the request reaches the node. */
 type Outcome = 'ok' | 'PERMISSION_DENIED' | 'UNAUTHENTICATED'
 
 const usersText = names.map(name => lineFor(name, `${name}'s`)).join('\n')
@@ -60,7 +60,7 @@ function metadataOf(user: string | null): Metadata {
   return metadata
 }
 
-describe('rules before the doors', () => {
+describe('access rules', () => {
   let harness: Harness
   let access: AccessControl
   let clients: {
@@ -151,7 +151,7 @@ describe('rules before the doors', () => {
       ),
   }
 
-  /** What each may do; nothing else. */
+  /** The only operations that each user may perform. */
   const allowed: Readonly<Record<string, readonly string[]>> = {
     alice: ['consume'],
     bob: ['produce'],
@@ -170,7 +170,7 @@ describe('rules before the doors', () => {
     })
 
   for (const [user, may] of Object.entries(allowed))
-    it(`let ${user} do ${may.length === 0 ? 'nothing' : may.length > 5 ? 'everything' : may.join(' and ')} by gRPC`, async () => {
+    it(`let ${user} do ${may.length === 0 ? 'nothing' : may.length > 5 ? 'everything' : may.join(' and ')} over gRPC`, async () => {
       for (const name of Object.keys(calls))
         assert.equal(
           await outcomeOf(name, user),
@@ -179,13 +179,13 @@ describe('rules before the doors', () => {
         )
     })
 
-  it('refuse a wrong password, whatever is asked', async () => {
+  it('reject a wrong password for every request', async () => {
     for (const name of Object.keys(calls))
       if (name !== 'heartbeat' && name !== 'ask')
         assert.equal(await outcomeOf(name, 'wrong'), 'UNAUTHENTICATED', name)
   })
 
-  it('take nobody for a node who does not prove it', async () => {
+  it('treat a caller as a node only if it proves to be one', async () => {
     for (const user of [null, 'forger', 'certificate'])
       for (const name of Object.keys(calls))
         assert.equal(
@@ -207,7 +207,7 @@ describe('rules before the doors', () => {
     return answer.status
   }
 
-  it('hold for routes of HTTP', async () => {
+  it('apply to HTTP routes', async () => {
     const isRefused = async (...request: Parameters<typeof http>) =>
       [401, 403].includes(await http(...request))
     assert.equal(await isRefused('/kv/a1', 'rita'), false)
@@ -229,7 +229,7 @@ describe('rules before the doors', () => {
       assert.equal(await isRefused(path, 'ops'), false, path)
     }
     assert.equal(await http('/livez', null), 200)
-    // The page: its files are for all who log in, what it shows and does is not.
+    // Every authenticated user may load the files of the web UI. Its data and actions require permissions.
     assert.equal(await isRefused('/', null), false)
     assert.equal(await http('/login', null), 401)
     assert.equal(await isRefused('/login', 'rita'), false)
@@ -238,7 +238,7 @@ describe('rules before the doors', () => {
     assert.equal(await isRefused('/rebalance/pause', 'ops', 'POST'), false)
   })
 
-  it('show of namespaces those that one may read', async () => {
+  it('list only the namespaces that the user may read', async () => {
     const items = ['fleet', 'secret'].map(name => ({ key: fromLatin1(name), value: fromLatin1('1') }))
     const { service } = harness
     const before = service.onExecute
@@ -266,7 +266,7 @@ describe('rules before the doors', () => {
       socket.write(`${lines}\r\nQUIT\r\n`)
     })
 
-  it('hold for clients of Redis, by AUTH and HELLO', async () => {
+  it('apply to Redis clients through AUTH and HELLO', async () => {
     assert.match(await redis('GET a1'), /^-NOPERM /)
     assert.match(await redis('AUTH rita no\r\nGET a1'), /^-WRONGPASS .*\r\n-NOPERM /)
     assert.match(await redis('AUTH rita "rita\'s"\r\nSET a1 v'), /^\+OK\r\n-NOPERM rita may not write key:a1/)
@@ -277,7 +277,7 @@ describe('rules before the doors', () => {
     assert.match(await redis('HELLO 2 AUTH will "will\'s"\r\nACL WHOAMI'), /will/)
   })
 
-  it('hold for programs of Loggerhead, which can’t say who they are', async () => {
+  it('apply to Loggerhead clients, which cannot authenticate', async () => {
     const port = await harness.server.listen('127.0.0.1', 0, 'loggerhead-write')
     const answer = await new Promise<string>((resolve, reject) => {
       const socket = connectTo(port, '127.0.0.1')
@@ -291,7 +291,7 @@ describe('rules before the doors', () => {
     assert.match(answer, /^1\.0,saved\n1\.0,".*a caller without a name may not write geo:fleet/)
   })
 
-  it('change while connections stay', async () => {
+  it('change while connections stay open', async () => {
     assert.equal(await outcomeOf('get', 'rita'), 'ok')
     const before = await files()
     access.replace(await files('p, rita, stream:x, consume'))
@@ -304,7 +304,7 @@ describe('rules before the doors', () => {
     assert.equal(await outcomeOf('get', 'rita'), 'ok')
   })
 
-  it('report who was refused what, and no name that may be a password', async () => {
+  it('report who was denied what, but never a name that may be a password', async () => {
     assert.ok(refused.some(line => line.startsWith('rita: ') && line.includes('may not write key:a1')))
     assert.ok(
       refused.some(line => line.startsWith('a caller without a name: ') && line.includes('as a peer')),

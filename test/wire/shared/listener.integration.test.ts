@@ -13,7 +13,7 @@ import { startTlsServer } from '../../tls/tls-server.ts'
 import { startServer, until } from '../grpc/harness.ts'
 import { openCredentials } from '../unauthenticated.ts'
 
-/** Answers lines that begin with its name by themselves. */
+/** A protocol that responds to lines that start with its name. */
 class LineWire implements Wire {
   readonly name: string
   readonly alpn = []
@@ -44,7 +44,7 @@ interface Client {
   isClosed: boolean
 }
 
-describe('a port of several wires', () => {
+describe('a port with several protocols', () => {
   const refusals: Rejection[] = []
   const limits = { ...connectionLimits, handshakeMsMax: 300 }
   const connections = new Connections(
@@ -69,7 +69,7 @@ describe('a port of several wires', () => {
     return client
   }
 
-  it('gives a connection to the wire whose first bytes they are, all of them, however they come', async () => {
+  it('selects the protocol by the first bytes and passes all of them on, however they are split', async () => {
     const whole = open()
     whole.socket.write('apricot one\n')
     const pieces = open()
@@ -83,7 +83,7 @@ describe('a port of several wires', () => {
     for (const { socket } of [whole, pieces]) socket.destroy()
   })
 
-  it('says nothing before it knows, and closes in time who does not say enough; silence is no trouble', async () => {
+  it('sends nothing before detection, and times out an incomplete prefix but not a silent client', async () => {
     const [silent, unsure] = [open(), open()]
     unsure.socket.write('ap')
     await until('both are closed', () => silent.isClosed && unsure.isClosed)
@@ -94,7 +94,7 @@ describe('a port of several wires', () => {
     )
   })
 
-  it('closes what speaks none of them, and what would go on for ever, and says so', async () => {
+  it('closes and reports a connection with an unknown protocol or an endless prefix', async () => {
     const [stranger, endless] = [open(), open()]
     stranger.socket.write('GET / HTTP/1.1\r\n')
     endless.socket.write(`apple${'x'.repeat(listenerLimits.headBytesMax)}`)
@@ -103,14 +103,14 @@ describe('a port of several wires', () => {
     assert.equal(refusals.length, 2)
   })
 
-  it('may be a port of one wire alone', async () => {
+  it('may serve a single protocol', async () => {
     const own = open(await listener.listen('127.0.0.1', 0, [apricot]))
     own.socket.write('apple\n')
     await until('it is closed', () => own.isClosed)
     assert.equal(own.heard, '')
   })
 
-  it('lets each connection end in its own way when it drains, and accepts no other', async () => {
+  it('lets each protocol end its connections while draining, and accepts no new ones', async () => {
     const last = new Listener(connections, () => openCredentials(), systemClock, null)
     const at = await last.listen('localhost', 0, [apple])
     const client = open(at)

@@ -17,8 +17,8 @@ import { until } from '../grpc/harness.ts'
 const open = (port: number, afterMs: number) =>
   openStartupPort({ host: '127.0.0.1', port, clock: systemClock, certificates: null, afterMs })
 
-describe('the port of a node that opens its data', () => {
-  it('says that the process lives and that the node is not ready, and is free at once when closed', async () => {
+describe('the port of a node that is opening its data', () => {
+  it('reports live but not ready, and is released as soon as it is closed', async () => {
     const port = await freePort()
     const close = open(port, 0)
     const address = `http://127.0.0.1:${port}`
@@ -49,7 +49,7 @@ describe('the port of a node that opens its data', () => {
     own.close()
   })
 
-  it('speaks TLS where the node does, and asks nobody for a certificate', async () => {
+  it('uses TLS if the node does, and requests no client certificate', async () => {
     const port = await freePort()
     const own = new CertificateDirectory('node1').of('node1')
     const files = { nodeId: 'node1', server: own, peer: own }
@@ -73,7 +73,7 @@ describe('the port of a node that opens its data', () => {
     certificates.close()
   })
 
-  it('refuses connections at first: that tells peers that the process was down', async () => {
+  it('refuses connections at first, which shows peers that the process was down', async () => {
     const port = await freePort()
     const close = open(port, 60_000)
     await assert.rejects(fetch(`http://127.0.0.1:${port}/livez`))

@@ -1,17 +1,17 @@
 /**
- * A simulated cluster of three with one shard, as a script drives it. The node that leads the shard at first is `a`, the
- * others are `b` and `c`. What depends on the simulation's seed (indexes, terms, who wins an election) is not printed.
+ * A simulated three-node cluster with one shard, driven by a script. The shard's first leader is `a`, and the other
+ * nodes are `b` and `c`. Nothing that depends on the seed (indexes, terms, election winners) is printed.
  *
- *   boot kept=10            three nodes and their shard; a follower that lacks more than `kept` entries needs a snapshot
- *   propose                 one after another, a caller a line: `x a SET k v session=s/1/1`; `*` asks whoever leads
- *   write count=50          so many keys at whoever leads
- *   get node=c key=k        as it is there now
- *   cut node=c, heal        off from the others; until all replicas have applied the same again
- *   crash node=c, start node=c, crash all, start all    power off, and on
- *   hand-over to=c          until it leads
- *   damage node=c           its replica of the shard is found to be damaged
- *   replaced node=c         until the node holds another replica in its place, which votes
- *   status                  who leads, who votes, who has received a snapshot since, and whether all rows are the same
+ *   boot kept=10            starts the cluster; a follower that lacks more than `kept` entries needs a snapshot
+ *   propose                 runs calls in sequence, one per line: `x a SET k v session=s/1/1`; `*` means the leader
+ *   write count=50          writes that many keys through the leader
+ *   get node=c key=k        reads the node's local value
+ *   cut node=c, heal        partitions the node; reconnects it and waits until all replicas have caught up
+ *   crash node=c, start node=c, crash all, start all    powers nodes off and on
+ *   hand-over to=c          transfers leadership and waits until the node leads
+ *   damage node=c           marks the node's replica as damaged
+ *   replaced node=c         waits until a new voter on the node has replaced that replica
+ *   status                  prints the leader, the voters, new snapshot receivers, and whether all rows are equal
  */
 import assert from 'node:assert/strict'
 import type { Settled } from '../../../../src/shard/proposal.ts'
@@ -23,16 +23,16 @@ import type { Machine } from './script.ts'
 
 const shard = 0
 const deadlineMs = 5_000
-/** Simulated: how long a script waits for what must come. */
+/** How long a script waits for a condition, in simulated time. */
 const waitMs = 60_000
 
 export class ClusterMachine implements Machine {
   private cluster: SimCluster | null = null
   private readonly machines = new Map<string, SimMachine>()
   private readonly sessions = new Sessions()
-  /** The replica of the shard that was found damaged, by node. */
+  /** The damaged replica of each node. */
   private readonly damaged = new Map<string, number>()
-  /** Snapshots that each node's process had received when they were last counted. */
+  /** The number of snapshots that each node's process had received at the last count. */
   private readonly counted = new Map<string, number>()
 
   async run(directive: Directive): Promise<readonly string[]> {
@@ -101,7 +101,7 @@ export class ClusterMachine implements Machine {
     return replica
   }
 
-  /** Of the shard, where there is a process and it has one. */
+  /** The shard's replicas on running nodes. */
   private replicas(): { readonly name: string; readonly replica: Replica }[] {
     return [...this.machines].flatMap(([name, { node }]) => {
       const replica = node?.host.group(shard)
@@ -178,7 +178,7 @@ export class ClusterMachine implements Machine {
       }
       await world.run(world.nowMs + 500, () => this.leader()?.name === to)
     }
-    // Its first entry makes it know all that is committed.
+    // Once its first entry commits, the leader knows everything that is committed.
     await this.until('its first commit', () => this.replica(to).appliedTerm === this.replica(to).raft.term)
     return this.leader()?.name === to ? [`${to} leads`] : [`${to} does not lead`]
   }

@@ -1,31 +1,31 @@
 /**
- * One node alone, as a script drives it: a host with the real journal on a simulated disk, and peers that are made up.
- * A directive prints, in the order in which it happened:
+ * A single node driven by a script: a host with the real journal on a simulated disk, and fake peers. A directive
+ * prints these events in the order in which they happen:
  *
  *   write                            a batch goes to the journal: one write, one sync
- *     7: term 2 vote 7 commit 3, entries 2/4 to 2/5      (`nothing`: an answer waits for all before it, and that is there)
- *   synced                           … and is on disk
- *   n9: 7->9 MsgAppResp Term:2 …     a frame leaves for a node; its messages, if there are more, have a line each
- *   a: 1 at index 5                  a caller is told
- *   7 leads in term 2                what became of a replica
+ *     7: term 2 vote 7 commit 3, entries 2/4 to 2/5      (`nothing`: a response only waits for earlier writes)
+ *   synced                           the batch is on disk
+ *   n9: 7->9 MsgAppResp Term:2 …     a frame is sent to a node; several messages get one line each
+ *   a: 1 at index 5                  a caller gets its result
+ *   7 leads in term 2                a replica changes state
  *
  * Directives:
- *   disk                    a former life left these, a frame a line:
+ *   disk                    writes the journal of an earlier run, one frame per line:
  *                           `7 group=3 voters=(7@n1,8@n8) term=1 vote=7 commit=4 entries=1/2..1/5 reset`
- *   rot frame=2 byte=40     a bit of that byte of the frame flips while no process runs
- *   start, restart, kill    the process; a restart is behind kill -9: only what was synced is there
+ *   rot frame=2 byte=40     flips a bit in that byte of the frame while the process is down
+ *   start, restart, kill    control the process; a restart follows kill -9, so only synced data survives
  *   found group=3 replica=7, create group=3 replica=7, destroy replica=7
- *                           with `quiet`: only what became of it
+ *                           with `quiet`, these print only the resulting state
  *   campaign replica=7
- *   propose                 at the same time, a caller a line: `a 7 SET k v session=s/1/1` (session/sequence/acked below)
- *   fill replica=7 session=s from=2 to=1024    a caller for each sequence, told in sum
- *   receive from=n9         messages of a peer, one a line: `MsgApp 9->7 term=2 log=1/1 commit=1 entries=2/2..2/3`,
- *                           a granted vote with the log that it was asked for: `granted=1/3`
- *   stall, unstall          the disk hangs; it goes on
+ *   propose                 concurrent calls, one per line: `a 7 SET k v session=s/1/1` (session/sequence/acked below)
+ *   fill replica=7 session=s from=2 to=1024    makes one call per sequence number and prints a summary
+ *   receive from=n9         delivers peer messages, one per line: `MsgApp 9->7 term=2 log=1/1 commit=1 entries=2/2..2/3`;
+ *                           a granted vote names the log position of the request: `granted=1/3`
+ *   stall, unstall          make the disk hang and resume
  *   checkpoint replica=7
- *   run ms=1000             nothing but time
- *   get replica=7 key=k     as it is there now
- *   status                  all replicas of the node
+ *   run ms=1000             only advances the time
+ *   get replica=7 key=k     reads the replica's local value
+ *   status                  prints all replicas of the node
  */
 import { decodeEnvelope } from '../../../../src/commands/machine/envelope.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../../../src/lib/bytes.ts'
@@ -41,7 +41,7 @@ import { describeMessage } from '../describe.ts'
 import { ask, describeSettled, parseCall, peek, Sessions } from './operations.ts'
 import type { Machine } from './script.ts'
 
-/** Long enough for a write and all that follows from it, shorter than a tick. */
+/** Long enough for a write and all of its effects, but shorter than a tick. */
 const settleMs = 20
 /** How long a caller waits. */
 const deadlineMs = 5_000
@@ -62,7 +62,7 @@ class WatchedHost extends LoneHost {
       removing: () => {},
       removed: replica => this.tell(`tombstone of ${replica} synced`),
     })
-    // In place, so that what leaves stands between what was written before and after it.
+    // Frames are recorded as they are sent, so that they appear in order with the writes around them.
     const { sent } = life
     const push = sent.push.bind(sent)
     sent.push = (...frames) => {
@@ -83,7 +83,7 @@ export class NodeMachine implements Machine {
   private readonly lone = new WatchedHost()
   private readonly sessions = new Sessions()
   private readonly frames: number[] = []
-  /** What was last said of each replica. */
+  /** The last printed state of each replica. */
   private said = new Map<number, string>()
   private isRunning = false
 
@@ -159,7 +159,7 @@ export class NodeMachine implements Machine {
     return replica
   }
 
-  /** It may wait for a disk that hangs: the script goes on. */
+  /** Waits only briefly, because the promise may depend on a hung disk and the script must continue. */
   private async soon(promise: Promise<void>): Promise<void> {
     promise.catch((error: Error) => void this.lone.happened.push(`failed: ${error.message}`))
     await this.lone.run(settleMs)
@@ -231,7 +231,7 @@ export class NodeMachine implements Machine {
 
   private receive(directive: Directive): void {
     const messages = directive.input.map(parseMessage)
-    // Nothing is looked up by the group of a peer's message: the replica's id says all.
+    // The group of a peer's message is not used for lookups, because the replica ID is enough.
     this.lone.host.receive(
       argOf(directive, 'from') ?? '',
       messages.map(message => ({ group: 0, message })),
@@ -279,7 +279,7 @@ function describeFrame(node: string, messages: readonly Message[]): string[] {
   return [`${node}:`, ...lines.flatMap(line => line.split('\n')).map(line => `  ${line}`)]
 }
 
-/** Its commands in place of their bytes. */
+/** Replaces the entry's bytes with the text of its commands. */
 function readable(entry: Entry): Entry {
   if (entry.data.byteLength === 0) return entry
   const { operations } = decodeEnvelope(entry.data)
@@ -287,7 +287,7 @@ function readable(entry: Entry): Entry {
   return { ...entry, data: fromUtf8(text) }
 }
 
-/** Words `key=value` of a line; a bare word is its own value. */
+/** Parses the `key=value` words of a line. A bare word is its own value. */
 function wordsOf(line: string): Directive {
   return { line: 0, name: '', input: [], expected: [], args: parseWords(line) }
 }

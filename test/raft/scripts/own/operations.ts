@@ -1,4 +1,4 @@
-/** What callers bring and what they are told, in the words of the scripts. */
+/** The script syntax for calls and their results. */
 import { commands } from '../../../../src/commands/table.ts'
 import { RoundhouseError } from '../../../../src/errors.ts'
 import type { SessionUse } from '../../../../src/keyspace/sessions.ts'
@@ -7,8 +7,8 @@ import type { Settled } from '../../../../src/shard/proposal.ts'
 import type { Replica } from '../../../../src/shard/replica.ts'
 
 /**
- * `a 7 SET k v session=s/1/1`: a caller, where it asks, its command, and its session/sequence/acknowledged below. A session
- * is made when it is first named, or so many minutes before or after: `s@-56/1/1`.
+ * `a 7 SET k v session=s/1/1` is a caller, its target, its command, and its session/sequence/acknowledged-below. A
+ * session is created when it is first named. `s@-56/1/1` shifts its creation time by that many minutes.
  */
 export interface Call {
   readonly caller: string
@@ -36,7 +36,7 @@ export function parseCall(line: string): Call {
   return { caller, where, command, args, session }
 }
 
-/** The sessions of a script by their names: an id begins with the time at which it was first used. */
+/** The sessions of a script, by name. An ID starts with the time of its first use. */
 export class Sessions {
   private readonly ids = new Map<string, Uint8Array>()
 
@@ -70,7 +70,7 @@ export function ask(
   replica.enqueueWrite({ operations: [{ command, args: args.map(fromUtf8) }], session, deadline, settle })
 }
 
-/** `withIndex`: where a script knows every entry. */
+/** `withIndex` is for scripts that control every entry. */
 export function describeSettled(settled: Settled, withIndex: boolean): string {
   if (settled.ok) {
     const replies = settled.replies.map(describeReply).join(' ')
@@ -95,7 +95,7 @@ function describeReply(reply: Extract<Settled, { ok: true }>['replies'][number])
   }
 }
 
-/** What a key holds at a replica as it is there, however old. */
+/** Reads a key from a replica's local state, however stale. */
 export function peek(replica: Replica, key: string): string {
   const reply = replica.peek(commands.get('GET')!, [fromUtf8(key)])
   return reply === null ? 'no answer' : describeReply(reply)

@@ -1,11 +1,10 @@
 /**
- * Plays all scripts of this folder: what etcd's have nothing for, because it begins above its Raft. Many groups behind
- * one journal, what is on disk before what leaves, sessions, quarantine. Each *.txt says in its first lines what it
- * shows; node-machine.ts and cluster-machine.ts say what their words mean (a script that begins with `boot` is of the
- * latter).
+ * Runs all scripts in this folder. They cover the layers above Raft, which etcd's scripts do not: many groups in one
+ * journal, what must be on disk before a message is sent, sessions and quarantine. The first lines of each *.txt say
+ * what it shows. node-machine.ts defines the directives, or cluster-machine.ts for a script that starts with `boot`.
  *
  *   npm test -- test/raft/scripts/own/own.test.ts
- *   npx tsx test/raft/scripts/own/own.test.ts --rewrite     writes what happens into the scripts: read the difference
+ *   npx tsx test/raft/scripts/own/own.test.ts --rewrite     writes the actual output into the scripts; review the diff
  */
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -17,7 +16,7 @@ import { NodeMachine } from './node-machine.ts'
 import { play } from './script.ts'
 
 const folder = import.meta.dirname
-/** What a machine says when it broke, or two replicas hold different rows. */
+/** Matches the output of a machine that failed, or whose replicas hold different rows. */
 const trouble = /^(error|violation|failed): /m
 const isRewriting = process.argv.includes('--rewrite')
 const names = readdirSync(folder)
@@ -25,10 +24,10 @@ const names = readdirSync(folder)
   .sort()
 
 describe('our own scripts', () => {
-  it('are there', () => assert.ok(names.length >= 8, `${names.length} scripts`))
+  it('exist', () => assert.ok(names.length >= 8, `${names.length} scripts`))
 
   for (const name of names)
-    it(`play as written: ${name.slice(0, -'.txt'.length).replaceAll('-', ' ')}`, async () => {
+    it(`run as written: ${name.slice(0, -'.txt'.length).replaceAll('-', ' ')}`, async () => {
       const path = join(folder, name)
       const text = readFileSync(path, 'utf8')
       const isCluster = parse(text)[0]?.name === 'boot'
@@ -46,7 +45,7 @@ describe('a script', () => {
     return { run: async () => left.shift()!() }
   }
 
-  it('that answers as written is answered as it was', async () => {
+  it('is reproduced unchanged if its output matches', async () => {
     const first = () => ['one', 'two']
     assert.equal(
       await play(
@@ -57,7 +56,7 @@ describe('a script', () => {
     )
   })
 
-  it('that answers otherwise differs there, and nowhere else', async () => {
+  it('differs only where its output does not match', async () => {
     const first = () => ['one']
     const happened = await play(
       text,
@@ -66,7 +65,7 @@ describe('a script', () => {
     assert.equal(happened, text.replace('two\n', '').replace('\nx\n', '\nnothing\n'))
   })
 
-  it('ends where it broke, and says so', async () => {
+  it('stops at a failure and reports it', async () => {
     const broken = () => {
       throw new Error('no such thing')
     }

@@ -1,21 +1,21 @@
 /**
- * A script of ours: directives in the form of the public ones (../datadriven.ts), each with all that happened because of
- * it. It is read as documentation and compared as a whole.
+ * Our own script format: directives like the public ones (../datadriven.ts), each followed by all of its effects. A
+ * script serves as documentation and is compared as a whole.
  *
  *   # comment
  *   directive arg key=value list=(a,b)
- *   input, a line each
+ *   input, one item per line
  *   ----
- *   what happened, a line each, up to a blank line
+ *   the events, one per line, up to a blank line
  */
 import { type Directive, parse } from '../datadriven.ts'
 
 export interface Machine {
-  /** Runs one directive; what happened, in order. */
+  /** Runs one directive and returns its events in order. */
   run(directive: Directive): Promise<readonly string[]>
 }
 
-/** Plays a script and answers its text with what happened. What throws is written down as such, and ends it. */
+/** Runs a script and returns its text with the actual output. An exception is recorded and ends the script. */
 export async function play(text: string, machine: Machine): Promise<string> {
   const lines = text.split('\n')
   const rewritten: string[] = []
