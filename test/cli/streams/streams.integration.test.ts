@@ -383,7 +383,7 @@ describe('the stream subcommands', () => {
       async () => {
         await run(`stream create ${code}.text`)
         const { exit, out, err } = await run(`produce ${code}.text --timeout 4s`, lines)
-        const ofUnknown = unknown === 0 ? '' : `, of ${unknown} it is not known`
+        const ofUnknown = unknown === 0 ? '' : `; the outcome of ${unknown} more is unknown`
         const start = `2000 records were acknowledged before that${ofUnknown}\nerror: `
         assert.deepEqual([exit, out, err.slice(0, start.length)], [75, '', start])
       },
