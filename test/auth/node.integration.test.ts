@@ -135,7 +135,7 @@ describe('a real node with users and rules', () => {
       has('refusal', 'alice', /may not produce stream:orders/) &&
       has('refusal', 'ops', /may not produce stream:audit/) &&
       has('administration', 'ops', /^create stream orders$/) &&
-      cluster.nodes.every(({ id }) => has('rules', id, /^took/))
+      cluster.nodes.every(({ id }) => has('rules', id, /^reloaded/))
     for await (const { value } of as('auditor').consume('audit', { from: 'earliest', follow: true })) {
       found.push(JSON.parse(value) as Record<string, string>)
       if (isThere()) break

@@ -556,9 +556,9 @@ const chunks: Family = {
     const stream = Object.assign(new EventEmitter(), { write: () => true, cancel: () => {} })
     const channel = {
       address: '10.0.0.9:8080',
-      begin: () => ({ neverSent: () => false, end: () => {} }),
+      startCall: () => ({ neverSent: () => false, end: () => {} }),
       client: { makeBidiStreamRequest: () => stream },
-      heard: () => {},
+      recordResponse: () => {},
     } as unknown as Channel
     let bulk: BulkStream | null = null
     return {
