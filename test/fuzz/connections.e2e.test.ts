@@ -427,7 +427,8 @@ describe('a node with a low open file limit', () => {
       socket.resume()
       return socket
     })
-    await eventually('it has closed what is too much', 10_000, () => open === 199)
+    // The session above is one of the 200 client connections, and 25 more are reserved.
+    await eventually('it has closed the excess', 10_000, () => open === 199 + 25)
     for (let i = 0; i < 100; i++) assert.equal(await write(), ok)
     assert.doesNotMatch(output, /"level":"(error|fatal)"|EMFILE/)
     for (const socket of sockets) socket.destroy()
