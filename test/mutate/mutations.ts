@@ -4,7 +4,7 @@
  */
 export interface Mutation {
   readonly name: string
-  /** What this breaks, and how it would hurt. */
+  /** The bug and its consequence. */
   readonly why: string
   readonly file: string
   readonly find: string
@@ -12,129 +12,129 @@ export interface Mutation {
 }
 
 export const mutations: readonly Mutation[] = [
-  // --- Located things ---------------------------------------------------------------------------------------------------
+  // --- Geo objects ------------------------------------------------------------------------------------------------------
   {
     name: 'moved-thing-stays-behind',
-    why: 'A thing that moves keeps its row where it was: an area shows it twice, or where it is no more.',
+    why: 'A moved object keeps its old cell row: an area query returns it twice, or at its old position.',
     file: 'src/keyspace/geo/objects.ts',
     find: 'if (oldCell !== cell) rows.delete(oldCell)',
     replace: '',
   },
   {
     name: 'area-forgets-its-moment',
-    why: 'What changes while a long answer is given leaves nothing behind: its pages are of different moments.',
+    why: 'Old values are not retained during a paged query, so its pages reflect different points in time.',
     file: 'src/keyspace/geo/objects.ts',
     find: 'this.views.note(namespace, id, value, this.keys.logNowMs)',
     replace: '',
   },
   {
     name: 'answers-of-parts-swapped',
-    why: 'Of the shards that one request asks, each gets the answer of the first.',
+    why: 'Every shard of a multi-shard request gets the result of the first shard.',
     file: 'src/node/routing/router.ts',
     find: 'answer.then(found => found[i] ?? null)',
     replace: 'answer.then(found => found[0] ?? null)',
   },
   {
     name: 'deleted-thing-stays-in-fence',
-    why: 'Deletion and expiry are no exits: whoever counts events believes that the thing is still there.',
+    why: 'Deletion and expiry emit no exit event, so a consumer believes that the object is still inside.',
     file: 'src/keyspace/geo/objects.ts',
     find: 'this.fences.changed(namespace, id, object, null)',
     replace: '',
   },
   {
     name: 'fence-forgets-where-things-were',
-    why: 'A thing that moves within a fence enters it again and again.',
+    why: 'An object that moves within a fence emits an enter event on every move.',
     file: 'src/keyspace/geo/fences.ts',
     find: "stays ? 'inside' : 'enter'",
     replace: "'enter'",
   },
   {
     name: 'expired-thing-leaves-unnoticed',
-    why: 'A thing whose time is over is gone, and no fence tells that it left.',
+    why: 'An object expires, and no fence emits an exit event.',
     file: 'src/keyspace/geo/fences.ts',
     find: "if (isOver) this.emit(fence, 'exit', id, old.position, old.expiresAtMs!)",
     replace: '',
   },
   {
     name: 'leaving-is-no-exit',
-    why: 'A thing that moves out of a fence is not reported.',
+    why: 'An object that moves out of a fence is not reported.',
     file: 'src/keyspace/geo/fences.ts',
     find: "else if (stays) this.emit(fence, 'exit', id, position ?? old.position, logNowMs)",
     replace: '',
   },
   {
     name: 'expired-thing-is-still-inside',
-    why: 'A thing that expired and is saved again has left the fence, and then moves within it.',
+    why: 'An expired object that is saved again exits the fence, and is then reported as moving within it.',
     file: 'src/keyspace/geo/fences.ts',
     find: 'const stays = was && !isOver',
     replace: 'const stays = was',
   },
   {
     name: 'fence-ignores-who-is-there',
-    why: 'A fence that is to begin with all things inside begins with none.',
+    why: 'A fence that should start with the objects already inside it starts empty.',
     file: 'src/keyspace/geo/fences.ts',
     find: "after: isInitial ? '' : null",
     replace: 'after: null',
   },
   {
     name: 'old-fences-replace-new',
-    why: 'A list of fences that comes late replaces a newer one: fences are gone, and their events with them.',
+    why: 'A delayed list of fences replaces a newer one, which deletes fences and their events.',
     file: 'src/keyspace/geo/fences.ts',
     find: 'if (version <= this.version) return',
     replace: '',
   },
   {
     name: 'old-expiry-outlives-save',
-    why: 'A thing that is saved again without an expiry is deleted when the old one is due.',
+    why: 'An object that is saved again without an expiry is deleted at its old expiry time.',
     file: 'src/keyspace/geo/objects.ts',
     find: 'if (old.expiresAtMs !== null && old.expiresAtMs !== expiresAtMs)',
     replace: 'if (false)',
   },
   {
     name: 'edge-is-outside',
-    why: 'An area does not have what is on its eastern edge.',
+    why: 'An area excludes the points on its eastern edge.',
     file: 'src/geometry/area.ts',
     find: 'longitude >= west && longitude <= east\n}',
     replace: 'longitude >= west && longitude < east\n}',
   },
   {
     name: 'box-ends-at-antimeridian',
-    why: 'An area over the antimeridian has only its western part.',
+    why: 'An area that crosses the antimeridian covers only its western part.',
     file: 'src/geometry/area.ts',
     find: '{ west: -180, east },',
     replace: '',
   },
   {
     name: 'polygon-without-edges',
-    why: 'What lies on an edge of a polygon is inside or not, depending on the side.',
+    why: 'A point on the edge of a polygon is inside or outside, depending on which edge it is.',
     file: 'src/geometry/area.ts',
     find: 'if (side === 0 && isBeside) return true',
     replace: '',
   },
   {
     name: 'circle-searched-in-part',
-    why: 'The cells that are searched for a circle are narrower than it is.',
+    why: 'The cells searched for a circle do not cover its full width.',
     file: 'src/geometry/area.ts',
     find: 'const side = width * (1 + slackDegrees)',
     replace: 'const side = width / 2',
   },
   {
     name: 'area-without-its-rim',
-    why: 'Cells that an area covers in part are left out of the search.',
+    why: 'The search skips cells that an area covers only partly.',
     file: 'src/geometry/cover.ts',
     find: 'next.forEach(take)',
     replace: '',
   },
   {
     name: 'page-repeats-its-last',
-    why: 'The next page of an answer begins with the last thing of the one before.',
+    why: 'A page of results repeats the last object of the previous page.',
     file: 'src/keyspace/geo/objects.ts',
     find: 'if (after !== null && id <= after) continue\n        const',
     replace: 'if (after !== null && id < after) continue\n        const',
   },
   {
     name: 'nearest-by-shard',
-    why: 'The nearest things come shard by shard: the first is not the nearest, and with a limit others are missing.',
+    why: 'Nearest objects are returned shard by shard: the order is wrong, and a limit drops nearer objects.',
     file: 'src/commands/geo/geo-nearest.ts',
     find: 'order.sort(byDistance)',
     replace: '',
@@ -143,14 +143,14 @@ export const mutations: readonly Mutation[] = [
   // --- Backups ----------------------------------------------------------------------------------------------------------
   {
     name: 'copy-of-earlier-checkpoint',
-    why: 'A backup takes the latest checkpoint as it is: it lacks what was acknowledged since.',
+    why: 'A backup uses the existing checkpoint, so it lacks the writes acknowledged since then.',
     file: 'src/node/backup/shard-copies.ts',
     find: 'await this.checkpointed(replica, at ?? (await this.confirmed(replica)))',
     replace: '',
   },
   {
     name: 'restored-over-what-is-there',
-    why: 'A restore that is run again adds to the keys that it has written: their elements are there twice.',
+    why: 'A repeated restore appends to the keys that it already wrote, which duplicates their elements.',
     file: 'src/commands/keys/load.ts',
     find: "if (how === 'replace') keyspace.deleteKey(key)",
     replace: '',
@@ -173,7 +173,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'up-to-date-by-and',
-    why: 'A later last term no longer wins over a longer log: a candidate needs both, and the one log that is complete may lose (§5.4.1).',
+    why: 'A candidate needs both a later last term and a longer log, so the only complete log may lose the election (§5.4.1).',
     file: 'src/raft/raft-log.ts',
     find: 'return lastTerm > term || (lastTerm === term && lastIndex >= this.lastIndex())',
     replace: 'return lastTerm >= term && lastIndex >= this.lastIndex()',
@@ -187,14 +187,14 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'lead-before-own-vote',
-    why: 'A leader whose own vote is not on disk crashes, comes back in an older term and leads the same term twice.',
+    why: 'A leader crashes before its own vote is durable, restarts in an older term and leads the same term twice.',
     file: 'src/raft/raft.ts',
     find: 'if (this.tracker.votes.get(this.id) !== true) return',
     replace: '',
   },
   {
     name: 'old-leader-accepted',
-    why: 'The append of a deposed leader is accepted as if it were of this term (§5.1).',
+    why: 'An append from a deposed leader is accepted as if it belonged to the current term (§5.1).',
     file: 'src/raft/raft.ts',
     find: '} else if (message.term !== 0 && message.term < this.term) {',
     replace: "} else if (message.term !== 0 && message.term < this.term && message.kind !== 'MsgApp') {",
@@ -208,21 +208,21 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'pre-votes-elect',
-    why: 'Votes are not cleared before the election: those for the question whether it could be won count for the election itself (thesis §9.6).',
+    why: 'Pre-votes are not cleared before the election, so they count as real votes (thesis §9.6).',
     file: 'src/raft/raft.ts',
     find: '    this.tracker.resetVotes()\n    const last',
     replace: '    const last',
   },
   {
     name: 'pre-vote-moves-vote',
-    why: 'An answer to a pre-vote replaces the vote that was cast in this term: the voter votes twice.',
+    why: 'Responding to a pre-vote overwrites the vote cast in this term, so the voter votes twice.',
     file: 'src/raft/raft.ts',
     find: '      if (!isPreVote) {\n        this.electionElapsed = 0',
     replace: '      {\n        this.electionElapsed = 0',
   },
   {
     name: 'campaign-over-change',
-    why: 'A replica campaigns by a configuration that a committed change has replaced: two majorities need not meet.',
+    why: 'A replica campaigns in a configuration that a committed change has replaced: two majorities may not overlap.',
     file: 'src/raft/raft.ts',
     find: '    if (this.hasUnappliedConfChange()) return\n    this.startCampaign(kind)',
     replace: '    this.startCampaign(kind)',
@@ -231,7 +231,7 @@ export const mutations: readonly Mutation[] = [
   // --- Replication ----------------------------------------------------------------------------------------------------
   {
     name: 'acknowledge-before-sync',
-    why: 'Votes and acknowledgements are sent before what they promise is on disk.',
+    why: 'Votes and acknowledgments are sent before the state that they promise is durable.',
     file: 'src/raft/raft.ts',
     find: 'this.messagesAfterAppend.push(message)',
     replace: 'this.messages.push(message)',
@@ -245,7 +245,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'commit-past-quorum',
-    why: 'One replica fewer than a majority commits.',
+    why: 'An entry commits with one replica fewer than a majority.',
     file: 'src/raft/quorum.ts',
     find: 'return scratch[count - quorumOf(voters)]!',
     replace: 'return scratch[Math.min(count - 1, count - quorumOf(voters) + 1)]!',
@@ -259,14 +259,14 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'late-append-truncates',
-    why: 'A shorter append that comes late cuts off acknowledged entries behind it (§5.3: only a conflict truncates).',
+    why: 'A delayed, shorter append truncates the acknowledged entries after it (§5.3: only a conflict truncates).',
     file: 'src/raft/raft-log.ts',
     find: 'if (this.matchTerm(entry.index, entry.term)) continue',
     replace: 'if (entry.index <= this.committed) continue',
   },
   {
     name: 'commit-of-refused-append',
-    why: 'The commit index of a refused append is accepted: entries that are not the leader’s count as committed.',
+    why: 'The commit index of a rejected append is accepted, so entries that the leader does not have count as committed.',
     file: 'src/raft/raft-log.ts',
     find: 'if (!this.matchTerm(index, term)) return null',
     replace:
@@ -295,7 +295,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'storage-ack-of-any-term',
-    why: 'The acknowledgement of a replaced write counts for its replacement.',
+    why: 'The acknowledgment of an overwritten entry counts for its replacement.',
     file: 'src/raft/raft.ts',
     find: '// Snapshots are not affected: they hold only committed entries, which cannot be replaced.',
     replace: 'this.log.unstable.stableTo(message.index, this.log.term(message.index) ?? 0)',
@@ -309,7 +309,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'match-outlives-leadership',
-    why: 'A replica that leads again goes by what followers had acknowledged in its earlier term, though it was overwritten since.',
+    why: 'A re-elected leader trusts the acknowledgments of its earlier term, although those entries were overwritten since.',
     file: 'src/raft/raft.ts',
     find: 'if (id === this.id) progress.match = last',
     replace: 'progress.match = id === this.id ? last : this.tracker.progress.get(id)!.match',
@@ -323,7 +323,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'answer-before-write-ends',
-    why: 'A repeated append is answered at once, though the write of its entries is still under way.',
+    why: 'A duplicate append is acknowledged immediately, while its entries are still being written.',
     file: 'src/shard/ready.ts',
     find: 'const isDurable = !isUpdate && !journal.isPending(replica.id)',
     replace: 'const isDurable = !isUpdate && !journal.isQueued(replica.id)',
@@ -332,7 +332,7 @@ export const mutations: readonly Mutation[] = [
   // --- Configurations and moves ---------------------------------------------------------------------------------------
   {
     name: 'two-changes-at-once',
-    why: 'A second change of configuration is proposed while the first is under way (thesis §4.1).',
+    why: 'A second configuration change is proposed while the first is in progress (thesis §4.1).',
     file: 'src/raft/raft.ts',
     find: "if (this.pendingConfIndex > this.log.applied) return 'confChangePending'",
     replace: '',
@@ -346,21 +346,21 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'old-configuration-after-restart',
-    why: 'A restarted replica uses the configuration of its creation, not that of its checkpoint.',
+    why: 'A restarted replica uses its initial configuration instead of the one in its checkpoint.',
     file: 'src/shard/configuration.ts',
     find: 'const configuration = isForced ? noted : saved',
     replace: 'const configuration = noted',
   },
   {
     name: 'replica-id-reused',
-    why: 'The register gives out an id for the second time.',
+    why: 'The cluster metadata assigns the same ID twice.',
     file: 'src/metadata/commands.ts',
     find: 'storeCluster(keyspace, { ...cluster, nextReplica, nextOperation: cluster.nextOperation + 1 })',
     replace: 'storeCluster(keyspace, { ...cluster, nextOperation: cluster.nextOperation + 1 })',
   },
   {
     name: 'delete-before-move-confirmed',
-    why: 'A replica deletes its rows when the plan leaves it out, before the group has removed it.',
+    why: 'A replica deletes its rows as soon as the placement omits it, before the group has removed it.',
     file: 'src/metadata/metadata.ts',
     find: 'const named = [...record.voters, ...record.learners, ...record.former, ...wanted]',
     replace: 'const named = record.operation === null ? [...record.voters, ...record.learners] : wanted',
@@ -374,21 +374,21 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'change-without-joint',
-    why: 'A change of several voters takes effect at once, without a joint configuration: old and new majorities need not meet (§6).',
+    why: 'A change of several voters skips the joint configuration: the old and new majorities may not overlap (§6).',
     file: 'src/raft/confchange.ts',
     find: '  for (const id of tracker.config.voters) next.outgoing.add(id)\n',
     replace: '\n',
   },
   {
     name: 'unknown-id-is-out',
-    why: 'A node whose copy of the register is old takes a new replica for a removed one, and deletes it.',
+    why: 'A node with outdated cluster metadata mistakes a new replica for a removed one and deletes it.',
     file: 'src/metadata/metadata.ts',
     find: '  if (replica >= metadata.nextReplica) return false\n  const record',
     replace: '  const record',
   },
   {
     name: 'install-keeps-configuration',
-    why: 'A replica that installed a snapshot goes on with its old configuration.',
+    why: 'A replica keeps its old configuration after it installs a snapshot.',
     file: 'src/shard/replica.ts',
     find: '    this.configuration = decodeConfiguration(meta.configuration)\n    this.appliedIndex',
     replace: '    this.appliedIndex',
@@ -404,7 +404,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'truncate-on-corruption',
-    why: 'The log is cut at the first invalid frame, as if it were a torn write: acknowledged entries are lost silently.',
+    why: 'The log is truncated at the first invalid frame, as for a torn write: acknowledged entries are silently lost.',
     file: 'src/storage/journal-recovery.ts',
     find: 'const rows = position + header.length <= bytes.length ? decodeRecords(bytes, header) : null',
     replace:
@@ -441,7 +441,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'opening-frame-forgets-votes',
-    why: 'A new segment begins without the votes: they are lost with the old segment.',
+    why: 'A new segment omits the votes, so they are lost with the old segment.',
     file: 'src/storage/journal-log.ts',
     find: "kind: 'full',\n      replica,\n      hardState,",
     replace: "kind: 'full',\n      replica,\n      hardState: { ...hardState, vote: 0 },",
@@ -458,13 +458,13 @@ export const mutations: readonly Mutation[] = [
     why: 'A failed sync is repeated: the kernel reports success, and the pages are lost (fsyncgate).',
     file: 'src/storage/journal.ts',
     find: 'this.isToBeTriedAgain(error, () => this.commit(frame))) return',
-    // Without the write: bytes that are written again are synced for real, and nothing would be lost.
+    // Repeats only the sync. Rewritten bytes would really be synced, and nothing would be lost.
     replace:
       'this.isToBeTriedAgain(error, () => this.commit(frame))) return; if (error !== null && frame.chunks.length > 0) return this.commit({ ...frame, chunks: [] })',
   },
   {
     name: 'batch-forgets-first-hard-state',
-    why: 'Of two Readies in one batch, the second, which changes no vote, erases the vote of the first.',
+    why: 'When a batch holds two Readies and the second has no vote change, it erases the vote of the first.',
     file: 'src/shard/journal-batch.ts',
     find: 'hardState: later.hardState ?? earlier.hardState,',
     replace: 'hardState: later.hardState,',
@@ -508,28 +508,28 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'install-keeps-clock',
-    why: 'After a snapshot was installed, the replica goes on with its old log clock and revision.',
+    why: 'A replica keeps its old log clock and revision after it installs a snapshot.',
     file: 'src/shard/replica.ts',
     find: '    this.machine.reload()\n',
     replace: '',
   },
   {
     name: 'applied-over-snapshot',
-    why: 'Entries that waited to be applied are applied to the rows of a newer snapshot.',
+    why: 'Entries that were queued for apply are applied on top of a newer snapshot.',
     file: 'src/shard/ready.ts',
     find: '    replica.dropApplicable()\n',
     replace: '',
   },
   {
     name: 'entries-before-reset',
-    why: 'Entries that come during the installation of a snapshot are written before the log is reset for it: the reset deletes them.',
+    why: 'Entries that arrive while a snapshot is installed are written before the log is reset, and the reset deletes them.',
     file: 'src/shard/ready.ts',
     find: "const isForStorage = message.kind === 'MsgStorageAppend' || message.kind === 'MsgStorageApply'",
     replace: "const isForStorage = message.kind === 'MsgStorageApply'",
   },
   {
     name: 'passed-over-is-refused',
-    why: 'A write whose entry a snapshot passed over is called refused, though it may be in the snapshot.',
+    why: 'A write whose entry was replaced by a snapshot is reported as rejected, although the snapshot may contain it.',
     file: 'src/shard/replica.ts',
     find: "const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot replaced the entry' })\n      write?.settle({ ok: false, error, isDefinite: false })",
     replace: 'const error = this.notLeader()\n      write?.settle({ ok: false, error, isDefinite: true })',
@@ -538,21 +538,21 @@ export const mutations: readonly Mutation[] = [
   // --- Quarantine -----------------------------------------------------------------------------------------------------
   {
     name: 'damaged-replica-speaks',
-    why: 'A replica that may have lost acknowledged entries goes on voting and acknowledging.',
+    why: 'A replica that may have lost acknowledged entries continues to vote and to acknowledge.',
     file: 'src/shard/recovery.ts',
     find: 'if (damaged !== null && damaged.to > applied.index + 1)',
     replace: 'if (damaged !== null && damaged.to < 0)',
   },
   {
     name: 'quarantine-forgotten',
-    why: 'A restart lifts the quarantine: the replica answers heartbeats, votes and confirms reads.',
+    why: 'A restart lifts the quarantine: the replica responds to heartbeats, votes and confirms reads.',
     file: 'src/shard/recovery.ts',
     find: 'if (noted?.quarantined !== undefined) return noted.quarantined',
     replace: '',
   },
   {
     name: 'lost-entries-unnoticed',
-    why: 'A replica does not notice that a leader counts on entries which it has lost.',
+    why: 'A replica does not detect that it has lost entries that the leader relies on.',
     file: 'src/raft/raft.ts',
     find: "return (kind === 'MsgHeartbeat' || kind === 'MsgCommit') && commit > this.log.lastIndex()",
     replace: "return (kind === 'MsgHeartbeat' || kind === 'MsgCommit') && commit < 0",
@@ -561,63 +561,63 @@ export const mutations: readonly Mutation[] = [
   // --- Reads, sessions, clocks ----------------------------------------------------------------------------------------
   {
     name: 'read-acks-outlive-their-term',
-    why: 'Numbers of reads begin anew with each leadership, answers of the last one count: a minority confirms a read.',
+    why: 'Read IDs restart in each term of leadership, so responses from an earlier term count: a minority confirms a read.',
     file: 'src/raft/read-only.ts',
     find: '    this.acked.clear()\n',
     replace: '',
   },
   {
     name: 'read-without-confirmation',
-    why: 'A leader answers reads without confirming that it still leads (thesis §6.4).',
+    why: 'A leader serves reads without confirming its leadership (thesis §6.4).',
     file: 'src/raft/raft.ts',
     find: "if (this.config.readOnly === 'leaseBased' || this.tracker.isSoleVoter(this.id)) {",
     replace: 'if (this.id !== none) {',
   },
   {
     name: 'read-before-first-commit',
-    why: 'A new leader answers reads before it knows how far its predecessor committed (§8).',
+    why: 'A new leader serves reads before it knows the commit index of its predecessor (§8).',
     file: 'src/raft/raft.ts',
     find: 'if (!this.hasCommittedInTerm()) {',
     replace: 'if (this.id === none) {',
   },
   {
     name: 'read-before-applied',
-    why: 'A confirmed read is answered before its index is applied.',
+    why: 'A confirmed read is served before its index is applied.',
     file: 'src/shard/replica.ts',
     find: 'if (group.index > this.appliedIndex) this.confirmed.push(group)',
     replace: 'if (group.index < 0) this.confirmed.push(group)',
   },
   {
     name: 'stale-read-after-restart',
-    why: 'After a restart, a replica answers stale reads with older rows than before.',
+    why: 'After a restart, a replica serves stale reads from older rows than before.',
     file: 'src/shard/replica.ts',
     find: 'return isReplayed && this.freshFrom !== null && this.appliedIndex >= this.freshFrom',
     replace: 'return true',
   },
   {
     name: 'wrong-entry-acknowledged',
-    why: 'A caller is told "done" when another leader’s entry is applied at the index of its own.',
+    why: 'A write is reported as successful when another leader’s entry is applied at its index.',
     file: 'src/shard/replica.ts',
     find: 'if (waiting.term !== entry.term || applied === null)',
     replace: 'if (applied === null)',
   },
   {
     name: 'one-sequence-instead-of-window',
-    why: 'A session remembers its last sequence only: a late copy of an earlier one is applied again.',
+    why: 'A session remembers only its last sequence number, so a delayed duplicate of an earlier write is applied again.',
     file: 'src/keyspace/sessions.ts',
     find: 'const below = lowerBound(row.sequences, row.mark)',
     replace: 'const below = lowerBound(row.sequences, use.sequence)',
   },
   {
     name: 'stale-sequence-applied',
-    why: 'A sequence below the mark, whose reply is no longer kept, is applied again.',
+    why: 'A write below the acknowledged sequence number, whose reply has been discarded, is applied again.',
     file: 'src/keyspace/sessions.ts',
     find: 'if (use.sequence < mark)',
     replace: 'if (use.sequence < 0)',
   },
   {
     name: 'expire-by-own-clock',
-    why: 'Each replica judges expiry by its own clock: replicas differ.',
+    why: 'Each replica decides expiry by its own clock, so the replicas diverge.',
     file: 'src/shard/replica.ts',
     find: 'applied = this.machine.applyInBatch(entry.index, entry.data, entry.term)',
     replace:
@@ -633,42 +633,42 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'step-believed-at-once',
-    why: 'The cluster’s time follows wall clocks that have just been set: a step of all of them, taken back after a minute, expires every TTL.',
+    why: 'Cluster time follows wall clock steps immediately: a one-minute jump of all clocks expires every TTL.',
     file: 'src/node/cluster/cluster-clock.ts',
     find: 'if (nowMs - this.step.sinceMs < holdMs) return',
     replace: '',
   },
   {
     name: 'step-caught-up-at-once',
-    why: 'A step of all clocks that lasts is caught up with by a jump, not within an hour.',
+    why: 'After a lasting step of all clocks, cluster time jumps instead of converging within an hour.',
     file: 'src/node/cluster/cluster-clock.ts',
     find: 'if (gap > chaseMsMax) this.origin = walls',
     replace: 'if (gap > 0) this.origin = walls',
   },
   {
     name: 'start-by-own-clock',
-    why: 'A node that starts takes its own clock for the time, not what the running nodes tell.',
+    why: 'A starting node trusts its own clock instead of the time that the running nodes report.',
     file: 'src/node/cluster/cluster-clock.ts',
     find: 'if (running.length > 0) this.origin = this.preferOwn(median(running, running[0]!))',
     replace: 'if (running.length > 0) this.origin = this.ownWall',
   },
   {
     name: 'stale-read-of-expired',
-    why: 'A replica of a quiet shard answers stale reads with keys that expired long ago, as no entry has told it the time.',
+    why: 'A replica of an idle shard returns long-expired keys to stale reads, because no entry has advanced its clock.',
     file: 'src/shard/replica.ts',
     find: 'this.staleMs = Math.max(this.staleMs, Math.floor(clusterMs - clocksApartMsMax - lagMs))',
     replace: '',
   },
   {
     name: 'expired-without-clock-entry',
-    why: 'A read answers with what the leader’s clock calls expired, as long as no write has moved the log’s.',
+    why: 'A read returns keys that have expired by the leader’s clock until a write advances the log clock.',
     file: 'src/commands/machine/machine.ts',
     find: "return this.keyspace.clockWanted ? { kind: 'clock-wanted' } : result",
     replace: 'return result',
   },
   {
     name: 'tick-burst-after-stall',
-    why: 'A process that stalled runs its missed ticks at once: it campaigns against a living leader, or steps down.',
+    why: 'A stalled process runs all missed ticks at once, so it campaigns against a live leader or steps down.',
     file: 'src/shard/host.ts',
     find: 'if (isTick) this.tickAll()',
     replace:
@@ -676,7 +676,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'offset-left-out',
-    why: 'The end of a partition is one more than it has records: offsets have a gap.',
+    why: 'The end offset of a partition is one too high, which leaves a gap in the offsets.',
     file: 'src/keyspace/streams/partitions.ts',
     find: 'records.reduce((end, { count }) => end + count, found.end)',
     replace: 'records.reduce((end, { count }) => end + count, found.end + 1)',
@@ -711,14 +711,14 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'time-in-files-only',
-    why: 'A time is looked up in the files only, not among the records in memory: the reader gets earlier records.',
+    why: 'A timestamp lookup searches only the files, not the records in memory, so the reader gets earlier records.',
     file: 'src/storage/record-logs.ts',
     find: 'waiting > 0 || segments === null',
     replace: 'segments === null',
   },
   {
     name: 'time-in-the-last-file',
-    why: 'A time is looked up in the newest file only: the reader misses records.',
+    why: 'A timestamp lookup searches only the newest file, so the reader misses records.',
     file: 'src/log/segmented-log.ts',
     find: 'each => each.firstMs < timeMs',
     replace: '() => true',
@@ -732,21 +732,21 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'read-at-applied',
-    why: 'A new leader answers reads as of what it has applied, not of what is committed.',
+    why: 'A new leader serves reads at its applied index instead of the commit index.',
     file: 'src/raft/raft.ts',
     find: 'this.readOnly.add(request, this.log.committed, this.id)',
     replace: 'this.readOnly.add(request, this.log.applied, this.id)',
   },
   {
     name: 'later-write-acknowledges-earlier',
-    why: 'A session forgets the answers to earlier writes when a later one arrives: they are applied again.',
+    why: 'A session discards the replies to earlier writes when a later one arrives, so their retries are applied again.',
     file: 'src/keyspace/sessions.ts',
     find: 'const below = lowerBound(row.sequences, row.mark)',
     replace: 'const below = lowerBound(row.sequences, use.sequence)',
   },
   {
     name: 'read-joins-earlier-round',
-    why: 'A read is confirmed by heartbeats that were sent before it came: the leader may have been replaced meanwhile.',
+    why: 'A read is confirmed by heartbeats sent before it arrived, although the leader may have been replaced since.',
     file: 'src/raft/read-only.ts',
     find: '    this.latest++\n',
     replace: '    if (this.waiting.length === 0) this.latest++\n',
@@ -760,7 +760,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'mark-goes-back',
-    why: 'A late write moves the mark of its session back: writes below it are applied again.',
+    why: 'A delayed write lowers the acknowledged sequence number of its session, so earlier writes are applied again.',
     file: 'src/keyspace/sessions.ts',
     find: 'row.mark = Math.max(row.mark, use.ackedBelow)',
     replace: 'row.mark = use.ackedBelow',
@@ -776,21 +776,21 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'node-uncommitted-unbounded',
-    why: 'Each group keeps its limit of uncommitted bytes, but the node has none.',
+    why: 'Each group limits its uncommitted bytes, but the node has no overall limit.',
     file: 'src/shard/host.ts',
     find: 'bytesLeft -= replica.raft.uncommittedBytes',
     replace: 'bytesLeft -= 0',
   },
   {
     name: 'window-of-bytes-ignored',
-    why: 'Appends to a follower that does not answer are limited by number, not by bytes.',
+    why: 'Appends to an unresponsive follower are limited by count, not by bytes.',
     file: 'src/raft/tracker.ts',
     find: 'return this.used === this.messagesMax || (this.bytesMax !== 0 && this.usedBytes >= this.bytesMax)',
     replace: 'return this.used === this.messagesMax',
   },
   {
     name: 'inbox-unbounded',
-    why: 'Messages to a process that gets no processor time pile up.',
+    why: 'Messages to a stalled process accumulate without a limit.',
     file: 'src/shard/host.ts',
     find: 'if (this.inbox.length >= this.limits.inboxMax) {',
     replace: 'if (this.inbox.length < 0) {',
@@ -839,7 +839,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'changes-unbounded',
-    why: 'Changes of keys are kept for watches and never dropped.',
+    why: 'The key changes retained for watches are never discarded.',
     file: 'src/keyspace/watch/changes.ts',
     find: 'if (this.bytes > this.bytesMax || this.next - this.first > changeLimits.changesMax) this.trim()',
     replace: '',
@@ -855,30 +855,30 @@ export const mutations: readonly Mutation[] = [
   // --- Addresses ------------------------------------------------------------------------------------------------------
   {
     name: 'address-behind-the-quorum',
-    why: 'What the register says of a node’s address counts before what the node says: after a change of all addresses nobody finds the quorum that could change the register.',
+    why: 'Addresses in the cluster metadata override those that nodes announce: after all addresses change, no quorum can form to update the metadata.',
     file: 'src/node/cluster/node-table.ts',
     find: 'return this.detector.view.member(node)?.peerAddress ?? this.addresses.get(node)?.peer ?? null',
     replace: 'return this.addresses.get(node)?.peer ?? this.detector.view.member(node)?.peerAddress ?? null',
   },
 
-  // --- Cuts -----------------------------------------------------------------------------------------------------------
+  // --- Network partitions ---------------------------------------------------------------------------------------------
   {
     name: 'cut-leader-waited-for',
-    why: 'A call that was on its way to a leader that is cut off waits there until its deadline, though others have elected another one.',
+    why: 'A call in flight to a partitioned leader waits until its deadline, although a new leader has been elected.',
     file: 'src/node/routing/forwarded-calls.ts',
     find: 'if (sentMs <= beforeMs && (isElsewhere || isCutOff)) giveUp()',
     replace: 'if (sentMs <= beforeMs && isElsewhere && isCutOff) giveUp()',
   },
   {
     name: 'cut-off-and-silent',
-    why: 'A node that reaches no quorum lets each call wait, and calls itself ready.',
+    why: 'A node that cannot reach a quorum blocks every call and reports itself as ready.',
     file: 'src/node/cluster/status.ts',
     find: 'return voters.length === 0 || heard.length > voters.length / 2',
     replace: 'return voters.length >= 0 || heard.length > voters.length / 2',
   },
   {
     name: 'given-up-is-undone',
-    why: 'A write that was on its way to a leader that is cut off counts as refused, and is applied when the connection goes on.',
+    why: 'A write in flight to a partitioned leader is reported as rejected, and is applied when the connection recovers.',
     file: 'src/node/routing/forwarded-calls.ts',
     find: "reject(new RoundhouseError('OUTCOME_UNKNOWN', { why }))",
     replace: "reject(new RoundhouseError('NOT_READY', { why }))",
@@ -887,7 +887,7 @@ export const mutations: readonly Mutation[] = [
   // --- Releases -------------------------------------------------------------------------------------------------------
   {
     name: 'unknown-entry-skipped',
-    why: 'A replica skips an entry that its release does not know, and differs from the others.',
+    why: 'A replica skips an entry that its release does not support, and diverges from the others.',
     file: 'src/shard/replica.ts',
     find: "this.halt(error.message, error.code !== 'UNSUPPORTED_ENTRY')\n      return",
     replace: "if (error.code !== 'UNSUPPORTED_ENTRY') return this.halt(error.message)",
@@ -910,14 +910,14 @@ export const mutations: readonly Mutation[] = [
   // --- Consumer groups ------------------------------------------------------------------------------------------------
   {
     name: 'fenced-commit-taken',
-    why: 'A consumer that stalled in the middle of a commit finishes it after the partition has got another owner.',
+    why: 'A consumer that stalled during a commit completes it after the partition has been reassigned.',
     file: 'src/keyspace/groups/groups.ts',
     find: 'if (generation < found.generation)',
     replace: 'if (generation < 0)',
   },
   {
     name: 'partition-given-early',
-    why: 'A partition gets a new owner before the old one has given it up: two consumers read it.',
+    why: 'A partition is reassigned before its old owner has released it, so two consumers read it.',
     file: 'src/keyspace/groups/rebalance.ts',
     find: 'if (held.has(key)) target.awaits.set(key, partitions[place]!)',
     replace: 'if (held.size < 0) target.awaits.set(key, partitions[place]!)',
@@ -948,28 +948,28 @@ export const mutations: readonly Mutation[] = [
   // --- The log of a node ----------------------------------------------------------------------------------------------
   {
     name: 'log-waited-for',
-    why: 'A line that does not fit into the queue is written at once: a log that hangs stops the node.',
+    why: 'A line that does not fit in the queue is written synchronously, so a blocked log stalls the node.',
     file: 'src/lib/log-writer.ts',
     find: 'this.dropped++',
     replace: 'this.dropped += 1 + this.sink.writeNow(new Uint8Array())',
   },
   {
     name: 'log-gap-miscounted',
-    why: 'Lines that a full disk cost are not all counted: a reader of the log believes that nothing happened.',
+    why: 'Some lines lost to a full disk are not counted, so the log hides the loss.',
     file: 'src/lib/log-writer.ts',
     find: 'this.dropped++',
     replace: 'this.dropped = 1',
   },
   {
     name: 'unknown-old-session-taken',
-    why: 'A session that was forgotten is taken for a new one: what it has written is written again.',
+    why: 'An expired session is treated as new, so its writes are applied again.',
     file: 'src/keyspace/sessions.ts',
     find: 'if (-aheadMs >= limits.sessionIdleMs - limits.sessionAheadMs)',
     replace: 'if (logNowMs < 0)',
   },
   {
     name: 'late-write-is-refused',
-    why: 'A write that is still under way is called refused, and its client writes it anew.',
+    why: 'A write that is still in progress is reported as rejected, and its client sends it again as a new write.',
     file: 'src/shard/replica.ts',
     find: '      write.settle({ ok: false, error, isDefinite: false })',
     replace: '      write.settle({ ok: false, error: this.notLeader(), isDefinite: true })',
@@ -1006,7 +1006,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'clone-gossips-at-once',
-    why: 'A clone announces its address before it has looked for the original, and takes over its Raft traffic.',
+    why: 'A clone announces its address before checking for the original, and takes over its Raft traffic.',
     file: 'src/node/cluster/heartbeats.ts',
     find: "processGuard.mayAnnounce ? (membership.clusterId ?? '') : ''",
     replace: "membership.clusterId ?? ''",
@@ -1035,28 +1035,28 @@ export const mutations: readonly Mutation[] = [
   // --- Pipelines ------------------------------------------------------------------------------------------------------
   {
     name: 'batch-passes-a-read',
-    why: 'A batch of writes takes along those behind a read: the read sees what was sent after it.',
+    why: 'A batch includes writes that follow a read in the pipeline, so the read sees later writes.',
     file: 'src/node/routing/write-batch.ts',
     find: '|| isOver(write)) break',
     replace: '|| isOver(write)) continue',
   },
   {
     name: 'lost-batch-is-refused',
-    why: 'Of a batch without an answer only the first write counts as unknown: the others are called refused, and were applied.',
+    why: 'When a batch gets no response, only its first write is reported as unknown: the others are applied but reported as rejected.',
     file: 'src/node/routing/shard-calls.ts',
     find: 'else if (isUnknown(outcome)) batch[i]!.unknown ??= outcome',
     replace: '',
   },
   {
     name: 'retry-leaves-the-line',
-    why: 'Writes of a pipeline that were refused together are tried again in any order.',
+    why: 'Pipelined writes that were rejected together are retried in arbitrary order.',
     file: 'src/node/routing/shard-calls.ts',
     find: 'if (before !== null) await before',
     replace: '',
   },
   {
     name: 'any-row-retracted',
-    why: 'A row that is put and deleted between two checkpoints leaves no tombstone: the checkpointed one comes back.',
+    why: 'A row that is put and deleted between two checkpoints leaves no tombstone, so its checkpointed version reappears.',
     file: 'src/storage/state.ts',
     find: 'isPutOnce(key) && ',
     replace: '',

@@ -167,14 +167,14 @@ const roles: readonly { role: string; make: () => TestNode }[] = [
 
 describe('terms', () => {
   for (const { role, make } of roles)
-    it(`a ${role} that sees a higher term takes it over and follows (§5.1)`, () => {
+    it(`a ${role} that sees a higher term adopts it and becomes a follower (§5.1)`, () => {
       const node = make()
       assert.equal(roleOf(node), role)
       node.raft.step(from(2, 'MsgApp', { term: 7, index: 1, logTerm: 1 }))
       assert.deepEqual([roleOf(node), node.raft.term, node.raft.lead], ['follower', 7, 2])
     })
 
-  it('a request of an older term changes nothing (§5.1)', () => {
+  it('a request with an older term changes nothing (§5.1)', () => {
     const node = withLog([1, 1], { term: 4 })
     const before = { ...node.raft.status(), log: termsOf(node) }
     node.raft.step(from(3, 'MsgVote', { term: 3, index: 9, logTerm: 3 }))
@@ -189,7 +189,7 @@ describe('terms', () => {
     assert.deepEqual({ ...node.raft.status(), log: termsOf(node) }, before)
   })
 
-  it('a leader of an older term is told the newer one, so that it steps down (§5.1)', () => {
+  it('a leader of an older term is sent the newer term so that it steps down (§5.1)', () => {
     const node = withLog([1], { term: 4, checkQuorum: true })
     node.raft.step(from(3, 'MsgHeartbeat', { term: 2 }))
     const [answer] = settle(node)
@@ -200,7 +200,7 @@ describe('terms', () => {
     assert.deepEqual([roleOf(old), old.raft.term], ['follower', 4])
   })
 
-  it('term and vote are on disk before an answer that depends on them leaves (§5.1, figure 2)', () => {
+  it('term and vote are durable before a response that depends on them is sent (§5.1, figure 2)', () => {
     const node = withLog([1])
     node.raft.step(from(2, 'MsgVote', { term: 5, index: 1, logTerm: 1 }))
     assert.deepEqual(kindsOf(take(node)), [])
@@ -211,7 +211,7 @@ describe('terms', () => {
 })
 
 describe('elections', () => {
-  it('a server starts as a follower, and stays one while it hears a leader (§5.2)', () => {
+  it('a server starts as a follower and remains one while a leader contacts it (§5.2)', () => {
     const node = testNode({ voters: three }, plain)
     assert.equal(roleOf(node), 'follower')
     for (let i = 0; i < 20; i++) {
@@ -221,7 +221,7 @@ describe('elections', () => {
     assert.deepEqual([roleOf(node), node.raft.term], ['follower', 1])
   })
 
-  it('a vote granted, too, puts off an election of its own (§5.2)', () => {
+  it('granting a vote resets the election timer (§5.2)', () => {
     const node = withLog([1])
     node.raft.raft.setElectionTimeout(electionTick)
     tick(node, electionTick - 1)
@@ -230,7 +230,7 @@ describe('elections', () => {
     assert.equal(roleOf(node), 'follower')
   })
 
-  it('a refused one does not (§5.2)', () => {
+  it('rejecting a vote does not reset the election timer (§5.2)', () => {
     const node = withLog([1, 2])
     node.raft.raft.setElectionTimeout(electionTick)
     tick(node, electionTick - 1)
@@ -239,7 +239,7 @@ describe('elections', () => {
     assert.equal(roleOf(node), 'candidate')
   })
 
-  it('a follower that hears of nobody raises its term, votes for itself and asks all others at once (§5.2)', () => {
+  it('a follower that times out increments its term, votes for itself and requests votes in parallel (§5.2)', () => {
     const node = testNode({ voters: [1, 2, 3, 4, 5] }, plain)
     ticksToCampaign(node)
     const { role, term, vote } = node.raft.basicStatus()
@@ -249,7 +249,7 @@ describe('elections', () => {
     assert.ok(requests.every(each => each.term === 1))
   })
 
-  it('a majority of all voters elects, of those that answer it does not (§5.2)', () => {
+  it('a candidate needs a majority of all voters, not just of those that respond (§5.2)', () => {
     const outcomes = [
       { size: 1, granted: 0, refused: 0, role: 'leader' },
       { size: 2, granted: 0, refused: 0, role: 'candidate' },
@@ -274,7 +274,7 @@ describe('elections', () => {
     }
   })
 
-  it('a vote counts once, however often it arrives (§5.2)', () => {
+  it('a duplicate vote counts only once (§5.2)', () => {
     const node = testNode({ voters: [1, 2, 3, 4, 5] }, plain)
     node.raft.campaign()
     settle(node)
@@ -282,7 +282,7 @@ describe('elections', () => {
     assert.equal(roleOf(node), 'candidate')
   })
 
-  it('a server votes for one candidate a term, who asks first; he may ask again (§5.2)', () => {
+  it('a server votes for only the first candidate of a term, and grants its repeated request (§5.2)', () => {
     const node = withLog([1])
     for (const candidate of [2, 3, 2])
       node.raft.step(from(candidate, 'MsgVote', { term: 2, index: 1, logTerm: 1 }))
@@ -294,7 +294,7 @@ describe('elections', () => {
     ])
   })
 
-  it('it remembers over a restart for whom it voted (§5.2, figure 2)', () => {
+  it('a server remembers its vote across a restart (§5.2, figure 2)', () => {
     const node = testNode({ voters: three }, { ...plain, hardState: { term: 2, vote: 2, commit: 0 } })
     for (const candidate of [3, 2]) node.raft.step(from(candidate, 'MsgVote', { term: 2 }))
     const answers = settle(node).map(({ to, reject }) => [to, reject])
@@ -304,12 +304,12 @@ describe('elections', () => {
     ])
   })
 
-  it('a new leader tells everybody at once (§5.2)', () => {
+  it('a new leader contacts all servers immediately (§5.2)', () => {
     const node = withLog([1])
     assert.deepEqual(kindsOf(win(node, [2])), ['MsgApp to 2', 'MsgApp to 3'])
   })
 
-  it('a candidate that hears a leader of its term or a later one follows it, of an older one it goes on (§5.2)', () => {
+  it('a candidate follows a leader of the same or a later term, but not of an older term (§5.2)', () => {
     for (const [term, role] of [
       [1, 'candidate'],
       [2, 'follower'],
@@ -322,7 +322,7 @@ describe('elections', () => {
     }
   })
 
-  it('a split vote elects nobody, and each times out into a new election with a new term (§5.2)', () => {
+  it('a split vote elects no leader, and each candidate times out and starts a new term (§5.2)', () => {
     const cluster = new Cluster({ voters: [1, 2, 3, 4] })
     cluster.at(1).raft.campaign()
     cluster.at(2).raft.campaign()
@@ -340,7 +340,7 @@ describe('elections', () => {
     assert.deepEqual([roleOf(cluster.at(1)), cluster.at(1).raft.term], ['leader', 2])
   })
 
-  it('an election timeout is drawn anew each time, evenly from T to 2T - 1 (§5.2)', () => {
+  it('each election timeout is drawn uniformly from T to 2T - 1 (§5.2)', () => {
     const node = testNode({ voters: three }, plain)
     const drawn = Array.from({ length: 1_000 }, () => ticksToCampaign(node))
     const counts = new Map<number, number>()
@@ -352,7 +352,7 @@ describe('elections', () => {
     for (const [ticks, count] of counts) assert.ok(count > 60 && count < 140, `${ticks} ticks ${count} times`)
   })
 
-  it('mostly one server alone times out first, so split votes are rare (§5.2)', () => {
+  it('usually a single server times out first, so split votes are rare (§5.2)', () => {
     const nodes = [1, 2, 3, 4, 5].map(seed =>
       testNode({ voters: three }, { ...plain, random: new Prng(seed) }),
     )
@@ -366,7 +366,7 @@ describe('elections', () => {
     assert.ok(ties < 300, `${ties} of 1,000`)
   })
 
-  it('a leader sends heartbeats to all, always (§5.2)', () => {
+  it('a leader keeps sending heartbeats to all followers (§5.2)', () => {
     const node = testNode({ voters: three }, { ...plain, heartbeatTick: 3 })
     elect(node)
     for (let round = 0; round < 5; round++) {
@@ -379,7 +379,7 @@ describe('elections', () => {
 })
 
 describe('log replication', () => {
-  it('a leader appends what clients bring and sends it to all others at the same time (§5.3)', () => {
+  it('a leader appends a proposal and sends it to all followers in parallel (§5.3)', () => {
     const node = testNode({ voters: three }, plain)
     elect(node)
     node.raft.propose(fromUtf8('a'))
@@ -391,7 +391,7 @@ describe('log replication', () => {
       assert.deepEqual({ index, logTerm, entries }, { index: 1, logTerm: 1, entries: [entry] })
   })
 
-  it('an entry is committed once a majority has it on disk, the leader among them or not (§5.3)', () => {
+  it('an entry commits once it is durable on a majority, with or without the leader (§5.3)', () => {
     const outcomes = [
       { size: 1, acks: [1], isCommitted: true },
       { size: 3, acks: [1], isCommitted: false },
@@ -415,7 +415,7 @@ describe('log replication', () => {
     }
   })
 
-  it('committing an entry commits all before it, those of former leaders too (§5.3)', () => {
+  it('committing an entry commits all earlier entries, including those of former leaders (§5.3)', () => {
     const node = withLog([1, 2, 2])
     win(node, [2])
     node.raft.step(from(2, 'MsgAppResp', { term: 3, index: 4 }))
@@ -431,7 +431,7 @@ describe('log replication', () => {
     )
   })
 
-  it('a follower that learns of a commit applies what it covers, in log order (§5.3)', () => {
+  it('a follower applies committed entries in log order (§5.3)', () => {
     const node = testNode({ voters: three }, plain)
     node.raft.step(from(2, 'MsgApp', { entries: entriesOf([1, 1, 1]) }))
     settle(node)
@@ -444,13 +444,13 @@ describe('log replication', () => {
     )
   })
 
-  it('a follower commits no further than what the leader has just compared (§5.3, figure 2)', () => {
+  it('a follower does not commit beyond the entries that an append has matched (§5.3, figure 2)', () => {
     const node = withLog([1, 1, 1])
     node.raft.step(from(2, 'MsgApp', { term: 2, entries: entriesOf([1]), commit: 3 }))
     assert.equal(commitOf(node), 1)
   })
 
-  it('nor does a heartbeat tell it of more than it is known to have (§5.3)', () => {
+  it('a heartbeat carries no commit index beyond the follower’s match index (§5.3)', () => {
     const cluster = new Cluster({ voters: three })
     cluster.campaign(1)
     cluster.isLost = ({ to }) => to === 3
@@ -467,7 +467,7 @@ describe('log replication', () => {
     )
   })
 
-  it('a follower refuses an append whose preceding entry it does not have (§5.3)', () => {
+  it('a follower rejects an append if it lacks the preceding entry (§5.3)', () => {
     for (const [index, logTerm, reject] of [
       [0, 0, false],
       [1, 1, false],
@@ -484,7 +484,7 @@ describe('log replication', () => {
     }
   })
 
-  it('an entry that conflicts with the leader’s goes, with all behind it; one that agrees stays (§5.3)', () => {
+  it('a follower truncates its log at the first conflicting entry and keeps matching entries (§5.3)', () => {
     for (const [after, terms, log] of [
       [2, [3], [1, 2, 3]],
       [1, [3, 4], [1, 3, 4]],
@@ -501,7 +501,7 @@ describe('log replication', () => {
     }
   })
 
-  it('the same append again changes nothing and is acknowledged again (§5.5)', () => {
+  it('a duplicate append changes nothing and is acknowledged again (§5.5)', () => {
     const node = withLog([1])
     const append = from(2, 'MsgApp', { term: 2, index: 1, logTerm: 1, entries: entriesOf([2, 2], 1) })
     for (let i = 0; i < 2; i++) {
@@ -525,7 +525,7 @@ describe('log replication', () => {
     { name: 'has others of two terms', terms: [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3] },
   ]
   for (const { name, terms } of figure7)
-    it(`a leader makes the log equal to its own of a follower that ${name} (§5.3, figure 7)`, () => {
+    it(`a leader repairs the log of a follower that ${name} (§5.3, figure 7)`, () => {
       const leader = withLog(leaderLog, { term: 7 })
       const follower = withLog(terms, { term: 7, id: 2 })
       let inFlight = win(leader, [3])
@@ -544,7 +544,7 @@ describe('log replication', () => {
       assert.ok(appends <= 4, `${appends} appends`)
     })
 
-  it('a leader repeats what was lost until the follower has it, also after it answered its client (§5.3)', () => {
+  it('a leader resends lost entries until the follower has them, even after replying to the client (§5.3)', () => {
     const cluster = new Cluster({ voters: three })
     cluster.campaign(1)
     cluster.isLost = ({ to }) => to === 3
@@ -555,7 +555,7 @@ describe('log replication', () => {
     assert.deepEqual([cluster.at(3).raft.lastIndex, commitOf(cluster.at(3))], [6, 6])
   })
 
-  it('one slow follower holds nobody up (§5.3, §2)', () => {
+  it('one slow follower does not delay commits (§5.3, §2)', () => {
     const cluster = new Cluster({ voters: three })
     cluster.campaign(1)
     cluster.isLost = ({ to }) => to === 3
@@ -568,7 +568,7 @@ describe('log replication', () => {
 })
 
 describe('safety', () => {
-  it('a request for a vote says where the candidate’s log ends (§5.4.1)', () => {
+  it('a vote request identifies the candidate’s last entry (§5.4.1)', () => {
     const node = withLog([1, 2, 2])
     node.raft.campaign()
     for (const { kind, term, index, logTerm } of take(node))
@@ -594,7 +594,7 @@ describe('safety', () => {
     }
   })
 
-  it('nobody is elected who lacks a committed entry (§5.4.1)', () => {
+  it('a candidate that lacks a committed entry is not elected (§5.4.1)', () => {
     const cluster = new Cluster({ voters: three })
     cluster.campaign(1)
     cluster.isLost = ({ to }) => to === 3
@@ -607,7 +607,7 @@ describe('safety', () => {
     assert.deepEqual(termsOf(cluster.at(3)).slice(0, 2), [1, 1])
   })
 
-  it('entries of an earlier term are not committed by counting who has them (§5.4.2)', () => {
+  it('entries of an earlier term are not committed by counting replicas (§5.4.2)', () => {
     for (const [acknowledged, commit] of [
       [1, 0],
       [2, 0],
@@ -665,7 +665,7 @@ describe('safety', () => {
     comesBack(cluster, 5)
   }
 
-  it('an entry of an earlier term may be lost though a majority has it: it was never called committed (§5.4.2, figure 8 d)', () => {
+  it('an uncommitted entry of an earlier term may be lost even if a majority has it (§5.4.2, figure 8 d)', () => {
     const cluster = figure8()
     assert.deepEqual(
       [3, 4].map(id => cluster.at(1).raft.progressOf(id)?.match),
@@ -679,7 +679,7 @@ describe('safety', () => {
     )
   })
 
-  it('with an entry of the leader’s own term behind it, it is committed and can’t be lost (§5.4.2, figure 8 e)', () => {
+  it('an entry of an earlier term commits with a later entry of the leader’s term and cannot be lost (§5.4.2, figure 8 e)', () => {
     const cluster = figure8()
     cluster.only(1, 3, 4)
     cluster.heartbeat(1)
@@ -694,7 +694,7 @@ describe('safety', () => {
   })
 })
 
-describe('a configuration', () => {
+describe('membership changes', () => {
   const change = (...changes: ConfChange['changes']): ConfChange => ({
     transition: 'auto',
     changes,
@@ -702,7 +702,7 @@ describe('a configuration', () => {
   })
   const joint = { voters: [1, 4, 5], votersOutgoing: three }
 
-  it('that is joint elects with majorities of the old and of the new, apart (§6)', () => {
+  it('a joint election needs separate majorities of the old and the new voters (§6)', () => {
     for (const [granted, isElected] of [
       [[2, 3], false],
       [[4, 5], false],
@@ -716,7 +716,7 @@ describe('a configuration', () => {
     }
   })
 
-  it('that is joint commits with majorities of both, and sends every entry to both (§6)', () => {
+  it('a joint configuration replicates to both sets of voters and commits with a majority of each (§6)', () => {
     const node = testNode(joint, plain)
     elect(node)
     node.raft.propose(fromUtf8('a'))
@@ -738,13 +738,13 @@ describe('a configuration', () => {
     assert.equal(commitOf(node), 3)
   })
 
-  it('that is joint may be led by a server of the old that is not of the new (§6)', () => {
+  it('a server that is only among the old voters may lead a joint configuration (§6)', () => {
     const node = testNode({ voters: [2, 3], votersOutgoing: [1, 2, 3] }, plain)
     elect(node)
     assert.equal(node.raft.isLeader, true)
   })
 
-  it('counts from where its entry is applied, on every server at the same index (§6, here as in etcd)', () => {
+  it('a configuration takes effect when its entry is applied, at the same index on every server (§6, here as in etcd)', () => {
     const node = testNode({ voters: three }, plain)
     elect(node)
     node.raft.proposeConfChange(change({ kind: 'removeNode', replica: 3 }))
@@ -755,7 +755,7 @@ describe('a configuration', () => {
     assert.deepEqual(node.raft.status().config.voters, [1, 2])
   })
 
-  it('changes one at a time: the next change is refused until the last one is applied (thesis §4.1)', () => {
+  it('a change is rejected until the previous change is applied (thesis §4.1)', () => {
     const node = testNode({ voters: three }, plain)
     elect(node)
     const add = (replica: number) => node.raft.proposeConfChange(change({ kind: 'addNode', replica }))
@@ -766,7 +766,7 @@ describe('a configuration', () => {
     assert.equal(add(5), 'ok')
   })
 
-  it('is not changed by a new leader before it has applied all that it inherited (thesis §4.1)', () => {
+  it('a new leader makes no change until it has applied all inherited entries (thesis §4.1)', () => {
     const node = withLog([1, 1])
     win(node, [2])
     const add = () => node.raft.proposeConfChange(change({ kind: 'addNode', replica: 4 }))
@@ -776,7 +776,7 @@ describe('a configuration', () => {
     assert.equal(add(), 'ok')
   })
 
-  it('that no longer has the leader makes it step down once it is committed, not before (§6)', () => {
+  it('a removed leader steps down once the change is committed, not before (§6)', () => {
     const node = testNode({ voters: three }, plain)
     elect(node)
     node.raft.proposeConfChange(change({ kind: 'removeNode', replica: 1 }))
@@ -789,7 +789,7 @@ describe('a configuration', () => {
     assert.equal(roleOf(node), 'follower')
   })
 
-  it('is safe from those it has removed: who hears a leader ignores requests for votes, their term too (§6)', () => {
+  it('a server with a live leader ignores the vote requests and terms of removed servers (§6)', () => {
     const node = testNode({ voters: three })
     node.raft.raft.setElectionTimeout(2 * electionTick)
     node.raft.step(from(2, 'MsgHeartbeat'))
@@ -806,7 +806,7 @@ describe('a configuration', () => {
     )
   })
 
-  it('brings a newcomer the log before it counts its vote: a learner is sent entries and commits nothing (thesis §4.2.1)', () => {
+  it('a learner receives entries but does not count toward a commit (thesis §4.2.1)', () => {
     const node = testNode({ voters: [1, 2], learners: [3] }, plain)
     elect(node)
     node.raft.step(from(3, 'MsgAppResp', { index: 1 }))
@@ -819,14 +819,14 @@ describe('a configuration', () => {
     assert.equal(commitOf(node), 2)
   })
 
-  it('lets no learner stand for election (thesis §4.2.1)', () => {
+  it('a learner does not campaign (thesis §4.2.1)', () => {
     const node = testNode({ voters: [2, 3], learners: [1] }, plain)
     tick(node, 5 * electionTick)
     node.raft.campaign()
     assert.deepEqual([roleOf(node), settle(node)], ['follower', []])
   })
 
-  it('takes a leader that a learner has not heard for an election timeout for gone', () => {
+  it('a learner forgets a leader that has been silent for an election timeout', () => {
     const node = testNode({ voters: [2, 3], learners: [1] }, plain)
     node.raft.step(from(2, 'MsgHeartbeat', { term: 1 }))
     tick(node, electionTick - 1)
@@ -837,7 +837,7 @@ describe('a configuration', () => {
     assert.equal(node.raft.lead, 3)
   })
 
-  it('asks no learner for its vote (thesis §4.2.1)', () => {
+  it('a candidate does not request votes from learners (thesis §4.2.1)', () => {
     const node = testNode({ voters: [1, 2], learners: [3] }, plain)
     node.raft.campaign()
     assert.deepEqual(kindsOf(take(node)), ['MsgVote to 2'])
@@ -845,7 +845,7 @@ describe('a configuration', () => {
 })
 
 describe('snapshots', () => {
-  it('a leader sends one to a follower whose next entry it has discarded, and entries behind it (§7)', () => {
+  it('a leader sends a snapshot and then later entries if it has discarded a follower’s next entry (§7)', () => {
     const cluster = new Cluster({ voters: three })
     cluster.campaign(1)
     cluster.isLost = ({ to }) => to === 3
@@ -866,7 +866,7 @@ describe('snapshots', () => {
     assert.equal(commitOf(cluster.at(3)), 5)
   })
 
-  it('one that brings news takes the place of the whole log, and its configuration counts (§7)', () => {
+  it('a newer snapshot replaces the whole log and the configuration (§7)', () => {
     const node = withLog([1, 1, 2])
     const snapshot = snapshotAt(7, 3, { voters: [1, 2, 4] })
     node.raft.step(from(2, 'MsgSnap', { term: 3, snapshot }))
@@ -878,21 +878,21 @@ describe('snapshots', () => {
     assert.deepEqual([commit, applied, lastIndex, config.voters], [7, 7, 7, [1, 2, 4]])
   })
 
-  it('it is acknowledged when it is on disk, not before (§7)', () => {
+  it('a snapshot is acknowledged only after it is durable (§7)', () => {
     const node = withLog([1])
     node.raft.step(from(2, 'MsgSnap', { term: 3, snapshot: snapshotAt(7, 3) }))
     assert.deepEqual(take(node), [])
     assert.deepEqual(kindsOf(sync(node)), ['MsgAppResp to 2'])
   })
 
-  it('one that describes the beginning of the log leaves the entries behind it (§7)', () => {
+  it('a snapshot of a prefix of the log preserves the later entries (§7)', () => {
     const node = withLog([1, 1, 2, 2])
     node.raft.step(from(2, 'MsgSnap', { term: 2, snapshot: snapshotAt(3, 2) }))
     settle(node)
     assert.deepEqual([node.raft.firstIndex, termsOf(node), commitOf(node)], [1, [1, 1, 2, 2], 3])
   })
 
-  it('one that is older than what a former one brought changes nothing (§7)', () => {
+  it('a snapshot older than the installed one changes nothing (§7)', () => {
     const node = withLog([1, 1, 2])
     node.raft.step(from(2, 'MsgSnap', { term: 3, snapshot: snapshotAt(7, 3) }))
     settle(node)
@@ -901,7 +901,7 @@ describe('snapshots', () => {
     assert.deepEqual([answer?.index, node.raft.lastIndex, commitOf(node)], [7, 7, 7])
   })
 
-  it('its last index and term serve the consistency check of the entry behind it (§7)', () => {
+  it('a snapshot’s last index and term are used in the consistency check of the next entry (§7)', () => {
     for (const [logTerm, reject] of [
       [3, false],
       [2, true],
@@ -919,7 +919,7 @@ describe('snapshots', () => {
 })
 
 describe('clients', () => {
-  it('a leader commits an empty entry at the start of its term, to know what is committed (§8)', () => {
+  it('a leader commits an empty entry at the start of its term to learn the commit index (§8)', () => {
     const node = withLog([1])
     win(node, [2])
     const { entries } = node.raft.raft.log.unstable
@@ -930,7 +930,7 @@ describe('clients', () => {
     assert.equal(commitOf(node), 2)
   })
 
-  it('a server that does not lead takes no proposal, and says so for certain (§8)', () => {
+  it('a server that is not the leader definitely rejects a proposal (§8)', () => {
     const node = withLog([1])
     assert.equal(node.raft.propose(fromUtf8('a')), 'noLeader')
     node.raft.step(from(2, 'MsgHeartbeat'))
@@ -948,7 +948,7 @@ describe('clients', () => {
     return node.raft.hasReady() ? node.raft.ready().readStates.map(({ index }) => index) : []
   }
 
-  it('a read is answered when a majority has confirmed that the leader still leads, and not before (§8, thesis §6.4)', () => {
+  it('a read is served only after a majority has confirmed the leadership (§8, thesis §6.4)', () => {
     for (const [answering, answers] of [
       [[], []],
       [[3], [1]],
@@ -960,7 +960,7 @@ describe('clients', () => {
     }
   })
 
-  it('a leader answers none before its own first commit: it may not know all that is committed (§8, thesis §6.4)', () => {
+  it('a leader serves no read before its first commit, since its commit index may be stale (§8, thesis §6.4)', () => {
     const node = withLog([1, 1])
     win(node, [2])
     assert.deepEqual(read(node, [2, 3]), [])
@@ -973,7 +973,7 @@ describe('clients', () => {
     )
   })
 
-  it('a follower’s read waits for an index from its leader, who confirms it like its own (thesis §6.4)', () => {
+  it('a follower’s read waits for a read index that the leader has confirmed (thesis §6.4)', () => {
     const follower = testNode({ voters: three }, plain)
     follower.raft.step(from(2, 'MsgHeartbeat'))
     follower.raft.readIndex(fromUtf8('r'))
@@ -991,8 +991,8 @@ describe('clients', () => {
   })
 })
 
-describe('a hand-over', () => {
-  it('goes to a server that has the whole log, which stands at once, in a new term (thesis §3.10)', () => {
+describe('a leadership transfer', () => {
+  it('goes to a server with the whole log, which campaigns immediately in a new term (thesis §3.10)', () => {
     const cluster = new Cluster({ voters: three })
     cluster.campaign(1)
     cluster.isLost = ({ to, kind }) => to === 3 && kind === 'MsgApp'
@@ -1008,7 +1008,7 @@ describe('a hand-over', () => {
     )
   })
 
-  it('stops new proposals, and is given up after an election timeout (thesis §3.10)', () => {
+  it('blocks new proposals and is aborted after an election timeout (thesis §3.10)', () => {
     const node = testNode({ voters: three }, plain)
     elect(node)
     node.raft.transferLeader(2)
@@ -1017,7 +1017,7 @@ describe('a hand-over', () => {
     assert.equal(node.raft.propose(fromUtf8('a')), 'ok')
   })
 
-  it('is no disturbance: its requests for votes are heeded by who hears a leader (thesis §4.2.3)', () => {
+  it('wins votes even from servers that have a live leader (thesis §4.2.3)', () => {
     const node = testNode({ voters: three })
     node.raft.step(from(2, 'MsgHeartbeat'))
     node.raft.step(from(3, 'MsgVote', { term: 2, context: fromLatin1('CampaignTransfer') }))
@@ -1040,8 +1040,8 @@ describe('a hand-over', () => {
   })
 })
 
-describe('a leader that is cut off', () => {
-  it('steps down when an election timeout passes without an answer of a majority (thesis §6.2)', () => {
+describe('a partitioned leader', () => {
+  it('steps down after an election timeout without a response from a majority (thesis §6.2)', () => {
     for (const [answering, isLeader] of [
       [[], false],
       [[2], false],
@@ -1061,7 +1061,7 @@ describe('a leader that is cut off', () => {
 describe('a pre-vote', () => {
   const asking = { preVote: true, checkQuorum: true }
 
-  it('comes before a term is raised: only who could win makes others change theirs (thesis §9.6)', () => {
+  it('precedes a term increase, so only a server that could win changes other servers’ terms (thesis §9.6)', () => {
     const node = testNode({ voters: three }, asking)
     node.raft.campaign()
     assert.deepEqual(
@@ -1078,7 +1078,7 @@ describe('a pre-vote', () => {
     assert.deepEqual(kindsOf(take(node)), ['MsgVote to 2', 'MsgVote to 3'])
   })
 
-  it('is tried again only when another election timeout has passed (§5.2, thesis §9.6)', () => {
+  it('is retried only after another election timeout (§5.2, thesis §9.6)', () => {
     const node = testNode({ voters: three }, asking)
     node.raft.campaign()
     settle(node)
@@ -1088,7 +1088,7 @@ describe('a pre-vote', () => {
     assert.deepEqual(kindsOf(settle(node)), ['MsgPreVote to 2', 'MsgPreVote to 3'])
   })
 
-  it('that is refused by a majority leaves everything as it was (thesis §9.6)', () => {
+  it('changes nothing if a majority rejects it (thesis §9.6)', () => {
     const node = testNode({ voters: three }, asking)
     node.raft.campaign()
     settle(node)
@@ -1096,7 +1096,7 @@ describe('a pre-vote', () => {
     assert.deepEqual([roleOf(node), node.raft.term], ['follower', 1])
   })
 
-  it('binds nobody: it is granted to all who ask, and changes neither term nor vote (thesis §9.6)', () => {
+  it('is not binding: it can be granted to several candidates and changes neither term nor vote (thesis §9.6)', () => {
     const node = withLog([1], asking)
     const before = node.raft.raft.hardState()
     for (const id of [2, 3]) node.raft.step(from(id, 'MsgPreVote', { term: 2, index: 1, logTerm: 1 }))
@@ -1110,7 +1110,7 @@ describe('a pre-vote', () => {
     assert.deepEqual(node.raft.raft.hardState(), before)
   })
 
-  it('is not granted to a log that is behind, nor by who hears a leader (thesis §9.6)', () => {
+  it('is denied if the candidate’s log is behind or the voter has a live leader (thesis §9.6)', () => {
     const behind = withLog([1, 1], asking)
     behind.raft.step(from(3, 'MsgPreVote', { term: 2, index: 1, logTerm: 1 }))
     assert.deepEqual(
@@ -1124,7 +1124,7 @@ describe('a pre-vote', () => {
     assert.deepEqual(settle(content), [])
   })
 
-  it('keeps a server that was cut off from deposing the leader when it comes back (thesis §9.6)', () => {
+  it('prevents a partitioned server from deposing the leader when it reconnects (thesis §9.6)', () => {
     const cluster = new Cluster({ voters: three }, asking)
     cluster.campaign(1)
     cluster.only(1, 2)
