@@ -12,20 +12,20 @@ import { type FaultKind, faultKinds } from './nemesis.ts'
 
 const help = `Usage: npm run chaos -- [options]
 
-Starts a cluster of real processes behind proxies, hurts it, and judges what clients saw. Ends with 0 when nothing is
-wrong; otherwise with 1, and history, script, logs and result are kept and named.
+Starts a cluster of real processes behind proxies, injects faults and checks the client history. Exits with status 1
+if a check fails, and prints the directory that holds the history, fault script, logs and result.
 
-  --minutes N              how long faults come (2)
-  --nodes N                (5)
-  --seed N                 of the plan and the calls; times are not the seed's (drawn)
-  --shards N               (16)
-  --clients N              (16)
-  --rate N                 operations a second, of all clients (150)
-  --faults KIND[,KIND]     of: ${faultKinds.slice(0, 10).join(' ')}
-                           ${faultKinds.slice(10).join(' ')} (all)
-  -o, --output text|json   what is printed at the end
-  --keep                   history and logs also of a run that passed
-  --quiet                  no line for each fault on standard error
+  --minutes N              how long to inject faults (default 2)
+  --nodes N                number of nodes (default 5)
+  --seed N                 seed for the faults and calls, but not their timing (default: random)
+  --shards N               number of shards (default 16)
+  --clients N              number of clients (default 16)
+  --rate N                 total operations per second (default 150)
+  --faults KIND[,KIND]     any of: ${faultKinds.slice(0, 10).join(' ')}
+                           ${faultKinds.slice(10).join(' ')} (default: all)
+  -o, --output text|json   format of the result
+  --keep                   keep the history and logs even if the run passes
+  --quiet                  do not print each fault to standard error
   -h, --help`
 
 const values = parseCommandLine(help, {
@@ -44,7 +44,7 @@ const values = parseCommandLine(help, {
 function positive(name: 'minutes' | 'nodes' | 'shards' | 'clients' | 'rate', isInteger = true): number {
   const value = Number(values[name])
   if (!(value > 0) || (isInteger && !Number.isInteger(value)))
-    usage(`--${name} ${values[name]}: accepted are numbers above 0`)
+    usage(`--${name} ${values[name]}: expected a positive number`)
   return value
 }
 
@@ -54,9 +54,8 @@ const kinds = values.faults.split(',').map(name => {
   return kind as FaultKind
 })
 const seed = values.seed === undefined ? Math.floor(Math.random() * 2 ** 31) : Number(values.seed)
-if (!Number.isSafeInteger(seed)) usage(`--seed ${values.seed}: accepted are integers`)
-if (values.output !== 'text' && values.output !== 'json')
-  usage(`-o ${values.output}: accepted are text, json`)
+if (!Number.isSafeInteger(seed)) usage(`--seed ${values.seed}: expected an integer`)
+if (values.output !== 'text' && values.output !== 'json') usage(`-o ${values.output}: expected text or json`)
 
 const directory = mkdtempSync(join(tmpdir(), `roundhouse-chaos-${seed}-`))
 let result: ChaosResult | null = null
@@ -78,7 +77,7 @@ const isGood = result !== null && result.mistakes.length === 0
 if (isGood && !values.keep) rmSync(directory, { recursive: true })
 else
   console.error(
-    `kept: ${directory} (history.jsonl, script.jsonl, node*.log, result.json); again: npm run chaos -- --seed ${seed} ` +
+    `kept: ${directory} (history.jsonl, script.jsonl, node*.log, result.json); rerun: npm run chaos -- --seed ${seed} ` +
       `--minutes ${values.minutes} --nodes ${values.nodes}`,
   )
 process.exit(isGood ? 0 : 1)
@@ -99,13 +98,13 @@ function textOf(run: ChaosResult): string {
     '',
     row('operations', 'ok', 'refused', 'unknown'),
     ...operations,
-    row('sent more than once', run.retried),
+    row('retried', run.retried),
     '',
     `faults                ${faults.join(', ')}`,
-    row('no write anywhere', seconds(run.unavailableMs.anywhere)),
-    row('no write in a shard', seconds(run.unavailableMs.worstShard)),
-    row('all shards write again', seconds(run.recoveryMs.median), `max ${seconds(run.recoveryMs.max)}`),
-    row('all replicas in place', run.settledMs === null ? 'never' : seconds(run.settledMs)),
+    row('cluster write outage', seconds(run.unavailableMs.anywhere)),
+    row('worst shard outage', seconds(run.unavailableMs.worstShard)),
+    row('recovery time', seconds(run.recoveryMs.median), `max ${seconds(run.recoveryMs.max)}`),
+    row('time to settle', run.settledMs === null ? 'never' : seconds(run.settledMs)),
     '',
     row('keys read everywhere', run.keysRead),
     row('records', run.records.produced, `read ${run.records.read}`),

@@ -9,14 +9,14 @@ import { Heartbeat } from './watchdog.ts'
 
 const help = `Usage: npm run fuzz -- [--inputs N] [--seed S] [--family NAME]… [--only NUMBER]
 
-  --inputs N     over all families, in parts that fit what one input costs (default 100000)
-  --seed S       everything is drawn from it (default: the time)
-  --family NAME  only this one; may be repeated; gets N inputs by itself
-  --only NUMBER  of one family, only this input
-  --list         the families
+  --inputs N     total inputs, divided among the families by their cost (default 100000)
+  --seed S       random seed (default: the current time)
+  --family NAME  run only this family, with N inputs of its own; can be repeated
+  --only NUMBER  run only this input of one family
+  --list         list the families
 
-A finding is an exception that is not the documented one, an input that takes more than its time, and memory that was taken
-or kept beyond a limit (test/fuzz/family.ts).`
+A finding is an undocumented exception, an input that exceeds its time limit, or memory allocated or retained beyond a
+limit (test/fuzz/family.ts).`
 
 const values = parseCommandLine(help, {
   inputs: { type: 'string', default: '100000' },
@@ -45,9 +45,9 @@ async function main(): Promise<number> {
     values.family === undefined ? each.awaits === undefined : values.family.includes(each.name),
   )
   const numbers = [values.inputs, values.seed ?? '0', values.only ?? '0'].map(Number)
-  if (unknown !== undefined) usage(`no family is called ${unknown}: see --list`)
+  if (unknown !== undefined) usage(`unknown family ${unknown}: see --list`)
   if (!numbers.every(each => Number.isSafeInteger(each) && each >= 0))
-    usage('--inputs, --seed, --only: accepted are whole numbers')
+    usage('--inputs, --seed and --only must be integers')
   if (values.only !== undefined && chosen.length !== 1) usage('--only needs one --family')
   const seed = values.seed === undefined ? Date.now() % 2 ** 31 : Number(values.seed)
   console.log(`seed ${seed}`)
@@ -66,7 +66,7 @@ async function main(): Promise<number> {
   for (const family of chosen) await run(family)
   for (const { name, awaits } of families)
     if (values.family === undefined && awaits !== undefined)
-      console.log(`${name.padEnd(18)} left out: ${awaits}`)
+      console.log(`${name.padEnd(18)} skipped: ${awaits}`)
   await heartbeat.stop()
   const inputs = all.reduce((sum, each) => sum + each.inputs, 0)
   const findings = all.reduce((sum, each) => sum + each.findings.length, 0)

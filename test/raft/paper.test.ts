@@ -518,11 +518,11 @@ describe('log replication', () => {
   const leaderLog = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6]
   const figure7: readonly { name: string; terms: readonly number[] }[] = [
     { name: 'lacks an entry', terms: [1, 1, 1, 4, 4, 5, 5, 6, 6] },
-    { name: 'lacks many', terms: [1, 1, 1, 4] },
-    { name: 'has one more', terms: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 6] },
-    { name: 'has more of a later term', terms: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7] },
-    { name: 'has others at the end', terms: [1, 1, 1, 4, 4, 4, 4] },
-    { name: 'has others of two terms', terms: [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3] },
+    { name: 'lacks many entries', terms: [1, 1, 1, 4] },
+    { name: 'has one extra entry', terms: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 6] },
+    { name: 'has extra entries of a later term', terms: [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7] },
+    { name: 'has conflicting entries at the end', terms: [1, 1, 1, 4, 4, 4, 4] },
+    { name: 'has conflicting entries of two terms', terms: [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3] },
   ]
   for (const { name, terms } of figure7)
     it(`a leader repairs the log of a follower that ${name} (§5.3, figure 7)`, () => {

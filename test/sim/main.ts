@@ -32,21 +32,21 @@ const kindLines = Array.from(
 ).join('\n')
 const help = `Usage: npm run sim -- [options]
 
-Simulates whole clusters, one a seed: nodes, disks, network, clocks, clients and what goes wrong with them. Ends with 1
-when a seed breaks an invariant, or when a campaign of ${seedsForAllSightings} seeds or more never met one of the states that it must have met.
+Simulates one cluster per seed, including its disks, network, clocks, clients and faults. Exits with status 1 if a seed
+violates an invariant, or if a campaign of ${seedsForAllSightings} seeds or more never reaches a required state.
 
-  --seed N             this one
-  --seeds N            so many (20)
-  --from N             the first of them (1)
-  --minutes N          as many as fit, in place of --seeds
-  --jobs N             processes that share the seeds (one a processor)
-  --only KIND[,KIND]   no other faults than these:
+  --seed N             run only this seed
+  --seeds N            number of seeds (default 20)
+  --from N             first seed (default 1)
+  --minutes N          run for this long instead of a number of seeds
+  --jobs N             number of processes (default: one per core)
+  --only KIND[,KIND]   inject only these kinds of faults:
 ${kindLines}
-  --faults ID[,ID]     of one seed, these of its faults alone; none: without any
-  --chaos MS           how long faults begin, in place of what the seed draws
-  --verbose            everything that nodes log, by the clock of the simulation
-  --brief              only seeds that fail, and the sums
-  --no-shrink          do not look for the fewest faults that still fail
+  --faults ID[,ID]     inject only these faults of one seed, or "none"
+  --chaos MS           period in which faults start (default: chosen by the seed)
+  --verbose            print all node logs, with simulated timestamps
+  --brief              print only failing seeds and the totals
+  --no-shrink          do not search for the smallest failing set of faults
   -h, --help`
 
 const values = parseCommandLine(help, {
@@ -72,7 +72,7 @@ for (const name of ['seed', 'seeds', 'from', 'jobs', 'step', 'chaos', 'minutes']
     (Number(given) >= least && (name === 'minutes' || Number.isSafeInteger(Number(given))))
   )
     continue
-  usage(`--${name} ${given}: accepted are whole numbers from ${least} up`)
+  usage(`--${name} ${given}: expected an integer of at least ${least}`)
 }
 const stranger = values.only?.split(',').find(kind => !faultKinds.some(each => each === kind))
 if (stranger !== undefined) usage(`--only ${stranger}: accepted are ${faultKinds.join(', ')}`)
@@ -115,7 +115,9 @@ function add(sums: Record<string, number>, more: Readonly<Record<string, number>
 async function report(options: RunOptions, result: RunResult): Promise<void> {
   const { seed, violations, swarm } = result
   for (const violation of violations) console.log(`  VIOLATION ${violation}`)
-  console.log(`  at commit ${commit()}; drawn: ${JSON.stringify({ ...swarm, faults: swarm.faults.length })}`)
+  console.log(
+    `  at commit ${commit()}; parameters: ${JSON.stringify({ ...swarm, faults: swarm.faults.length })}`,
+  )
   const faults =
     values.shrink && options.faults === undefined
       ? await shrink(options, result)
@@ -124,7 +126,7 @@ async function report(options: RunOptions, result: RunResult): Promise<void> {
     console.log(`  fault ${id} ${kind} at ${atMs} for ${Math.round(forMs)} ms, ${pick} ${amount.toFixed(3)}`)
   const chaos = options.chaosMs === undefined ? '' : ` --chaos ${options.chaosMs}`
   console.log(
-    `  again: npm run sim -- --seed ${seed}${chaos} --faults ${faults.map(({ id }) => id).join(',') || 'none'} --verbose`,
+    `  replay: npm run sim -- --seed ${seed}${chaos} --faults ${faults.map(({ id }) => id).join(',') || 'none'} --verbose`,
   )
 }
 
@@ -201,7 +203,10 @@ function runJob(from: number, step: number): Promise<void> {
     job.on('error', reject)
     job.on('close', (code, signal) => {
       if (told) resolve()
-      else reject(new Error(`the seeds from ${from} on, in steps of ${step}, ended with ${signal ?? code}`))
+      else
+        reject(
+          new Error(`the process for seeds from ${from} in steps of ${step} exited with ${signal ?? code}`),
+        )
     })
   })
 }
@@ -233,6 +238,6 @@ function conclude(): void {
   const isMissed = ([name]: readonly [string, string]) =>
     total.seeds >= (seldom.includes(name) ? seedsForSeldom : seedsForAllSightings)
   const isIncomplete = never.some(isMissed)
-  if (isIncomplete) console.log('failed: a campaign of this length must have seen all of it')
+  if (isIncomplete) console.log('failed: a campaign of this length must reach every required state')
   process.exitCode = total.failed > 0 || isIncomplete ? 1 : 0
 }

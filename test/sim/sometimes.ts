@@ -12,7 +12,8 @@ export const sometimes = {
   snapshotInElection: 'a snapshot was in transit during an election',
   snapshotPullFailed: 'a pull of a snapshot failed and was tried again',
   jointEntered: 'a joint configuration was entered',
-  jointFinishedByAnother: 'a joint configuration was completed by a different leader than the one that entered it',
+  jointFinishedByAnother:
+    'a joint configuration was completed by a different leader than the one that entered it',
   changeOverwritten: 'a change of configuration was lost with its leader',
   leaderTransferred: 'leadership was transferred',
   leaderReturned: 'a leader of five voters that had been partitioned with one follower was re-elected',

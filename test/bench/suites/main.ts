@@ -57,29 +57,30 @@ const groups: Readonly<Record<string, readonly Suite[]>> = {
 
 const usage = `usage: npm run bench -- [SUITE…] [options]
 
-Suites (quick where none is named; several together):
+Suites (name one or more; the default is quick):
 ${suites.map(({ name, summary }) => `  ${name.padEnd(10)} ${summary}`).join('\n')}
   growth     ${groups.growth!.map(each => each.name).join(', ')}
-  all        every one of them: about 20 minutes on two cores
+  all        all suites; about 20 minutes on two cores
 
-  --duration 3s       of each case; --warm-up 1s before it
-  --in-flight 1,64,256   of quick and etcd
-  --rounds 2          runs of each side of etcd, in turn; --kills 10: leaders killed on each side
-  --nodes 1,3,5       --shards 1,16,64,256,1024       --values 16,128,1KiB,16KiB,128KiB,1MiB
-  --keys 10000,100000,1000000   with 10000000 as well where there is time and disk
-  --simulated 10,100,1000       nodes of simulated clusters
-  --things 1000000              of areas; --area-shards 1,64
-  --idle 10s          looked at so long; --idle-shards 64,1024
-  --restart-keys 1000000        of three nodes and of one; --restart-streams 1GiB of records on one node; 0 for none
-  --expiry-keys 1000000         expire at the same moment; --expiry-nodes 1,3
+  --duration 3s                 duration of each case, after --warm-up 1s
+  --in-flight 1,64,256          concurrent requests in the quick and etcd suites
+  --rounds 2                    alternating runs per system in the etcd suite; --kills 10 leaders per system
+  --nodes 1,3,5                 cluster sizes; --shards 1,16,64,256,1024; --values 16,128,1KiB,16KiB,128KiB,1MiB
+  --keys 10000,100000,1000000   key counts; add 10000000 if time and disk space allow
+  --simulated 10,100,1000       node counts of simulated clusters
+  --things 1000000              geo objects in the areas suite; --area-shards 1,64
+  --idle 10s                    how long to measure an idle cluster; --idle-shards 64,1024
+  --restart-keys 1000000        keys for restarts of three nodes and of one; --restart-streams 1GiB on one node; 0 skips
+  --expiry-keys 1000000         keys that expire at the same moment; --expiry-nodes 1,3
   --memory-limits 256MiB,none   values of --memory; --memory-keys 1000000, --memory-nodes 3
-  --shrink 1GiB                 of values, of which 90% are deleted; --shrink-values 1KiB,16KiB
-  --move 100MiB       comes to a node that joins; --move-rate 500 writes a second meanwhile, --move-quiet 10s before and after
-  --limit 30m         a suite that takes longer is ended
-  --out docs/plots    figures.json, figures.md and the plots go there; an earlier run's are replaced
+  --shrink 1GiB                 data to write before deleting 90% of it; --shrink-values 1KiB,16KiB
+  --move 100MiB                 data moved to a joining node, at --move-rate 500 writes per second; --move-quiet 10s before and after
+  --limit 30m                   time limit for each suite
+  --out docs/plots              directory for figures.json, figures.md and the plots; replaces earlier results
 
-areas and redis need redis-server in PATH, redis also redis-benchmark. etcd, failover and backup need etcd in PATH (Debian: etcd-server, etcd-client), and use h2load where it is (nghttp2-client).
-Take figures on a machine that does nothing else.
+The areas and redis suites need redis-server in PATH, and redis also needs redis-benchmark. The etcd, failover and backup
+suites need etcd (Debian: etcd-server, etcd-client) and use h2load if it is installed (nghttp2-client).
+Run benchmarks on an otherwise idle machine.
 `
 
 const { values: flags, positionals } = parseArgs({

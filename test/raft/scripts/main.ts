@@ -8,16 +8,16 @@ import { runScript, scriptsUnder } from './run.ts'
 
 const help = `Usage: npm run test:scripts -- FOLDER
 
-Runs every *.txt under the folder, Raft scripts in the format of etcd's, against src/raft. Ends with 1 when one fails or
-there is none.`
+Runs every *.txt in the folder against src/raft. The scripts use the format of etcd's Raft tests. Exits with status 1
+if a script fails or the folder has none.`
 
 const [folder] = process.argv.slice(2)
 if (folder === '--help' || folder === '-h') {
   console.log(help)
   process.exit(0)
 }
-if (folder === undefined) usage('no folder is named')
-if (!existsSync(folder)) usage(`${folder}: there is no such folder`)
+if (folder === undefined) usage('missing FOLDER argument')
+if (!existsSync(folder)) usage(`${folder}: no such folder`)
 let passed = 0
 let failed = 0
 for (const name of scriptsUnder(resolve(folder))) {
