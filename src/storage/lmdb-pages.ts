@@ -26,10 +26,15 @@ const nodeFlags = { overflow: 1, database: 2 } as const
 /** The depth of LMDB's cursor stack. */
 const depthMax = 32
 
+/** Leaf pages read to estimate how full a tree is. */
+const fillSamples = 32
+
 export const pageUse = { used: 0, reusable: 1, retained: 2 } as const
 
 interface Tree {
   readonly pages: number
+  readonly leafPages: number
+  readonly entries: number
   readonly root: number | null
 }
 
@@ -65,9 +70,30 @@ export class LmdbPages {
   /** The sum of the page counts of all trees, including those of abandoned replicas. It reads no rows. */
   usedPages(): number {
     let pages = metaPages + this.freeTree.pages + this.mainTree.pages
-    for (const { flags, value } of this.leaves(this.mainTree.root))
-      if (flags & nodeFlags.database) pages += treeAt(value, 0).pages
+    for (const [, tree] of this.databases()) pages += tree.pages
     return pages
+  }
+
+  *databases(): Generator<readonly [name: string, tree: Tree]> {
+    for (const { key, flags, value } of this.leaves(this.mainTree.root))
+      if (flags & nodeFlags.database) yield [key.toString('latin1').replace('\x00', ''), treeAt(value, 0)]
+  }
+
+  /** Estimates the used share of the leaf pages of a tree that is not empty, from evenly spaced samples. */
+  leafFill(tree: Tree): number {
+    let freeBytes = 0
+    for (let sample = 0; sample < fillSamples; sample++) {
+      let page = this.pages(tree.root!, this.pageBytes)
+      let position = (sample + 0.5) / fillSamples
+      for (let depth = 0; page.readUInt16LE(18) & pageFlags.branch; depth++) {
+        check(depth < depthMax, 'a tree has a cycle')
+        position *= page.readUInt16LE(20) / 2
+        page = this.pages(page.readUIntLE(nodeAt(page, Math.floor(position)), 6), this.pageBytes)
+        position %= 1
+      }
+      freeBytes += page.readUInt16LE(22) - page.readUInt16LE(20)
+    }
+    return 1 - freeBytes / (fillSamples * this.pageBytes)
   }
 
   /**
@@ -108,7 +134,7 @@ export class LmdbPages {
     const kind = page.readUInt16LE(18) & (pageFlags.branch | pageFlags.leaf)
     check(kind === pageFlags.branch || kind === pageFlags.leaf, `page ${number} is not part of a tree`)
     for (let index = 0; index < page.readUInt16LE(20) / 2; index++) {
-      const node = headerBytes + page.readUInt16LE(headerBytes + 2 * index)
+      const node = nodeAt(page, index)
       if (kind === pageFlags.branch) {
         yield* this.leaves(page.readUIntLE(node, 6), depth + 1)
         continue
@@ -146,9 +172,18 @@ function integerAt(bytes: Buffer, position: number): number {
   return bytes.readInt32LE(position + 4) * 2 ** 32 + bytes.readUInt32LE(position)
 }
 
+function nodeAt(page: Buffer, index: number): number {
+  return headerBytes + page.readUInt16LE(headerBytes + 2 * index)
+}
+
 function treeAt(bytes: Buffer, position: number): Tree {
   const field = (offset: number) => integerAt(bytes, position + offset)
-  return { pages: field(8) + field(16) + field(24), root: field(40) === -1 ? null : field(40) }
+  return {
+    pages: field(8) + field(16) + field(24),
+    leafPages: field(16),
+    entries: field(32),
+    root: field(40) === -1 ? null : field(40),
+  }
 }
 
 function check(isTrue: boolean, what: string): void {

@@ -42,6 +42,7 @@ import { FileSnapshot } from './snapshot-files.ts'
 import { partBytesDefault } from './snapshot-format.ts'
 import { StagedFiles } from './staged-files.ts'
 import { type BaseStaged, firstGeneration, LayeredStateStore, type StateBase } from './state.ts'
+import type { RepackJob } from './state-repack.ts'
 import type { PunchResult, StateUsage } from './state-space.ts'
 import { StateWorker } from './state-worker-port.ts'
 
@@ -95,6 +96,7 @@ class LmdbBase implements StateBase {
   readonly recordHome: RecordHome
   private readonly home: string
   private isClosing = false
+  private repacking: RepackJob | null = null
   private readonly root: Root
   private readonly directory: Rows
   private readonly snapshots: string
@@ -339,6 +341,22 @@ class LmdbBase implements StateBase {
       })
     await this.ready()
     return await this.writer.request({ kind: 'punch', fromPage })
+  }
+
+  async repack(): Promise<boolean> {
+    await this.ready()
+    const job = this.repacking ?? (await this.writer.request<RepackJob | null>({ kind: 'findSparse' }))
+    this.repacking = null
+    if (job === null || this.broken.has(job.replica)) return false
+    await this.ready()
+    try {
+      const rest = await this.writer.request<RepackJob | 'blocked' | null>({ ...job, kind: 'repack' })
+      this.repacking = rest === 'blocked' ? job : rest
+      return rest !== 'blocked'
+    } catch (error) {
+      if (isError(error, 'NO_SPACE')) this.repacking = job
+      throw error
+    }
   }
 
   async commit(replica: number, rows: Memtable, meta: CheckpointMeta): Promise<void> {
@@ -618,5 +636,10 @@ export class LmdbStateStore extends LayeredStateStore {
   /** Returns free pages to the file system, one step at a time (state-space.ts). A pass starts at page 0. */
   punch(fromPage: number): Promise<PunchResult> {
     return this.lmdb.punch(fromPage)
+  }
+
+  /** Packs rows into fewer pages, one step at a time (state-repack.ts). Returns false if there is nothing to do now. */
+  repack(): Promise<boolean> {
+    return this.lmdb.repack()
   }
 }

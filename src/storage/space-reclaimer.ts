@@ -1,6 +1,7 @@
 /**
  * Decides when the space of deleted data is returned to the file system: the free pages of the state file (state-space.ts),
- * and the journal that was retained for a much larger data set. It keeps nothing on disk, so a restart simply measures again.
+ * its mostly empty pages (state-repack.ts), and the journal that was retained for a much larger data set. It keeps nothing on
+ * disk, so a restart simply measures again.
  */
 import type { Clock } from '../lib/clock.ts'
 import type { Logger } from '../lib/logger.ts'
@@ -10,6 +11,8 @@ export interface ReclaimedState {
   measure(): Promise<StateUsage>
   /** One step of a pass over the state file. A pass starts at page 0. */
   punch(fromPage: number): Promise<PunchResult>
+  /** One step of repacking. Returns whether another one should follow. */
+  repack(): Promise<boolean>
 }
 
 export interface SpaceReclaimerOptions {
@@ -27,6 +30,8 @@ export interface SpaceReclaimerOptions {
 const checkIntervalMs = 2_000
 /** Checkpoints get the write lock between two steps. */
 const stepPauseMs = 25
+/** Repacking is interrupted after this long for the next check. */
+const repackMsMax = 6_000
 /** Checkpoints constantly free and reuse pages. This much, plus a share of the data, is left to them. */
 const slackBytes = 32 * 1024 * 1024
 const slackShare = 1 / 16
@@ -76,6 +81,7 @@ export class SpaceReclaimer {
     while (!this.isClosed) {
       try {
         await this.check()
+        await this.repack()
       } catch (error) {
         const { message } = error as Error
         if (message !== this.lastError)
@@ -127,6 +133,12 @@ export class SpaceReclaimer {
     this.lastError = null
     const bytes = beforeBytes - this.usage.reusableBytes
     if (bytes > 0) log.info('returned free space to the file system', { bytes, used: this.usage.usedBytes })
+  }
+
+  private async repack(): Promise<void> {
+    const { clock, state } = this.options
+    const untilMs = clock.now() + repackMsMax
+    while (!this.isClosed && clock.now() < untilMs && (await state.repack())) await this.pause(stepPauseMs)
   }
 
   /** Once half of the data is gone, the journal is cut to the size of the rest: a snapshot is then the cheaper way to catch up. */

@@ -104,7 +104,7 @@ export class StateSpace {
   }
 
   /** The snapshots that readers hold. Throws on a line that it does not understand, rather than overlook a reader. */
-  private readerTransactions(): number[] {
+  readerTransactions(): number[] {
     const transactions: number[] = []
     for (const line of this.root.readerList().trim().split('\n')) {
       if (/^\s*(pid\s+thread\s+txnid|\(no active readers\))$/.test(line)) continue
@@ -116,7 +116,7 @@ export class StateSpace {
   }
 
   /** Runs `work` in an empty write transaction, which takes the write lock and writes nothing. */
-  private locked<T>(work: (pages: LmdbPages, file: number) => T): T {
+  locked<T>(work: (pages: LmdbPages, file: number) => T): T {
     this.root.resetReadTxn()
     // LMDB's POSIX locks are on lock.mdb, so closing this descriptor does not release them.
     const file = openSync(this.path, 'r+')

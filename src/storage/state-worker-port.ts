@@ -3,6 +3,7 @@ import { Worker } from 'node:worker_threads'
 import { RoundhouseError } from '../errors.ts'
 import { type Deferred, deferred } from '../lib/deferred.ts'
 import type { CheckpointMeta, SnapshotPart } from '../shard/ports.ts'
+import type { RepackJob } from './state-repack.ts'
 
 /** A request from the main thread to a state worker (state-worker.ts). */
 export type WorkerRequest =
@@ -28,10 +29,12 @@ export type WorkerRequest =
       home: string
       records: string
     }
-  /** The methods of `StateSpace`. */
+  /** The methods of `StateSpace` and `StateRepacker`. */
   | { kind: 'measure' }
   | { kind: 'advance' }
   | { kind: 'punch'; fromPage: number }
+  | { kind: 'findSparse' }
+  | ({ kind: 'repack' } & RepackJob)
   | { kind: 'close' }
 
 export interface StagedFile {

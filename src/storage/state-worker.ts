@@ -51,6 +51,7 @@ import {
   readPartTotals,
   SnapshotWriter,
 } from './snapshot-format.ts'
+import { StateRepacker } from './state-repack.ts'
 import { StateSpace } from './state-space.ts'
 import type { StagedFile, WorkerData, WorkerReply, WorkerRequest } from './state-worker-port.ts'
 import { stepBack, Throttle } from './throttle.ts'
@@ -68,6 +69,7 @@ const readBytes = 1024 * 1024
 
 class Writer {
   readonly space: StateSpace
+  readonly repacker: StateRepacker
   private readonly root: Root
   private readonly directory: Rows
   private readonly rests: Throttle
@@ -77,6 +79,7 @@ class Writer {
     this.root = openEnvironment(path, replicasMax, false, isTemporary)
     this.directory = openRows(this.root, directoryName)
     this.space = new StateSpace(this.root, this.directory, path)
+    this.repacker = new StateRepacker(this.root, this.directory, this.space)
   }
 
   commit(replica: number, meta: CheckpointMeta, packed: readonly Uint8Array[]): void {
@@ -451,6 +454,10 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
       return writer.space.advance()
     case 'punch':
       return writer.space.punch(request.fromPage)
+    case 'findSparse':
+      return writer.repacker.findSparse()
+    case 'repack':
+      return writer.repacker.repack(request)
     case 'close':
       return await writer.close()
   }
@@ -460,15 +467,15 @@ async function perform(writer: Writer, request: WorkerRequest, rests: Throttle):
 function markOf(request: WorkerRequest): number {
   if (request.kind === 'sweep') return reading.leftovers
   if (request.kind === 'advance') return reading.shared
-  return ['commit', 'drop', 'snapshot', 'install'].includes(request.kind) && 'replica' in request
+  return ['commit', 'drop', 'snapshot', 'install', 'repack'].includes(request.kind) && 'replica' in request
     ? request.replica!
     : reading.nothing
 }
 
 /** A failed read affects one replica, but a failed write means that the disk cannot be trusted. */
 function isFatal(request: WorkerRequest, error: unknown): boolean {
-  // A hole that could not be punched leaves a free page as it was.
-  if (request.kind === 'measure' || request.kind === 'punch') return false
+  // These commit nothing. A hole that could not be punched leaves a free page as it was.
+  if (['measure', 'findSparse', 'punch'].includes(request.kind)) return false
   const isRead = ['snapshot', 'link', 'sum'].includes(request.kind)
   return !isRead && !isError(error, 'CORRUPT') && !isOutOfSpace(request, error)
 }

@@ -1,4 +1,4 @@
-/** Helpers of state-space.integration.test.ts. As a program, it reclaims a directory and then writes into the holes. */
+/** Helpers of state-space.integration.test.ts. As a program, it repacks and reclaims a directory, and then writes into the holes. */
 import { writeSync } from 'node:fs'
 import { LmdbStateStore } from '../../src/storage/lmdb-state.ts'
 
@@ -15,6 +15,7 @@ export async function reclaim(store: LmdbStateStore, fromPage = 0): Promise<void
 
 if (process.argv[2] === 'reclaim') {
   const store = new LmdbStateStore({ directory: process.argv[3]! })
+  await store.repack()
   await reclaim(store)
   store.open(1).put(keyOf(addedRow), valueAt(addedRow))
   await store.open(1).checkpoint(meta(3))

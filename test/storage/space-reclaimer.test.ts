@@ -15,6 +15,7 @@ function started() {
     reusable: 0,
     pinned: 0,
     passes: 0,
+    sparse: 0,
     checkpoints: 0,
     isShort: false,
     canPunch: true,
@@ -25,6 +26,13 @@ function started() {
     log: silentLogger,
     state: {
       measure: async () => ({ usedBytes: fake.used * mebibyte, reusableBytes: fake.reusable * mebibyte }),
+      repack: async () => {
+        if (fake.sparse === 0) return false
+        fake.sparse--
+        fake.used--
+        fake.reusable++
+        return true
+      },
       punch: async fromPage => {
         if (fromPage === 0) fake.passes++
         if (!fake.canPunch) return { kind: 'unsupported' }
@@ -62,6 +70,12 @@ describe('the space reclaimer', () => {
     await run({})
     await run({ used: 100, reusable: 900 })
     assert.deepEqual([fake.reusable, fake.passes, fake.journalBudgets], [0, 1, [100, 100]])
+  })
+
+  it('returns the pages that repacking frees', async () => {
+    const { fake, run } = started()
+    await run({ sparse: 400 }, 30_000)
+    assert.deepEqual([fake.used, fake.reusable], [600, 0])
   })
 
   it('backs off while a reader holds the pages, and returns them afterwards', async () => {

@@ -52,6 +52,23 @@ function assertRows(store: LmdbStateStore, rows: readonly number[]): void {
   for (const [i, row] of rows.entries()) assert.ok(valueAt(row).equals(seen[i]![1]), `row ${row}`)
 }
 
+/** Gives replica 2 one small row per page, where three would fit. Returns a check of its rows. */
+async function sparse(store: LmdbStateStore, count: number): Promise<(store: LmdbStateStore) => void> {
+  const state = store.open(2)
+  for (let row = 0; row < 3 * count; row++) state.put(keyOf(row), valueAt(row, 1_100))
+  await state.checkpoint(meta(1))
+  for (let row = 0; row < 3 * count; row++) if (row % 3 !== 0) state.delete(keyOf(row))
+  await state.checkpoint(meta(2))
+  const expected = Array.from({ length: count }, (_, i) => `${keyOf(3 * i)}=${valueAt(3 * i, 1_100)}`)
+  return opened => {
+    const rows = [...opened.open(2).range('', '\xff')]
+    assert.deepEqual(
+      rows.map(([key, value]) => `${key}=${Buffer.from(value)}`),
+      expected,
+    )
+  }
+}
+
 function withPages<T>(directory: string, use: (pages: LmdbPages) => T): T {
   const file = openSync(fileOf(directory), 'r')
   try {
@@ -61,7 +78,10 @@ function withPages<T>(directory: string, use: (pages: LmdbPages) => T): T {
   }
 }
 
-/** Kills the process after its n-th write, sync or hole in the state file, and names each such call on stderr. */
+/**
+ * Kills the process after its n-th step on the state file, and names each step on stderr. Of consecutive calls of one kind
+ * on one descriptor, only the first is a step. LMDB writes meta pages through a descriptor of their own.
+ */
 const killer = `
   #define _GNU_SOURCE
   #include <signal.h>
@@ -70,11 +90,13 @@ const killer = `
   #include <string.h>
   #include <sys/syscall.h>
   #include <unistd.h>
-  static int calls;
+  static int calls, last;
   static long step(const char *name, int fd, long result) {
     char link[64], path[4096] = {0};
     sprintf(link, "/proc/self/fd/%d", fd);
     if (readlink(link, path, sizeof path - 1) < 0 || !strstr(path, "data.mdb")) return result;
+    if (last == fd * 256 + name[0]) return result;
+    last = fd * 256 + name[0];
     dprintf(2, "%s ", name);
     if (++calls == atoi(getenv("KILL_AFTER"))) { kill(getpid(), SIGKILL); pause(); }
     return result;
@@ -97,6 +119,61 @@ describe('returning free pages to the file system', { skip: process.platform !==
     assert.ok((await store.measure()).reusableBytes < 0.05 * fullBytes)
     assertRows(store, keptRows)
     assert.deepEqual(store.replicas(), [1])
+    await store.close()
+  })
+
+  it('repacks mostly empty pages once, and waits for a reader that is far behind', async () => {
+    const directory = join(root, 'sparse')
+    const store = new LmdbStateStore({ directory })
+    const assertSparseRows = await sparse(store, 1_500)
+    const { usedBytes } = await store.measure()
+    const reader = openEnvironment(join(directory, 'state'), 4096)
+    const transaction = reader.useReadTransaction()
+    for (let index = 1; index < 10; index++) await store.open(1).checkpoint(meta(index))
+    assert.equal(await store.repack(), false)
+    transaction.done()
+    await reader.close()
+    let steps = 0
+    for (; await store.repack(); steps++) assertSparseRows(store)
+    assert.equal(steps, 4)
+    assert.ok((await store.measure()).usedBytes < 0.6 * usedBytes)
+    assert.equal(await store.repack(), false)
+    // Copying a snapshot verifies the digest.
+    ;(await store.open(2).takeSnapshot()).release()
+    await store.close()
+  })
+
+  it('stops repacking a replica that is destroyed or has a corrupt row', async () => {
+    const directory = join(root, 'stops')
+    const before = new LmdbStateStore({ directory })
+    await sparse(before, 600)
+    assert.equal(await before.repack(), true)
+    await before.destroy(2)
+    while (await before.repack());
+    assert.deepEqual(before.replicas(), [])
+    await sparse(before, 100)
+    await before.close()
+    const text = readFileSync(fileOf(directory), 'latin1')
+    writeFileSync(fileOf(directory), text.replaceAll('33 33 33 ', '33 34 33 '), 'latin1')
+    const store = new LmdbStateStore({ directory })
+    await assert.rejects(store.repack(), { code: 'CORRUPT' })
+    assert.deepEqual([await store.repack(), store.failure], [false, null])
+    await store.close()
+  })
+
+  it('repacks later if the disk is full', async t => {
+    const disk = SmallDisk.make(8 * 2 ** 20)
+    if (disk === null) return t.skip('this process may not mount a small file system')
+    t.after(() => disk.remove())
+    const store = new LmdbStateStore({ directory: disk.path })
+    const assertSparseRows = await sparse(store, 400)
+    await reclaim(store)
+    disk.fill(64 * 1024)
+    await assert.rejects(store.repack(), { code: 'NO_SPACE' })
+    assertSparseRows(store)
+    disk.empty()
+    assert.equal(await store.repack(), true)
+    assertSparseRows(store)
     await store.close()
   })
 
@@ -209,13 +286,14 @@ describe('returning free pages to the file system', { skip: process.platform !==
     await store.close()
   })
 
-  it('loses nothing when the process is killed after any write, sync or hole', async t => {
+  it('loses nothing when the process is killed at any step of repacking, punching or refilling', async t => {
     const library = join(root, 'killer.so')
     const compiled = spawnSync('gcc', ['-shared', '-fPIC', '-o', library, '-xc', '-'], { input: killer })
     if (compiled.error !== undefined) return t.skip('no C compiler')
     assert.equal(compiled.status, 0, String(compiled.stderr))
     const template = join(root, 'template')
     const first = await filled(template)
+    const assertSparseRows = await sparse(first, 70)
     await deleteMost(first)
     await first.close()
     const program = programArguments(join(import.meta.dirname, 'reclaim-child.ts'))
@@ -231,11 +309,12 @@ describe('returning free pages to the file system', { skip: process.platform !==
       const isAdded = child.stdout === 'acknowledged' || store.open(1).checkpointed?.index === 3
       await reclaim(store)
       assertRows(store, isAdded ? [...keptRows, addedRow] : keptRows)
-      assert.ok(bytesOf(directory) < 0.2 * bytesOf(template))
+      assertSparseRows(store)
+      assert.ok(bytesOf(directory) < 0.3 * bytesOf(template))
       await store.close()
       if (child.signal === 'SIGKILL') continue
       assert.equal(child.status, 0, child.stderr)
-      assert.match(child.stderr, /(write )+sync write (hole ){2,}(write )+sync write $/)
+      assert.match(child.stderr, /^(write sync write ){2}(hole )+write sync write $/)
       return
     }
   })
