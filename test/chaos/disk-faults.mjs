@@ -16,7 +16,11 @@ import { syncBuiltinESMExports } from 'node:module'
 import net from 'node:net'
 import { sep } from 'node:path'
 
-const { ROUNDHOUSE_CHAOS_WHEEL: wheelPath, ROUNDHOUSE_CHAOS_DATA: data, ROUNDHOUSE_CHAOS_SOURCE: source } = process.env
+const {
+  ROUNDHOUSE_CHAOS_WHEEL: wheelPath,
+  ROUNDHOUSE_CHAOS_DATA: data,
+  ROUNDHOUSE_CHAOS_SOURCE: source,
+} = process.env
 const stallCheckMs = 5
 
 const real = {
@@ -123,7 +127,8 @@ if (source !== undefined) {
   const connect = net.Socket.prototype.connect
   net.Socket.prototype.connect = function (...args) {
     const options = Array.isArray(args[0]) ? args[0][0] : args[0]
-    if (options !== null && typeof options === 'object' && options.host === '127.0.0.1') options.localAddress ??= source
+    if (options !== null && typeof options === 'object' && options.host === '127.0.0.1')
+      options.localAddress ??= source
     return Reflect.apply(connect, this, args)
   }
 }
