@@ -5,7 +5,7 @@ import { describe, it } from 'node:test'
 
 const base = ['lib', 'errors.ts']
 /** The other folders that each folder may import from. Anything not listed is forbidden. */
-const floors: Record<string, readonly string[]> = {
+const allowedImports: Record<string, readonly string[]> = {
   lib: [],
   'errors.ts': [],
   gen: [],
@@ -24,7 +24,7 @@ const floors: Record<string, readonly string[]> = {
   shard: ['raft', 'commands', 'keyspace', ...base],
   metadata: ['shard', 'commands', 'keyspace', 'api', ...base],
   node: ['metadata', 'shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geometry', 'api', ...base],
-  auth: ['wire', 'node', 'metadata', 'commands', 'net', ...base],
+  auth: ['node', 'metadata', 'commands', 'net', ...base],
   peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
   backup: ['shard', 'log', 'keyspace', 'api', 'net', ...base],
   wire: [
@@ -85,7 +85,7 @@ const impure =
 
 const src = resolve(import.meta.dirname, '../src')
 const files = readdirSync(src, { recursive: true, encoding: 'utf8' }).filter(name => /\.tsx?$/.test(name))
-const roomOf = (name: string) => name.split('/')[0]!
+const folderOf = (name: string) => name.split('/')[0]!
 
 /** Returns the paths inside src that `name` imports, and whether each import is type-only. */
 function importsOf(name: string): { target: string; typeOnly: boolean }[] {
@@ -100,7 +100,7 @@ function importsOf(name: string): { target: string; typeOnly: boolean }[] {
 describe('architecture', () => {
   it('has import rules for every folder', () => {
     assert.deepEqual(
-      [...new Set(files.map(roomOf))].filter(room => !(room in floors)),
+      [...new Set(files.map(folderOf))].filter(folder => !(folder in allowedImports)),
       [],
     )
   })
@@ -108,8 +108,8 @@ describe('architecture', () => {
   it('has a line for every folder in docs/internals/architecture.md', () => {
     const map = readFileSync(join(src, '../docs/internals/architecture.md'), 'utf8')
     assert.deepEqual(
-      Object.keys(floors).filter(
-        room => !map.includes(room.endsWith('.ts') ? `\`${room}\`` : `| \`${room}/`),
+      Object.keys(allowedImports).filter(
+        folder => !map.includes(folder.endsWith('.ts') ? `\`${folder}\`` : `| \`${folder}/`),
       ),
       [],
     )
@@ -118,12 +118,24 @@ describe('architecture', () => {
   it('imports only downward, except for the types of ports', () => {
     const wrong = files.flatMap(name =>
       importsOf(name)
-        .filter(({ target }) => roomOf(target) !== roomOf(name))
-        .filter(({ target }) => !floors[roomOf(name)]!.includes(roomOf(target)))
+        .filter(({ target }) => folderOf(target) !== folderOf(name))
+        .filter(({ target }) => !allowedImports[folderOf(name)]!.includes(folderOf(target)))
         .filter(({ target, typeOnly }) => !(typeOnly && /(^|\/)(ports|storage|row-store)\.ts$/.test(target)))
         .map(({ target }) => `${name} → ${target}`),
     )
     assert.deepEqual(wrong, [])
+  })
+
+  it('has no import cycles between files, apart from imports of types', () => {
+    const checked = new Set<string>()
+    const visit = (name: string, path: readonly string[]) => {
+      assert.ok(!path.includes(name), `cycle: ${[...path.slice(path.indexOf(name)), name].join(' → ')}`)
+      if (checked.has(name)) return
+      for (const { target, typeOnly } of importsOf(name))
+        if (!typeOnly) visit(target.replace(/\.js$/, '.ts'), [...path, name])
+      checked.add(name)
+    }
+    for (const name of files) visit(name, [])
   })
 
   it('loads no other subcommand, no commands and no heavy library for a get', () => {
