@@ -56,7 +56,7 @@ function setUp() {
     weights.push(weight)
     return {
       handOver: () => void weight.handedOver++,
-      answered: (bytes: number) => {
+      responded: (bytes: number) => {
         weight.answered += bytes
       },
     }
