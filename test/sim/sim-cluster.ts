@@ -365,8 +365,8 @@ export class SimMachine {
   /** Whether its node still has a reading of a clock that was set ahead and has since been corrected. */
   get remembersWrongClock(): boolean {
     if (this.node === null) return false
-    const { heard } = clusterClockOf(this.node) as unknown as { heard: Map<string, { wall: number }> }
-    return [...heard.values()].some(({ wall }) => wall + this.clock.now() > this.clock.wall() + 500)
+    const { readings } = clusterClockOf(this.node) as unknown as { readings: Map<string, { wall: number }> }
+    return [...readings.values()].some(({ wall }) => wall + this.clock.now() > this.clock.wall() + 500)
   }
 
   /** Changes the address of a stopped machine. Nothing responds at the old address afterward. */
