@@ -1,5 +1,5 @@
 /**
- * Derives the size of every cache, buffer and queue from the `memory` setting.
+ * Derives the sizes of caches, buffers and queues from the `memory` setting. The pub/sub queues have fixed limits instead.
  *
  * The runtime and an empty node take about 50 MiB. The steady consumers (memtables, journal cache, change rings, calls in
  * flight and the young generation) get about a third of the limit together, because objects cost more than the bytes that
