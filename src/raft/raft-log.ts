@@ -24,7 +24,8 @@ export class RaftLog {
   /** Bytes of entries handed out and not yet applied, and their limit. One entry may exceed it. */
   private applyingBytes = 0
   private readonly applyingBytesMax: number
-  private isApplyingPaused = false
+  /** True while no more entries are handed to the state machine until it has applied some. */
+  isApplyingPaused = false
 
   constructor(storage: Storage, applyingBytesMax: number) {
     this.storage = storage

@@ -687,6 +687,8 @@ export class Replica {
 
   /** True for a follower without pending requests whose queued entries are few and change no configuration. */
   get mayApplyLater(): boolean {
+    // Otherwise Raft would wait for the batch to be applied, and the batch for more entries: one batch per heartbeat.
+    if (this.raft.raft.log.isApplyingPaused) return false
     return this.gatheredBytes < gatheredBytesMax && !this.raft.isLeader && !this.waitsForDeadlines
   }
 

@@ -10,8 +10,9 @@ import { LoneHost } from './lone-host.ts'
 const heartbeatMs = 250
 
 /** Returns replica 7, which follows replica 8. Group 3 is a user group. */
-async function follower(group = 3) {
+async function follower(group = 3, raft: Partial<LoneHost['raft']> = {}) {
   const lone = new LoneHost()
+  lone.raft = { ...lone.raft, ...raft }
   lone.freeSpace = { isFull: () => false, isNearlyFull: () => false, isOfUsers: each => each === 3 }
   lone.open()
   const configuration = encodeConfiguration({
@@ -69,6 +70,12 @@ describe('a follower without readers', () => {
     assert.equal(value(), '63')
     await commit('x'.repeat(64 * 1024))
     assert.equal(value()?.length, 64 * 1024)
+  })
+
+  it('does not defer while Raft holds back further committed entries', async () => {
+    const { commit, value } = await follower(3, { limits: { maxCommittedSizePerReady: 1 } })
+    await commit('a', 'b', 'c')
+    assert.equal(value(), 'c')
   })
 
   it('shows a reader exactly what is committed, and stays current for a few seconds', async () => {

@@ -39,6 +39,7 @@ export class LoneHost {
   uncommittedBytesMax = 1 << 28
   memtablesBytesMax = Number.POSITIVE_INFINITY
   limits: Partial<HostLimits> = {}
+  raft = defaultRaftSettings
   /** What the next run knows about free disk space. Null means that there is always enough. */
   freeSpace: FreeSpace | null = null
   /** The number of runs started, including this one. */
@@ -93,7 +94,7 @@ export class LoneHost {
       clock,
       random,
       log: silentLogger,
-      raft: defaultRaftSettings,
+      raft: this.raft,
       limits: this.limits,
       memtablesBytesMax: this.memtablesBytesMax,
       uncommittedBytesMax: this.uncommittedBytesMax,
