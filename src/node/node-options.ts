@@ -85,5 +85,13 @@ export type NodeEnd =
 
 /** Sizes that follow from the `memory` setting. server/memory-plan.ts describes them. */
 export type MemoryBudgets = Readonly<
-  Record<'memtablesBytes' | 'changesBytes' | 'scanCursorsBytes' | 'callsBytes' | 'uncommittedBytes', number>
+  Record<
+    | 'memtablesBytes'
+    | 'changesBytes'
+    | 'scanCursorsBytes'
+    | 'callsBytes'
+    | 'publishedBytes'
+    | 'uncommittedBytes',
+    number
+  >
 >

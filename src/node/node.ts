@@ -268,7 +268,7 @@ export class Node implements Service, PeerService {
     this.geoWatches = new GeoWatches({ ...context, watches: this.movements, router: this.router })
     const others = () =>
       nodes.others.filter(node => !nodes.isDown(node)).flatMap(node => nodes.addressOf(node) ?? [])
-    this.channels = new Channels({ peers, others, log })
+    this.channels = new Channels({ peers, others, log, backlogBytesMax: memory?.publishedBytes })
     this.pops = new WaitingPops({
       execute: call => this.execute(call),
       watches: this.watches,

@@ -1,5 +1,5 @@
 /**
- * Derives the sizes of caches, buffers and queues from the `memory` setting. The pub/sub queues have fixed limits instead.
+ * Derives the sizes of caches, buffers and queues from the `memory` setting.
  *
  * The runtime and an empty node take about 50 MiB. The steady consumers (memtables, journal cache, change rings, calls in
  * flight and the young generation) get about a third of the limit together, because objects cost more than the bytes that
@@ -29,6 +29,8 @@ export interface MemoryPlan {
   readonly callsBytes: number
   readonly uncommittedBytes: number
   readonly linkBytes: number
+  /** The published messages that wait for one node. */
+  readonly publishedBytes: number
   readonly connectionBytes: number
   readonly allConnectionsBytes: number
 }
@@ -47,6 +49,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),
     linkBytes: share(8, 64),
+    publishedBytes: share(16, 32),
     connectionBytes: share(4, 256),
     allConnectionsBytes: share(3, 512),
   }

@@ -20,6 +20,8 @@ export interface ChannelsOptions {
   readonly others: () => readonly string[]
   readonly peers: Peers
   readonly log: Logger
+  /** Overrides the limit of the messages that wait for one node. */
+  readonly backlogBytesMax?: number | undefined
 }
 
 const countTimeoutMs = 2_000
@@ -111,7 +113,9 @@ export class Channels implements ChannelService {
 
   async publish(channel: Bytes, message: Bytes, isSharded: boolean): Promise<number> {
     const sent = this.options.others().map(address => {
-      const outbox = this.outboxes.get(address) ?? new PeerOutbox(address, this.options.peers)
+      const outbox =
+        this.outboxes.get(address) ??
+        new PeerOutbox(address, this.options.peers, this.options.backlogBytesMax)
       this.outboxes.set(address, outbox)
       return outbox.send({ isSharded, channel, message })
     })

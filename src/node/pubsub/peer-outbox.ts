@@ -8,8 +8,7 @@ export const deliverCommand = 'CHANNEL.DELIVER'
 const deliverMsMax = 1_000
 /** A batch ends with the message that reaches this size. */
 const batchBytesMax = 1024 * 1024
-/** Limits the backlog for a node that does not respond. Further messages do not reach that node. */
-const waitingBytesMax = 32 * 1024 * 1024
+const defaultWaitingBytesMax = 32 * 1024 * 1024
 
 interface Message {
   /** Published with SPUBLISH, whose channels are a separate namespace. */
@@ -28,18 +27,21 @@ const bytesOf = ({ channel, message }: Message) => 64 + channel.length + message
 export class PeerOutbox {
   private readonly address: string
   private readonly peers: Peers
+  /** Limits the backlog for a node that does not respond. Further messages do not reach that node. */
+  private readonly waitingBytesMax: number
   private readonly waiting: Waiting[] = []
   private waitingBytes = 0
   private isSending = false
 
-  constructor(address: string, peers: Peers) {
+  constructor(address: string, peers: Peers, waitingBytesMax = defaultWaitingBytesMax) {
+    this.waitingBytesMax = waitingBytesMax
     this.address = address
     this.peers = peers
   }
 
   /** Resolves with the number of receivers on that node, or 0 if it does not respond. */
   send(message: Message): Promise<number> {
-    if (this.waitingBytes > waitingBytesMax) return Promise.resolve(0)
+    if (this.waitingBytes > this.waitingBytesMax) return Promise.resolve(0)
     return new Promise(settle => {
       this.waiting.push({ ...message, settle })
       this.waitingBytes += bytesOf(message)

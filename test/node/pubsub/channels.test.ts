@@ -76,6 +76,17 @@ describe('channels', () => {
     assert.equal(await publish('a', 'news', 'hello'), 1)
   })
 
+  it('stop queuing messages for a node whose backlog is at its limit', async () => {
+    const remote = cluster('b').node('b')
+    remote.subscribe('channel', 'news', () => {})
+    const execute: Peers['execute'] = async (_, call) => remote.received(call)
+    const options = { others: () => ['b'], peers: { execute } as Peers, log: silentLogger }
+    const local = new Channels({ ...options, backlogBytesMax: 1_500 })
+    const publish = () => local.publish(fromLatin1('news'), new Uint8Array(1_000), false)
+    assert.deepEqual(await Promise.all([publish(), publish(), publish()]), [1, 1, 0])
+    assert.equal(await publish(), 1)
+  })
+
   it('count the subscribers of all nodes, or of one', async () => {
     const { node } = cluster('a', 'b')
     for (const name of ['a', 'b', 'b']) node(name).subscribe('channel', 'news\xff', () => {})
