@@ -81,6 +81,10 @@ export class Applier {
   }
 
   private applyDeferred(): void {
+    if (this.budget.isSpent) {
+      this.budget.wakeWhenRefilled()
+      return
+    }
     // Clients wait behind the entries of leaders. Leaders and followers go first in alternate turns, so that a backlog
     // of followers delays a leader by one turn at most, and followers do not starve.
     const rank = (replica: Replica) => Number(replica.isLeader !== this.areLeadersFirst)
@@ -93,7 +97,7 @@ export class Applier {
       this.loop.touch(replica)
     }
     this.areLeadersFirst = !this.areLeadersFirst || !this.isBehind
-    if (this.isBehind) this.loop.wake()
+    if (this.isBehind) this.budget.wakeWhenRefilled()
   }
 
   private finish(replica: Replica, isThrough: boolean): void {

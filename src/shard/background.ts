@@ -3,6 +3,9 @@
  * compaction and FLUSHALL. Once a turn has used the budget, it starts no further step, so client calls wait for one budget
  * and one step at most per turn.
  *
+ * The budget refills only while the node does something else, so background work takes at most half of the time. A
+ * replicated write needs about ten turns on several nodes. Without the pauses, it would find a full budget in each of them.
+ *
  * The budget decides only when an entry is applied, never what it does, so replicas stay deterministic.
  */
 import { sessionlessCommandOf } from '../commands/machine/envelope.ts'
@@ -29,16 +32,21 @@ export class BackgroundBudget {
   private readonly wake: () => void
   /** Jobs await their steps, so this holds at most one step per job and shard. */
   private readonly steps: (() => void)[] = []
-  private spentMs = 0
+  /** Negative after a step that took longer than what was left. */
+  private leftMs = backgroundMsPerTurn
+  /** Time up to this point has been credited or was spent on background work. */
+  private refilledMs: number
+  private isResting = false
   private isStopped = false
 
   constructor(clock: Clock, wake: () => void) {
     this.clock = clock
     this.wake = wake
+    this.refilledMs = clock.now()
   }
 
   get isSpent(): boolean {
-    return this.spentMs >= backgroundMsPerTurn
+    return this.leftMs <= 0
   }
 
   /** Runs `work`, charges it to this turn, and returns its duration in ms. */
@@ -46,7 +54,9 @@ export class BackgroundBudget {
     const startMs = this.clock.now()
     work()
     const elapsedMs = this.clock.now() - startMs
-    this.spentMs += elapsedMs
+    // One very long step, or a stall of the process during a step, must not suspend background work for as long again.
+    this.leftMs = Math.max(-backgroundMsPerTurn, this.leftMs - elapsedMs)
+    this.refilledMs += elapsedMs
     return elapsedMs
   }
 
@@ -67,8 +77,22 @@ export class BackgroundBudget {
   }
 
   beginTurn(): void {
-    this.spentMs = 0
+    const nowMs = this.clock.now()
+    this.leftMs = Math.min(backgroundMsPerTurn, this.leftMs + nowMs - this.refilledMs)
+    this.refilledMs = nowMs
     while (this.steps.length > 0 && !this.isSpent) this.spend(this.steps.shift()!)
-    if (this.steps.length > 0) this.wake()
+    if (this.steps.length > 0) this.wakeWhenRefilled()
+  }
+
+  /** Schedules a turn for background work that is left over. */
+  wakeWhenRefilled(): void {
+    if (!this.isSpent) this.wake()
+    else if (!this.isResting) {
+      this.isResting = true
+      this.clock.after(1 - this.leftMs, () => {
+        this.isResting = false
+        this.wake()
+      })
+    }
   }
 }

@@ -14,7 +14,7 @@ import type { Replica } from './replica.ts'
 /** Two budgets, so that one can be applied while the other is being committed. */
 const inFlightMsMax = 2 * backgroundMsPerTurn
 /** The time that one sweep should take. */
-const targetMs = backgroundMsPerTurn / 2
+const targetMs = backgroundMsPerTurn / 4
 /** A sweep is never estimated lower, which limits how many are in flight. */
 const estimateMsMin = 0.25
 const rowsMin = 32

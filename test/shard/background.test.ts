@@ -33,7 +33,7 @@ async function expiredHost(msPerRow: number) {
     assert.ok(await lone.run(1_000, () => results.every(result => result[0]?.ok === true)))
   }
   await lone.run(200)
-  return { lone, work }
+  return { lone, work, clock }
 }
 
 describe('background work', () => {
@@ -55,6 +55,15 @@ describe('background work', () => {
         `a write waited for ${Math.max(...waitsMs)} ms`,
       )
     })
+
+  it('leaves half of the time to other work', async () => {
+    const { lone, work, clock } = await expiredHost(0.1)
+
+    const startMs = clock.now()
+    lone.host.sweep()
+    assert.ok(await lone.run(10_000, () => work.rows >= shards * keysPerShard))
+    assert.ok(work.ms <= (clock.now() - startMs) / 2 + 2 * backgroundMsPerTurn)
+  })
 
   it('runs the steps of jobs in separate turns once the budget is spent, and after the host has stopped', async () => {
     const { lone, work } = await expiredHost(0)
