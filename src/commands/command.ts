@@ -4,6 +4,7 @@ import type { Bytes } from '../lib/bytes.ts'
 import type { Random } from '../lib/prng.ts'
 import type { EventRule } from './redis/events.ts'
 import type { RedisFacts } from './redis/facts.ts'
+import type { RedisValue } from './redis/reply.ts'
 import type { Rights } from './rights.ts'
 
 /**
@@ -150,6 +151,8 @@ export type Reply =
   /** An exact signed 64-bit integer: a number if that is safe, otherwise a bigint (shared/integer.ts). */
   | { readonly kind: 'count'; readonly count: number | bigint }
   | { readonly kind: 'list'; readonly items: readonly ListItem[]; readonly cursor?: Bytes }
+  /** A reply with several levels, in Redis's types (redis/nested.ts). It requires feature level 4. */
+  | { readonly kind: 'nested'; readonly value: RedisValue }
 
 /** `key` is absent in a list of values; an empty key is an empty field. `value` is absent if the value is missing. */
 export interface ListItem {

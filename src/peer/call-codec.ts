@@ -3,18 +3,22 @@
  * forwarding node writes requests and reads responses.
  *
  *   request   `key` is args[0]; `key_bytes` (for keys that are not UTF-8) overrides it; enums and 64-bit numbers are checked
- *   response  nil (no oneof field is set) · value · success (+ affected) · count · list (of keys, values or both)
+ *   response  nil (no oneof field is set) · value · success (+ affected) · count · list (of keys, values or both) · nested
  */
 import { isUtf8 } from 'node:buffer'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
+import { nestedDepthMax, nestedKinds } from '../commands/redis/nested.ts'
+import type { RedisValue } from '../commands/redis/reply.ts'
 import { RoundhouseError } from '../errors.ts'
 import {
   CommandRequest,
   CommandResponse,
   type KeyValue,
+  type Nested,
+  type Nested_Kind,
   type Transfer as WireTransfer,
 } from '../gen/clusterpb/cluster.ts'
-import { type Bytes, fromUtf8, toUtf8 } from '../lib/bytes.ts'
+import { type Bytes, fromLatin1, fromUtf8, toLatin1, toUtf8 } from '../lib/bytes.ts'
 import { varintBytes } from '../lib/varint.ts'
 import { decodeMessage, encodeMessage, toSafeInteger } from '../net/grpc/proto-io.ts'
 import type { Call, CallResult, Session, Transfer } from '../node/ports.ts'
@@ -255,7 +259,19 @@ function writeReply(reply: Reply): CommandResponse['response'] {
       return { $case: 'count', value: BigInt(reply.count) }
     case 'list':
       return { $case: 'list', value: { list: reply.items.map(writeItem) } }
+    case 'nested':
+      return { $case: 'nested', value: writeNested(reply.value) }
   }
+}
+
+function writeNested(value: RedisValue): Nested {
+  const kind = nestedKinds.indexOf(value.kind) as Nested_Kind
+  const message: Nested = { kind, text: noBuffer, integer: 0n, items: [] }
+  if ('items' in value) message.items = value.items.map(writeNested)
+  else if ('text' in value) message.text = asBuffer(fromLatin1(value.text))
+  else if (value.kind === 'integer') message.integer = BigInt(value.value)
+  else if ('value' in value) message.text = asBuffer(value.value)
+  return message
 }
 
 function writeItem({ key, value }: ListItem): KeyValue {
@@ -308,6 +324,30 @@ function readReply({ response, affected, cursor }: CommandResponse): Reply {
     }
     case 'map':
       return throwInvalid('reply', 'anything but a map')
+    case 'nested':
+      return { kind: 'nested', value: readNested(response.value, 1) }
+  }
+}
+
+function readNested(message: Nested, depth: number): RedisValue {
+  if (depth > nestedDepthMax) throwInvalid('reply', `at most ${nestedDepthMax} levels`)
+  const kind: RedisValue['kind'] | undefined = nestedKinds[message.kind]
+  switch (kind) {
+    case undefined:
+      return throwInvalid('reply', 'a known kind of nested value')
+    case 'null':
+    case 'null-array':
+      return { kind }
+    case 'status':
+    case 'error':
+      return { kind, text: toLatin1(message.text) }
+    case 'integer':
+      return { kind, value: toCount(message.integer) }
+    case 'bulk':
+    case 'double':
+      return { kind, value: message.text }
+    default:
+      return { kind, items: message.items.map(item => readNested(item, depth + 1)) }
   }
 }
 

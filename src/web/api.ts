@@ -50,7 +50,7 @@ export async function get<Value>(path: string, signal?: AbortSignal): Promise<Va
 
 /** The same format as `roundhouse run -o json`. */
 export interface Reply {
-  readonly type: 'nil' | 'value' | 'success' | 'count' | 'list' | 'map'
+  readonly type: 'nil' | 'value' | 'success' | 'count' | 'list' | 'map' | 'nested'
   readonly reply: unknown
   readonly revision: number
   readonly cursor?: JsonBytes

@@ -8,19 +8,14 @@ import {
   StateMachine,
   sweepEnvelope,
 } from '../../src/commands/machine/machine.ts'
+import type { RedisValue } from '../../src/commands/redis/reply.ts'
 import { commands, parseCall } from '../../src/commands/table.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import type { SessionUse } from '../../src/keyspace/sessions.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import { Prng } from '../../src/lib/prng.ts'
 
-export type Plain =
-  | null
-  | string
-  | boolean
-  | number
-  | bigint
-  | readonly (null | string | readonly [string, string | null])[]
+export type Plain = null | string | boolean | number | bigint | readonly Plain[]
 
 /**
  * Runs calls as a leader does, without Raft. It has one state machine and a manual clock, and records entries for
@@ -109,7 +104,17 @@ export function plain(reply: Reply): Plain {
         const text = value === undefined ? null : toUtf8(value)
         return key === undefined ? text : [toUtf8(key), text]
       })
+    case 'nested':
+      return plainNested(reply.value)
   }
+}
+
+/** Every aggregate becomes a flat array of its items. */
+function plainNested(value: RedisValue): Plain {
+  if ('items' in value) return value.items.map(plainNested)
+  if ('text' in value) return value.text
+  if (value.kind === 'integer') return value.value
+  return 'value' in value ? toUtf8(value.value) : null
 }
 
 /** Returns an assert.throws matcher for an error with this code. */

@@ -8,6 +8,7 @@ import type { SessionUse } from '../../src/keyspace/sessions.ts'
 import { type Bytes, emptyBytes, fromUtf8, toUtf8 } from '../../src/lib/bytes.ts'
 import type { Prng } from '../../src/lib/prng.ts'
 import type { Call, CallResult } from '../../src/node/ports.ts'
+import { plain } from '../commands/shard.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 /** What a client finally knows about a call. */
@@ -365,6 +366,8 @@ export function textOf(reply: Reply): string | null {
       return String(reply.success)
     case 'count':
       return String(reply.count)
+    case 'nested':
+      return JSON.stringify(plain(reply))
     case 'list':
       return JSON.stringify(
         reply.items.map(({ key, value }) => [

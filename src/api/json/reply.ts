@@ -1,5 +1,6 @@
 /** The JSON form of a command's reply, as `run -o json` prints it and HTTP returns it. */
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
+import { convertNested, type NestedForm } from '../nested.ts'
 import { jsonOf } from './bytes.ts'
 
 /** Returns `{type, reply, revision, …}`. `type` lets a program distinguish the kinds of reply. */
@@ -29,11 +30,23 @@ export function replyJson(response: CommandResponse): Record<string, unknown> {
           : {}),
         revision,
       }
+    case 'nested':
+      return { type: 'nested', reply: convertNested(reply.value, nestedJson), revision }
     case 'map': {
       const map = Object.entries(reply.value.map).map(([name, values]) => [name, values.list.map(itemJson)])
       return { type: 'map', reply: Object.fromEntries(map), revision }
     }
   }
+}
+
+const nestedJson: NestedForm<unknown> = {
+  nil: null,
+  bytes: jsonOf,
+  status: jsonOf,
+  error: text => ({ error: jsonOf(text) }),
+  integer: Number,
+  array: items => items,
+  pairs: pairs => pairs.map(([key, value]) => ({ key, value })),
 }
 
 function itemJson(item: KeyValue): unknown {

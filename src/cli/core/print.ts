@@ -2,6 +2,7 @@
 
 import { utf8Of } from '../../api/json/bytes.ts'
 import { keyOf } from '../../api/json/reply.ts'
+import { convertNested, type NestedForm } from '../../api/nested.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import type { Input, Output, Shell } from './shell.ts'
 
@@ -57,12 +58,43 @@ export function printReply(output: Output, response: CommandResponse): void {
     case 'list':
       output.write(`${listText(reply.value.list)}\n${cursorText(response.cursor)}`)
       return
+    case 'nested':
+      output.write(`${convertNested(reply.value, nestedLines).join('\n')}\n`)
+      return
     case 'map':
       for (const [name, values] of Object.entries(reply.value.map)) {
         output.write(`${name}\n${listText(values.list)}\n`)
       }
       return
   }
+}
+
+const unquoted = (text: Uint8Array) => quoted(text).slice(1, -1)
+
+const nestedLines: NestedForm<string[]> = {
+  nil: ['(nil)'],
+  bytes: bytes => [quoted(bytes)],
+  status: text => [unquoted(text)],
+  error: text => [`(error) ${unquoted(text)}`],
+  integer: value => [`(integer) ${value}`],
+  array: items => numbered(items, ')'),
+  pairs: pairs =>
+    numbered(
+      pairs.map(([name, value]) =>
+        value.length === 1 ? [`${name.join(' ')} => ${value[0]}`] : [`${name.join(' ')} =>`, ...value],
+      ),
+      '#',
+    ),
+}
+
+/** Numbers the items, and indents the further lines of each. */
+function numbered(items: readonly string[][], mark: string): string[] {
+  if (items.length === 0) return ['(empty list)']
+  const width = String(items.length).length
+  return items.flatMap((lines, index) => {
+    const label = `${String(index + 1).padStart(width)}${mark} `
+    return lines.map((line, i) => (i === 0 ? label : ' '.repeat(label.length)) + line)
+  })
 }
 
 /**

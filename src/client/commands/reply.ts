@@ -1,6 +1,7 @@
 /** Converts replies to JavaScript values. Each method has one kind of reply, and therefore one result type. */
 import type { ResultKind } from '../../api/command-facts.ts'
-import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
+import { convertNested } from '../../api/nested.ts'
+import type { CommandResponse, KeyValue, Nested } from '../../gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
 
 /** Converts bytes to the caller's data type. */
@@ -269,6 +270,28 @@ export type Value<Data> =
   | Data
   | (Data | null | [field: Data, value: Data | null])[]
   | Page<Data>
+  | NestedValue<Data>
+
+/** A reply with several levels, such as that of XRANGE. A map is an array of [name, value] pairs. */
+export type NestedValue<Data> =
+  | null
+  | number
+  | bigint
+  | Data
+  | { readonly error: string }
+  | NestedValue<Data>[]
+
+export function readNested<Data>(nested: Nested, decode: Decode<Data>): NestedValue<Data> {
+  return convertNested<NestedValue<Data>>(nested, {
+    nil: null,
+    bytes: decode,
+    status: decode,
+    error: text => ({ error: decodeText(text) }),
+    integer: value => (Number.isSafeInteger(Number(value)) ? Number(value) : value),
+    array: items => items,
+    pairs: pairs => pairs,
+  })
+}
 
 /** A page of a scan. Pass `cursor` to the next call; it is 0 at the end. */
 export interface Page<Data> {
@@ -296,6 +319,8 @@ export function readValue<Data>(message: CommandResponse, decode: Decode<Data>):
       })
       return cursor === undefined ? items : { cursor: cursor.toString('latin1'), items }
     }
+    case 'nested':
+      return readNested(response.value, decode)
     case 'map':
       return null
   }

@@ -10,6 +10,7 @@ import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, Reply } from '../command.ts'
+import { nestedBytes } from '../redis/nested.ts'
 import { clock } from '../server/clock.ts'
 import { refusedReply } from '../server/exec.ts'
 import { sweep } from '../server/sweep.ts'
@@ -300,6 +301,7 @@ function isRejection(error: unknown): error is RoundhouseError {
 /** Approximate size of a reply. */
 function bytesOf(reply: Reply): number {
   if (reply.kind === 'value') return reply.value.length
+  if (reply.kind === 'nested') return nestedBytes(reply.value)
   if (reply.kind !== 'list') return 0
   return reply.items.reduce((sum, { key, value }) => sum + 8 + (key?.length ?? 0) + (value?.length ?? 0), 0)
 }

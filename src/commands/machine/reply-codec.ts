@@ -1,6 +1,7 @@
 import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
 import type { ListItem, Reply } from '../command.ts'
+import { readNested, writeNested } from '../redis/nested.ts'
 import { countOf } from '../shared/integer.ts'
 
 /**
@@ -14,9 +15,10 @@ import { countOf } from '../shared/integer.ts'
  *    3 count     int64, big-endian
  *    4 list      flags 1 byte (bit 0: a cursor follows) [sized cursor] varint count, each:
  *                  flags 1 byte (bit 0: key, bit 1: value) [sized key] [sized value]
+ *    5 nested    see redis/nested.ts
  * ```
  */
-const kinds = ['nil', 'value', 'success', 'count', 'list'] as const
+const kinds = ['nil', 'value', 'success', 'count', 'list', 'nested'] as const
 
 export function writeReply(writer: ByteWriter, reply: Reply): void {
   writer.byte(kinds.indexOf(reply.kind))
@@ -32,6 +34,9 @@ export function writeReply(writer: ByteWriter, reply: Reply): void {
       return
     case 'count':
       writer.int64(BigInt(reply.count))
+      return
+    case 'nested':
+      writeNested(writer, reply.value)
       return
     case 'list':
       writer.byte(reply.cursor === undefined ? 0 : 1)
@@ -61,6 +66,8 @@ export function readReply(reader: ByteReader): Reply {
     }
     case 'count':
       return { kind, count: countOf(reader.int64()) }
+    case 'nested':
+      return { kind, value: readNested(reader) }
     case 'list': {
       const cursor = readFlags(reader, 1) === 0 ? undefined : reader.sized()
       const items: ListItem[] = []

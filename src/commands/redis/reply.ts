@@ -3,8 +3,8 @@ import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import type { Command, ListItem, Reply } from '../command.ts'
 
 /**
- * The shape of a command's reply in Redis. Our own replies (command.ts) are flat and do not distinguish a score from a
- * string.
+ * The shape of a command's reply in Redis. Most of our own replies (command.ts) are flat and do not distinguish a score
+ * from a string. A nested reply needs no shape.
  *
  * | shape | reply |
  * |---|---|
@@ -47,8 +47,11 @@ export type RedisValue =
   | { readonly kind: 'integer'; readonly value: number | bigint }
   /** A double is held as its text. */
   | { readonly kind: 'bulk' | 'double'; readonly value: Bytes }
-  /** A map and pairs alternate between names and values. */
-  | { readonly kind: 'array' | 'set' | 'map' | 'pairs'; readonly items: readonly RedisValue[] }
+  /**
+   * The last three alternate between names and values. `pair-map` is a map in RESP3, and an array of two-element arrays
+   * in RESP2.
+   */
+  | { readonly kind: 'array' | 'set' | 'map' | 'pairs' | 'pair-map'; readonly items: readonly RedisValue[] }
 
 const nil: RedisValue = { kind: 'null' }
 const nilArray: RedisValue = { kind: 'null-array' }
@@ -80,6 +83,8 @@ function shaped(reply: Reply, shape: ReplyShape): RedisValue {
       return { kind: shape === 'double' ? 'double' : 'bulk', value: reply.value }
     case 'list':
       return listed(reply, shape)
+    case 'nested':
+      return reply.value
   }
 }
 

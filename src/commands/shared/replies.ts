@@ -3,6 +3,7 @@ import { limits } from '../../keyspace/limits.ts'
 import type { Entry } from '../../keyspace/rows/counted-tree.ts'
 import { type Bytes, fromLatin1 } from '../../lib/bytes.ts'
 import type { ListItem, Reply } from '../command.ts'
+import type { RedisValue } from '../redis/reply.ts'
 import { scoreBytes } from './score.ts'
 
 export const nil: Reply = { kind: 'nil' }
@@ -11,6 +12,10 @@ export const notDone: Reply = { kind: 'success', success: false }
 
 export function count(value: number | bigint): Reply {
   return { kind: 'count', count: value }
+}
+
+export function nested(value: RedisValue): Reply {
+  return { kind: 'nested', value }
 }
 
 /** A value, or nil for a missing one. */

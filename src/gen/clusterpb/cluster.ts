@@ -109,6 +109,7 @@ export interface CommandResponse {
     | { $case: "count"; value: bigint }
     | { $case: "list"; value: KeyValueList }
     | { $case: "map"; value: KeyValueMap }
+    | { $case: "nested"; value: Nested }
     | undefined;
   id: bigint;
   /** The error code, such as WRONG_TYPE. Empty on success. */
@@ -127,6 +128,50 @@ export interface CommandResponse {
   revision: bigint;
   /** For stale reads, an upper bound on the age of the data, in milliseconds. */
   lagMs: number;
+}
+
+/** A reply that has several levels, such as that of XRANGE, in Redis's types. */
+export interface Nested {
+  kind: Nested_Kind;
+  text: Buffer;
+  integer: bigint;
+  items: Nested[];
+}
+
+export const Nested_Kind = {
+  NIL: 0,
+  NIL_ARRAY: 1,
+  /** STATUS - These two use `text`. */
+  STATUS: 2,
+  ERROR: 3,
+  INTEGER: 4,
+  /** BULK - These two use `text`. */
+  BULK: 5,
+  DOUBLE: 6,
+  /** ARRAY - These two use `items`. */
+  ARRAY: 7,
+  SET: 8,
+  /** MAP - In these three, `items` alternate between names and values. They differ only in the Redis protocol. */
+  MAP: 9,
+  PAIRS: 10,
+  PAIR_MAP: 11,
+} as const;
+
+export type Nested_Kind = typeof Nested_Kind[keyof typeof Nested_Kind];
+
+export namespace Nested_Kind {
+  export type NIL = typeof Nested_Kind.NIL;
+  export type NIL_ARRAY = typeof Nested_Kind.NIL_ARRAY;
+  export type STATUS = typeof Nested_Kind.STATUS;
+  export type ERROR = typeof Nested_Kind.ERROR;
+  export type INTEGER = typeof Nested_Kind.INTEGER;
+  export type BULK = typeof Nested_Kind.BULK;
+  export type DOUBLE = typeof Nested_Kind.DOUBLE;
+  export type ARRAY = typeof Nested_Kind.ARRAY;
+  export type SET = typeof Nested_Kind.SET;
+  export type MAP = typeof Nested_Kind.MAP;
+  export type PAIRS = typeof Nested_Kind.PAIRS;
+  export type PAIR_MAP = typeof Nested_Kind.PAIR_MAP;
 }
 
 export interface KeyValue {
@@ -887,6 +932,9 @@ export const CommandResponse: MessageFns<CommandResponse> = {
       case "map":
         KeyValueMap.encode(message.response.value, writer.uint32(50).fork()).join();
         break;
+      case "nested":
+        Nested.encode(message.response.value, writer.uint32(186).fork()).join();
+        break;
     }
     if (message.id !== 0n) {
       if (BigInt.asUintN(64, message.id) !== message.id) {
@@ -980,6 +1028,14 @@ export const CommandResponse: MessageFns<CommandResponse> = {
             }
 
             message.response = { $case: "map", value: KeyValueMap.decode(reader, reader.uint32()) };
+            continue;
+          }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.response = { $case: "nested", value: Nested.decode(reader, reader.uint32()) };
             continue;
           }
           case 16: {
@@ -1087,6 +1143,12 @@ export const CommandResponse: MessageFns<CommandResponse> = {
         }
         break;
       }
+      case "nested": {
+        if (object.response?.value !== undefined && object.response?.value !== null) {
+          message.response = { $case: "nested", value: Nested.fromPartial(object.response.value) };
+        }
+        break;
+      }
     }
     message.id = (object.id !== undefined && object.id !== null) ? BigInt(object.id) : 0n;
     message.code = object.code ?? "";
@@ -1097,6 +1159,100 @@ export const CommandResponse: MessageFns<CommandResponse> = {
     message.cursor = object.cursor ?? undefined;
     message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
     message.lagMs = object.lagMs ?? 0;
+    return message;
+  },
+};
+
+function createBaseNested(): Nested {
+  return { kind: 0, text: Buffer.alloc(0), integer: 0n, items: [] };
+}
+
+export const Nested: MessageFns<Nested> = {
+  encode(message: Nested, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.kind !== 0) {
+      writer.uint32(8).int32(message.kind);
+    }
+    if (message.text.length !== 0) {
+      writer.uint32(18).bytes(message.text);
+    }
+    if (message.integer !== 0n) {
+      if (BigInt.asIntN(64, message.integer) !== message.integer) {
+        throw new globalThis.Error("value provided for field message.integer of type int64 too large");
+      }
+      writer.uint32(24).int64(message.integer);
+    }
+    for (const v of message.items) {
+      Nested.encode(v!, writer.uint32(34).fork()).join();
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Nested {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNested();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.kind = reader.int32() as any;
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.text = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.integer = reader.int64() as bigint;
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.items.push(Nested.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        reader.skip(tag & 7);
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create(base?: DeepPartial<Nested>): Nested {
+    return Nested.fromPartial(base ?? {});
+  },
+  fromPartial(object: DeepPartial<Nested>): Nested {
+    const message = createBaseNested();
+    message.kind = object.kind ?? 0;
+    message.text = object.text ?? Buffer.alloc(0);
+    message.integer = (object.integer !== undefined && object.integer !== null) ? BigInt(object.integer) : 0n;
+    message.items = object.items?.map((e) => Nested.fromPartial(e)) || [];
     return message;
   },
 };

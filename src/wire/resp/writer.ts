@@ -52,7 +52,12 @@ export class RespWriter {
         else this.items('*', value.items.length, value.items)
         break
       case 'pairs':
-        this.pairs(value.items)
+        if (version === 3) this.pairs(value.items)
+        else this.items('*', value.items.length, value.items)
+        break
+      case 'pair-map':
+        if (version === 3) this.items('%', value.items.length / 2, value.items)
+        else this.pairs(value.items)
         break
     }
     return this
@@ -79,11 +84,8 @@ export class RespWriter {
   }
 
   private pairs(items: readonly RedisValue[]): void {
-    if (this.version === 2) this.items('*', items.length, items)
-    else {
-      this.text(`*${items.length / 2}\r\n`)
-      for (let i = 0; i < items.length; i += 2) this.items('*', 2, items.slice(i, i + 2))
-    }
+    this.text(`*${items.length / 2}\r\n`)
+    for (let i = 0; i < items.length; i += 2) this.items('*', 2, items.slice(i, i + 2))
   }
 
   private bulk(value: Bytes): void {

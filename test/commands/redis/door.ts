@@ -123,5 +123,7 @@ export function seen(value: RedisValue): Seen {
     case 'map':
     case 'pairs':
       return value.items.map(seen)
+    case 'pair-map':
+      return value.items.flatMap((item, i) => (i % 2 === 0 ? [[seen(item), seen(value.items[i + 1]!)]] : []))
   }
 }

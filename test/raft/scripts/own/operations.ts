@@ -92,6 +92,8 @@ function describeReply(reply: Extract<Settled, { ok: true }>['replies'][number])
       return String(reply.count)
     case 'list':
       return `${reply.items.length} items`
+    case 'nested':
+      return reply.value.kind
   }
 }
 
