@@ -101,7 +101,7 @@ export class Applier {
   }
 
   private finish(replica: Replica, isThrough: boolean): void {
-    replica.serveReads()
+    replica.reads.serveApplied()
     if (replica.halted !== null) return
     const isDeferred = !isThrough && replica.isAtBackground
     if (isDeferred) this.deferred.add(replica)

@@ -323,7 +323,10 @@ export class Host implements Loop {
     for (const replica of dirty) {
       this.noticeLeadership(replica)
       if (isHeld && replica.hasQueued && freeSpace?.isOfUsers(replica.group) !== false) this.held.add(replica)
-      else replica.proposeQueued(this.uncommitted)
+      else {
+        replica.proposeQueued(this.uncommitted)
+        replica.reads.ask()
+      }
     }
     for (const replica of dirty) {
       this.ready.take(replica)

@@ -37,7 +37,8 @@ export class ReadyHandler {
       const ready = replica.raft.ready()
       // The replica halts if an entry to apply is corrupt.
       if (replica.halted !== null) return
-      for (const { context, index } of ready.readStates) replica.confirm(toLatin1(context), index)
+      for (const { context, index } of ready.readStates)
+        replica.reads.confirm(Number(toLatin1(context)), index)
       for (const message of ready.messages) this.dispatch(replica, message)
     }
   }

@@ -15,7 +15,7 @@ import { ChangeRing } from '../keyspace/watch/changes.ts'
 import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
 import { BusyMap } from '../lib/busy-map.ts'
-import { type Bytes, emptyBytes, fromLatin1 } from '../lib/bytes.ts'
+import { type Bytes, emptyBytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Random } from '../lib/prng.ts'
 import { type Config, type ProposeResult, productionConfig } from '../raft/raft.ts'
@@ -42,13 +42,14 @@ import { EntryWriter } from './entry-writer.ts'
 import type { Journal, ReplicaState, RowsDigest } from './ports.ts'
 import { type Read, type Settled, type Write, withdraw } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
+import { Reads } from './reads.ts'
 
 /**
  * One replica: its Raft node, its state machine, and the requests that wait for either.
  *
  * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
- * become durable. A write moves from queued → proposed (it has an index) → applied. A read moves from queued → asked
- * (its ReadIndex is in flight) → confirmed → served. Every request is settled exactly once.
+ * become durable. A write moves from queued → proposed (it has an index) → applied. Linearizable reads are in
+ * reads.ts. Every request is settled exactly once.
  */
 export interface ReplicaOptions {
   readonly id: number
@@ -146,6 +147,7 @@ export class Replica {
   readonly changes = new ChangeRing()
   /** Recent movements of geo objects. */
   readonly movements = new MovementRing()
+  readonly reads: Reads
   raft: RawNode
   configuration: Configuration
   appliedIndex: number
@@ -179,13 +181,7 @@ export class Replica {
   /** An arena suits entries because they are released in log order. */
   private readonly entryArena = new Arena()
   private queuedWrites: Write[] = []
-  private queuedReads: Read[] = []
   private readonly proposed = new BusyMap<number, Proposed>()
-  private readonly asked = new BusyMap<string, Read[]>()
-  private confirmed: { readonly index: number; readonly reads: readonly Read[] }[] = []
-  /** Reads of a key that has expired by the wall clock but not by the log clock. They rerun after a clock entry. */
-  private awaitingClock: Read[] = []
-  private clockEntryIndex: number | null = null
   private sweepEntryIndex: number | null = null
   /** The result of the last sweep that this replica proposed and applied. */
   lastSweep = { rows: 0, elapsedMs: 0 }
@@ -194,7 +190,6 @@ export class Replica {
   private readonly applyQueue: ApplyBatch[] = []
   /** Total size of the entries queued since the apply queue was last empty. */
   private gatheredBytes = 0
-  private readIndexCount = 0
   private marking: number | null = null
   private lastProposeResult: ProposeResult = 'ok'
   /** Term and vote as they were last handed to the journal. */
@@ -229,6 +224,11 @@ export class Replica {
     this.appliedTerm = options.applied.term
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
+    this.reads = new Reads(this, {
+      machine: this.machine,
+      stampMs: () => this.stampMs(),
+      proposeClock: stampMs => this.proposeOwn(clockEnvelope(stampMs)),
+    })
     const storage = new RaftStorage(
       options.journal,
       options.id,
@@ -298,7 +298,7 @@ export class Replica {
   }
 
   get waitsForDeadlines(): boolean {
-    return this.proposed.size + this.asked.size + this.confirmed.length + this.awaitingClock.length > 0
+    return this.proposed.size > 0 || this.reads.isWaiting
   }
 
   /** Whether any request is still pending, even after a loss of leadership. */
@@ -311,7 +311,7 @@ export class Replica {
   }
 
   get hasQueued(): boolean {
-    return this.queuedWrites.length > 0 || this.queuedReads.length > 0
+    return this.queuedWrites.length > 0 || this.reads.queuedCount > 0
   }
 
   nodeOf(replica: number): string | null {
@@ -341,8 +341,7 @@ export class Replica {
   }
 
   enqueueRead(read: Read): void {
-    if (this.reject(read, this.queuedReads.length)) return
-    this.queuedReads.push(read)
+    if (!this.reject(read, this.reads.queuedCount)) this.reads.enqueue(read)
   }
 
   private reject(caller: { settle(result: Settled): void }, queued: number): boolean {
@@ -446,7 +445,7 @@ export class Replica {
   }
 
   /**
-   * Passes queued requests to Raft. Each write becomes an entry, and all reads share one ReadIndex (thesis §6.4).
+   * Passes queued writes to Raft. Each write becomes an entry.
    * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(budget: UncommittedBudget): void {
@@ -477,14 +476,6 @@ export class Replica {
       const before = this.raft.uncommittedBytes
       if (encoded.length > 0) this.proposeEncoded(encoded)
       budget.bytesLeft -= this.raft.uncommittedBytes - before
-    }
-    if (this.queuedReads.length > 0) {
-      const reads = this.queuedReads
-      this.queuedReads = []
-      this.readIndexCount++
-      const context = `${this.id}:${this.readIndexCount}`
-      this.asked.set(context, reads)
-      if (this.raft.readIndex(fromLatin1(context)) === 'dropped') this.failReads()
     }
   }
 
@@ -584,7 +575,7 @@ export class Replica {
     return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at shard ${this.group}`, max })
   }
 
-  private clockUnknown(): RoundhouseError {
+  clockUnknown(): RoundhouseError {
     const why = `it has not yet received the clocks of the voters of shard ${this.group}`
     return new RoundhouseError('NOT_READY', { why })
   }
@@ -661,14 +652,6 @@ export class Replica {
 
   isMarking(index: number): boolean {
     return this.markedAt === index || this.marking === index
-  }
-
-  /** Handles a ReadIndex result: the reads may be served once `index` is applied. */
-  confirm(context: string, index: number): void {
-    const reads = this.asked.get(context)
-    if (reads === undefined) return
-    this.asked.delete(context)
-    this.confirmed.push({ index, reads })
   }
 
   /** Whether `hardState` changes the term or the vote since the last write. */
@@ -778,7 +761,6 @@ export class Replica {
     this.appliedBytes += entry.data.length
     if (this.machine.marked === entry.index) this.markedAt = entry.index
     this.noteCaughtUp()
-    if (this.clockEntryIndex !== null && entry.index >= this.clockEntryIndex) this.clockEntryIndex = null
     if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) {
       const reply = applied?.kind === 'replies' ? applied.replies[0] : undefined
       this.lastSweep.rows = reply?.kind === 'count' ? Number(reply.count) : 0
@@ -818,43 +800,6 @@ export class Replica {
     this.configuration = nextConfiguration(this.configuration, entry.index, confState, context)
   }
 
-  /** Serves the reads whose index is applied. */
-  serveReads(): void {
-    if (this.awaitingClock.length > 0 && this.clockEntryIndex === null) {
-      const reads = this.awaitingClock
-      this.awaitingClock = []
-      for (const read of reads) this.serve(read)
-    }
-    if (this.confirmed.length === 0) return
-    const waiting = this.confirmed
-    this.confirmed = []
-    for (const group of waiting) {
-      if (group.index > this.appliedIndex) this.confirmed.push(group)
-      else for (const read of group.reads) this.serve(read)
-    }
-  }
-
-  private serve(read: Read): void {
-    const wallNowMs = this.stampMs()
-    if (wallNowMs === null) {
-      read.settle({ ok: false, error: this.clockUnknown(), isDefinite: true })
-      return
-    }
-    const result = this.machine.read(read.command, read.args, { wallNowMs })
-    if (result.kind === 'reply') {
-      read.settle({ ok: true, replies: [result.reply], index: result.revision })
-    } else if (result.kind === 'refused') {
-      if (result.error.code === 'CORRUPT') this.halt(result.error.message)
-      read.settle({ ok: false, error: result.error, isDefinite: true })
-    } else {
-      // The key has expired by the wall clock but not by the log clock. The expiry must be committed before it is
-      // reported, or a new leader with a slower clock could bring the key back.
-      this.awaitingClock.push(read)
-      this.clockEntryIndex ??= this.proposeOwn(clockEnvelope(wallNowMs))
-      if (this.clockEntryIndex === null) this.failReads()
-    }
-  }
-
   // --- State changes ------------------------------------------------------------------------------------------------
 
   /** True if leadership changed since the last `noticeLeadership`. */
@@ -866,30 +811,15 @@ export class Replica {
   noticeLeadership(): boolean {
     if (!this.isRoleNew) return false
     this.wasLeader = this.isLeader
-    // Internal entries proposed in an earlier term may have been lost.
-    this.clockEntryIndex = null
+    // A sweep that was proposed in an earlier term may have been lost.
     this.sweepEntryIndex = null
     if (!this.isLeader) {
       const writes = this.queuedWrites
       this.queuedWrites = []
       for (const write of writes) write.settle({ ok: false, error: this.notLeader(), isDefinite: true })
-      this.failReads()
+      this.reads.failAll()
     }
     return true
-  }
-
-  private failReads(): void {
-    const reads = [
-      ...this.queuedReads,
-      ...this.asked.values().flat(),
-      ...this.confirmed.flatMap(group => group.reads),
-      ...this.awaitingClock,
-    ]
-    this.queuedReads = []
-    this.asked.clear()
-    this.confirmed = []
-    this.awaitingClock = []
-    for (const read of reads) read.settle({ ok: false, error: this.notLeader(), isDefinite: true })
   }
 
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
@@ -903,21 +833,7 @@ export class Replica {
       })
       write.settle({ ok: false, error, isDefinite: false })
     }
-    const late = (read: Read) => {
-      if (read.deadline > nowMs) return false
-      const error = new RoundhouseError('NO_LEADER', { shard: this.group, waitedMs: 0 })
-      read.settle({ ok: false, error, isDefinite: true })
-      return true
-    }
-    for (const [context, reads] of this.asked.entries()) {
-      const left = reads.filter(read => !late(read))
-      if (left.length === 0) this.asked.delete(context)
-      else if (left.length < reads.length) this.asked.set(context, left)
-    }
-    this.confirmed = this.confirmed
-      .map(group => ({ index: group.index, reads: group.reads.filter(read => !late(read)) }))
-      .filter(group => group.reads.length > 0)
-    this.awaitingClock = this.awaitingClock.filter(read => !late(read))
+    this.reads.expire(nowMs)
   }
 
   /** Reloads the replica after a snapshot has replaced its rows. */
@@ -966,7 +882,7 @@ export class Replica {
     for (const { write } of this.proposed.values())
       write?.settle({ ok: false, error: unknown, isDefinite: false })
     this.proposed.clear()
-    this.failReads()
+    this.reads.failAll()
   }
 
   /** Whether this leader is replicating to an active replica that lags by at most `lagEntriesMax` entries. */

@@ -583,9 +583,9 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'read-before-applied',
     why: 'A confirmed read is served before its index is applied.',
-    file: 'src/shard/replica.ts',
-    find: 'if (group.index > this.appliedIndex) this.confirmed.push(group)',
-    replace: 'if (group.index < 0) this.confirmed.push(group)',
+    file: 'src/shard/reads.ts',
+    find: 'this.confirmed[0]!.index <= appliedIndex',
+    replace: 'true',
   },
   {
     name: 'stale-read-after-restart',

@@ -124,7 +124,7 @@ export class Answers {
     this.rounds.set(id, rounds)
     const readIndex = raft.readIndex.bind(raft)
     const step = replica.step.bind(replica)
-    const confirm = replica.confirm.bind(replica)
+    const confirm = replica.reads.confirm.bind(replica.reads)
     raft.readIndex = context => {
       rounds.ask(toLatin1(context))
       return readIndex(context)
@@ -133,14 +133,14 @@ export class Answers {
       if (message.kind === 'MsgHeartbeatResp' && message.context.byteLength > 0) rounds.answer(message)
       step(message)
     }
-    replica.confirm = (context, index) => {
-      const hasResponded = rounds.confirm(context)
+    replica.reads.confirm = (number, index) => {
+      const hasResponded = rounds.confirm(String(number))
       const { config } = raft.raft.tracker
       if (!isQuorum({ ...config, members: [] }, voter => voter === id || hasResponded(voter)))
         this.books.violated(
           `${node}: replica ${id} confirms a read of group ${group}, and no quorum of ${config.voters} ${config.votersOutgoing} has answered it since it was asked`,
         )
-      confirm(context, index)
+      confirm(number, index)
     }
   }
 

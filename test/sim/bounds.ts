@@ -22,7 +22,6 @@ const checkpointMsMax = 4_000
 /** The private counters of a replica. */
 interface ReplicaInside {
   readonly queuedWrites: { readonly length: number }
-  readonly queuedReads: { readonly length: number }
   readonly senders: { readonly size: number }
 }
 interface RaftInside {
@@ -116,7 +115,7 @@ export class Bounds {
   }
 
   private lookAt(node: string, replica: Replica): void {
-    const { queuedWrites, queuedReads, senders } = replica as unknown as ReplicaInside
+    const { queuedWrites, senders } = replica as unknown as ReplicaInside
     const { raft } = replica.raft
     const { uncommittedBytes, config } = raft
     // The first proposal may always pass, however large it is.
@@ -125,8 +124,8 @@ export class Bounds {
       this.within(node, `uncommitted bytes of replica ${replica.id}`, uncommittedBytes, uncommittedMax)
     if (queuedWrites.length > queuedMax)
       this.within(node, `writes of replica ${replica.id}`, queuedWrites.length, queuedMax)
-    if (queuedReads.length > queuedMax)
-      this.within(node, `reads of replica ${replica.id}`, queuedReads.length, queuedMax)
+    if (replica.reads.queuedCount > queuedMax)
+      this.within(node, `reads of replica ${replica.id}`, replica.reads.queuedCount, queuedMax)
     if (senders.size > sendersMax)
       this.within(node, `speakers of replica ${replica.id}`, senders.size, sendersMax)
     this.lookAtRing(node, replica)
