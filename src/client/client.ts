@@ -19,6 +19,7 @@ import {
   type Value,
 } from './commands/reply.ts'
 import { type commands, defineMethods, type ScanOptions } from './commands/table.ts'
+import { runTransaction, type Transaction, type TransactionOptions } from './commands/transaction.ts'
 import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './core/addresses.ts'
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
@@ -47,7 +48,7 @@ import { PubSubMethods } from './pubsub/methods.ts'
 import { type ConsumeOptions, Consumer } from './streams/consumer.ts'
 import { Partitions } from './streams/partitions.ts'
 import { type Produced, Producer } from './streams/producer.ts'
-import { type NewRecord, type RecordOptions, recordOptions, wireRecord } from './streams/record.ts'
+import { type NewRecord, type ProduceOptions, produceOptions, wireRecord } from './streams/record.ts'
 import { Streams } from './streams/streams.ts'
 import { placeOf, Watcher, type WatchOptions, type WatchTarget, watchOptions } from './watch/watch.ts'
 
@@ -143,18 +144,12 @@ const retryOptions = {
   ...{ attempts: integer(1, 1_000), attemptTimeout: duration(1, 10, timeoutMsMax) },
   ...{ minPause: duration(1, 1, 60_000), maxPause: duration(1, 1, 60_000) },
 }
-const produceOptions = { partition: integer(0, 0xffff_ffff), ...recordOptions }
 const scanOptions = { match: any<Input>(), count: any<Input>() }
 
 /** The stream state that all views of one engine share. */
 interface Log {
   readonly partitions: Partitions
   readonly producer: Producer
-}
-
-export interface ProduceOptions extends RecordOptions {
-  /** The target partition. By default the record's key selects it, and batches without keys rotate. */
-  readonly partition?: number | undefined
 }
 
 interface ViewSettings<Data> {
@@ -399,12 +394,26 @@ class Base<Data> extends PubSubMethods<Data> {
   }
 
   /**
-   * Applies commands and appends whose keys share a hash tag as one entry: all are applied, or none. An unmet
-   * condition, such as NX of SET, prevents all of them.
+   * Applies commands and appends on any keys and streams together: all are applied, or none. An unmet condition, such
+   * as NX of SET, prevents all of them.
    */
   atomic(operations: readonly (AtomicCommand | AtomicAppend)[]): Promise<AtomicResult<Data>> {
     const { timeoutMs, signal, decode } = this.settings
     return atomic(this.engine, operations, decode, { timeoutMs, signal })
+  }
+
+  /**
+   * Runs a function that reads keys and decides what to write, as if no other client ran at the same time. Its writes
+   * are committed together when it returns. If a key that it read has changed by then, the function runs again, so it
+   * must have no other side effects.
+   */
+  transaction<Result>(
+    work: (transaction: Transaction<Data>) => Result | PromiseLike<Result>,
+    options?: TransactionOptions,
+  ): Promise<Result> {
+    const { timeoutMs, signal, decode } = this.settings
+    const context = { engine: this.engine, partitions: this.log.partitions, timeoutMs, signal, decode }
+    return runTransaction(context, work, options)
   }
 
   /** Waits for a lock and keeps renewing it until it is released. Check its `signal`, and pass its `token` to other systems. */

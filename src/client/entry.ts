@@ -6,7 +6,6 @@ export {
   Client,
   type ConnectOptions,
   connect,
-  type ProduceOptions,
   type Reply,
 } from './client.ts'
 export type { Limit } from './commands/arguments.ts'
@@ -35,6 +34,7 @@ export type {
   ZaddOptions,
   ZrangeOptions,
 } from './commands/table.ts'
+export type { Transaction, TransactionOptions } from './commands/transaction.ts'
 export { CallError, type CallErrorCode, type Outcome } from './core/call-error.ts'
 export type { TlsOptions } from './core/tls.ts'
 export type { GeoFormat } from './geo/export.ts'
@@ -67,7 +67,13 @@ export type {
 export type { ChannelMessage, Subscription } from './pubsub/subscription.ts'
 export type { ConsumeOptions, Consumer, Positions } from './streams/consumer.ts'
 export type { Produced } from './streams/producer.ts'
-export type { HeadersInput, NewRecord, RecordOptions, StreamRecord } from './streams/record.ts'
+export type {
+  HeadersInput,
+  NewRecord,
+  ProduceOptions,
+  RecordOptions,
+  StreamRecord,
+} from './streams/record.ts'
 export type {
   CreateOptions,
   PartitionInfo,

@@ -1,4 +1,4 @@
-/** `client.atomic`: applies commands and appends with one hash tag as one entry, all or none. */
+/** `client.atomic`: applies commands and appends on any keys and streams, all or none. */
 import {
   type AtomicResponse,
   ClusterNodeClient,
@@ -27,7 +27,7 @@ export interface AtomicAppend {
 export interface AtomicResult<Data> {
   /** In the order of the operations. An append returns the offset of its first record. */
   readonly replies: readonly Value<Data>[]
-  /** The revision of the entry. */
+  /** The revision of the entry. Revisions are per shard, so it identifies a key's version only if all keys share a hash tag. */
   readonly revision: number
 }
 

@@ -21,11 +21,13 @@ export interface AnyMethodSpec extends MethodSpec<readonly unknown[], ResultKind
   readonly counted?: AnyMethodSpec
 }
 
-export function method<Args extends readonly unknown[], Kind extends ResultKind>(
-  name: keyof typeof commandFacts,
+type Facts = typeof commandFacts
+
+export function method<Name extends keyof Facts, Args extends readonly unknown[], Kind extends ResultKind>(
+  name: Name,
   reply: Kind,
   args: (...args: Args) => readonly Input[],
-): MethodSpec<Args, Kind> {
+): MethodSpec<Args, Kind> & { readonly access: Facts[Name]['access'] } {
   const { access, keys } = commandFacts[name]
   return { name, access, keys, reply, args }
 }

@@ -9,6 +9,7 @@ export type CallErrorCode =
   | ErrorCode
   | 'ABORTED'
   | 'CLOSED'
+  | 'TRANSACTION_CONFLICT'
   | 'LOCK_LOST'
   | 'LOCK_RELEASED'
   | 'QUEUE_FULL'

@@ -19,6 +19,13 @@ export const recordOptions = {
   ...{ key: any<Input>(), headers: any<HeadersInput>(), type: integer(0, 0xffff_ffff) },
 }
 
+export interface ProduceOptions extends RecordOptions {
+  /** The target partition. By default the record's key selects it, and batches without keys rotate. */
+  readonly partition?: number | undefined
+}
+
+export const produceOptions = { partition: integer(0, 0xffff_ffff), ...recordOptions }
+
 export interface NewRecord extends RecordOptions {
   readonly value: Input
 }

@@ -1,0 +1,297 @@
+/**
+ * `client.transaction`: optimistic concurrency control on top of ATOMIC.
+ *
+ * Each key that the function reads gets a token, which stays valid until the key changes and never becomes valid again
+ * (commands/server/guard.ts). Writes are buffered, and are committed together with a guard for each token.
+ *
+ * If nothing is committed, the tokens are checked one by one. Each was valid from its read until its check, so all were
+ * valid at the moment before the first check, and the function saw the state of that moment.
+ */
+import { keysAmong, type ResultKind } from '../../api/command-facts.ts'
+import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
+import { pause } from '../../lib/clock.ts'
+import { aborted, refused } from '../core/call.ts'
+import { CallError } from '../core/call-error.ts'
+import type { Engine } from '../core/engine.ts'
+import { type Duration, type Input, toBytes } from '../core/input.ts'
+import { duration, integer, optionsOf } from '../core/options.ts'
+import type { Deadline } from '../core/pending-call.ts'
+import { backoffMs } from '../core/retry.ts'
+import type { Partitions } from '../streams/partitions.ts'
+import { type NewRecord, type ProduceOptions, produceOptions, wireRecord } from '../streams/record.ts'
+import { type AtomicAppend, type AtomicCommand, sendAtomic } from './atomic.ts'
+import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './method.ts'
+import { type Decode, type ReplyTypes, readReply, readValue, type Value } from './reply.ts'
+import { type commands, defineMethods } from './table.ts'
+
+export interface TransactionOptions {
+  /** The maximum number of times that the function runs. By default only `timeout` limits it. */
+  readonly attempts?: number | undefined
+  /** No attempt starts after this time. The default is 30 seconds. Each call also has the client's own timeout. */
+  readonly timeout?: Duration | undefined
+}
+
+type Table = typeof commands
+type Method<Spec, Data> =
+  Spec extends MethodSpec<infer Args, infer Kind extends ResultKind>
+    ? (...args: Args) => Spec['access'] extends 'read' ? Promise<ReplyTypes<Data>[Kind]> : undefined
+    : never
+
+/** The client's command methods. A read returns its result, and a write is buffered until the commit. */
+export type TransactionMethods<Data> = {
+  [Name in keyof Table]: Table[Name] extends { counted: infer Counted }
+    ? Method<Counted, Data> & Method<Table[Name], Data>
+    : Method<Table[Name], Data>
+}
+
+export interface TransactionContext<Data> extends Deadline {
+  readonly engine: Engine
+  readonly partitions: Partitions
+  readonly decode: Decode<Data>
+}
+
+const name = 'TRANSACTION'
+const timeoutMsDefault = 30_000
+const transactionOptions = { attempts: integer(1, 1_000_000), timeout: duration(1, 1, 86_400_000) }
+/** The pause after a conflict is random, up to a bound that doubles from `min` to `max`. */
+const conflictPauseMs = { min: 8, max: 500 }
+/** These commands read geo objects, streams and consumer groups, which have no revision to guard. */
+const unguardedCommands = /^(GEO|STREAM|GROUP)\./
+
+/** Rejects with the function's exception, or with CallError. Its code is TRANSACTION_CONFLICT if no attempt was left. */
+export async function runTransaction<Data, Result>(
+  context: TransactionContext<Data>,
+  work: (transaction: Transaction<Data>) => Result | PromiseLike<Result>,
+  options: TransactionOptions | undefined,
+): Promise<Result> {
+  if (typeof work !== 'function') throw new TypeError('transaction: expected a function')
+  const { attempts = Number.POSITIVE_INFINITY, timeout = timeoutMsDefault } = optionsOf(
+    options,
+    transactionOptions,
+    'transaction',
+  )
+  const signal = context.signal ?? new AbortController().signal
+  const deadlineMs = performance.now() + timeout
+  for (let tries = 1; ; tries++) {
+    if (signal.aborted) throw aborted(name, signal)
+    const attempt = new Attempt(context)
+    const done = await attempt.run(() => work(new Transaction(attempt)))
+    if (done !== null) return done.result
+    const pauseMs = Math.random() * backoffMs(conflictPauseMs, tries - 1)
+    if (tries >= attempts || performance.now() + pauseMs >= deadlineMs) {
+      const text = `keys that it read were changed in each of ${tries} attempts; retry it, or read fewer contended keys`
+      throw refused(name, 'TRANSACTION_CONFLICT', text)
+    }
+    await pause(pauseMs, signal)
+  }
+}
+
+interface BufferedAppend {
+  readonly stream: string
+  readonly partition: number | undefined
+  readonly records: readonly (NewRecord & { readonly key: Buffer | undefined })[]
+}
+
+/** One run of the function. */
+class Attempt<Data> {
+  readonly context: TransactionContext<Data>
+  /** By key, in Latin-1. */
+  private readonly tokens = new Map<string, Promise<number>>()
+  private readonly writtenKeys = new Set<string>()
+  private readonly writes: AtomicCommand[] = []
+  private readonly appends: BufferedAppend[] = []
+  private isOpen = true
+
+  constructor(context: TransactionContext<Data>) {
+    this.context = context
+  }
+
+  /** Resolves with null after a conflict. */
+  async run<Result>(work: () => Result | PromiseLike<Result>): Promise<{ result: Result } | null> {
+    let result: Result
+    try {
+      result = await work()
+    } catch (error) {
+      this.isOpen = false
+      return await this.rethrowIfCurrent(error)
+    }
+    this.isOpen = false
+    if (this.writes.length + this.appends.length === 0) return (await this.isCurrent()) ? { result } : null
+    try {
+      await this.commit()
+      return { result }
+    } catch (error) {
+      // After an unknown outcome, another attempt could apply the writes twice.
+      if (!(error instanceof CallError) || error.outcome !== 'refused') throw error
+      return await this.rethrowIfCurrent(error)
+    }
+  }
+
+  /** An error may be the consequence of reads that never held together. It is real only if they did. */
+  private async rethrowIfCurrent(error: unknown): Promise<null> {
+    if (await this.isCurrent()) throw error
+    return null
+  }
+
+  /** Throws TypeError. Returns the response of a read. */
+  call(command: string, facts: CommandFacts, given: readonly Input[]): Promise<CommandResponse> | undefined {
+    this.requireOpen(command)
+    const args = given.map((arg, i) => toBytes(arg, `${command}: argument ${i + 1}`))
+    const keys = keysAmong(args, facts.keys)
+    if (keys.length === 0 || (facts.access === 'read' && unguardedCommands.test(command)))
+      throw new TypeError(
+        `${command}: a transaction accepts only commands on keys; call it outside of the transaction`,
+      )
+    if (facts.access === 'read') {
+      if (keys.some(key => this.writtenKeys.has(key.toString('latin1'))))
+        throw new TypeError(
+          `${command}: the transaction has already written this key; read it before the write`,
+        )
+      return this.read(command, args, keys)
+    }
+    for (const key of keys) this.writtenKeys.add(key.toString('latin1'))
+    this.writes.push([command, args[0]!, ...args.slice(1)])
+    return undefined
+  }
+
+  append(append: BufferedAppend): void {
+    this.requireOpen('PRODUCE')
+    this.appends.push(append)
+  }
+
+  private requireOpen(command: string): void {
+    if (!this.isOpen)
+      throw new TypeError(`${command}: the transaction has ended; await all work inside its function`)
+  }
+
+  /** The response shows the version of each key that its token names, or the token is no longer valid. */
+  private async read(command: string, args: Buffer[], keys: readonly Buffer[]): Promise<CommandResponse> {
+    const send = () => this.send(command, args, keys, 'read')
+    const tokens = Promise.all(keys.map(key => this.tokenOf(key)))
+    if (keys.length > 1) return await tokens.then(send)
+    // Both requests travel together. A read that ran before the token's change saw an older version, and is repeated.
+    const [[token], response] = await Promise.all([tokens, send()])
+    return token! > 0 && token! <= response.revision ? response : await send()
+  }
+
+  private tokenOf(key: Buffer): Promise<number> {
+    const id = key.toString('latin1')
+    // Revision 0 would be valid again after the key was created and deleted, so a missing key is watched instead.
+    const token =
+      this.tokens.get(id) ??
+      this.integer('KEY.REVISION', key).then(revision =>
+        revision > 0 ? revision : this.integer('KEY.WATCH', key),
+      )
+    this.tokens.set(id, token)
+    return token
+  }
+
+  private guards(): Promise<{ key: Buffer; token: number }[]> {
+    return Promise.all(
+      [...this.tokens].map(async ([id, token]) => ({ key: Buffer.from(id, 'latin1'), token: await token })),
+    )
+  }
+
+  /** Whether no key has changed since it was read. It takes no locks. */
+  private async isCurrent(): Promise<boolean> {
+    const checks = (await this.guards()).map(async ({ key, token }) => {
+      if (token > 0) return (await this.integer('KEY.REVISION', key)) === token
+      try {
+        await this.send('KEY.GUARD', [key, Buffer.from(String(token))], [key], 'write')
+        return true
+      } catch (error) {
+        if (error instanceof CallError && error.code === 'CONDITION_NOT_MET') return false
+        throw error
+      }
+    })
+    return (await Promise.all(checks)).every(Boolean)
+  }
+
+  private async commit(): Promise<void> {
+    const { engine, timeoutMs, signal } = this.context
+    const guards = (await this.guards()).map(({ key, token }): AtomicCommand => ['KEY.GUARD', key, token])
+    const appends = await Promise.all(this.appends.map(append => this.partitioned(append)))
+    await sendAtomic(engine, [...guards, ...this.writes, ...appends.flat()], { timeoutMs, signal })
+  }
+
+  /** Chooses partitions as `client.produce` does: by the record's key, and one for all records without a key. */
+  private async partitioned({ stream, partition, records }: BufferedAppend): Promise<AtomicAppend[]> {
+    if (partition !== undefined) return [{ stream, partition, records }]
+    const { partitions, timeoutMs, signal } = this.context
+    const count = partitions.countOf(stream) ?? (await partitions.ask(stream, { timeoutMs, signal }))
+    const withoutKey = Math.floor(Math.random() * count)
+    const chosen = records.map(({ key }) => (key === undefined ? withoutKey : partitions.ofKey(key, count)))
+    return [...new Set(chosen)].map(partition => ({
+      stream,
+      partition,
+      records: records.filter((_, i) => chosen[i] === partition),
+    }))
+  }
+
+  private async integer(command: string, key: Buffer): Promise<number> {
+    const response = await this.send(command, [key], [key], factsOf(command).access)
+    return Number(readValue(response, this.context.decode))
+  }
+
+  /** Sends a call that changes no data. If it fails, the transaction has certainly not been applied. */
+  private async send(
+    command: string,
+    args: readonly Buffer[],
+    keys: readonly Buffer[],
+    access: 'read' | 'write',
+  ): Promise<CommandResponse> {
+    const { engine, timeoutMs, signal } = this.context
+    try {
+      const spec = { command, args, keys, access, isStale: false, isOrdered: false, timeoutMs, signal }
+      return (await engine.execute(spec)).response
+    } catch (error) {
+      if (!(error instanceof CallError) || error.outcome === 'refused') throw error
+      throw refused(name, error.code, `${command} failed, and nothing was committed`, error)
+    }
+  }
+}
+
+class Base<Data> {
+  private readonly attempt: Attempt<Data>
+
+  /** Use `client.transaction` to get a transaction. */
+  constructor(attempt: Attempt<Data>) {
+    this.attempt = attempt
+  }
+
+  /** Runs any read by name, or buffers any write. A write resolves with undefined. */
+  run(command: string, ...args: readonly Input[]): Promise<Value<Data> | undefined> {
+    const upper = command.toUpperCase()
+    const response = this.attempt.call(upper, factsOf(upper), args)
+    return response?.then(each => readValue(each, this.attempt.context.decode)) ?? Promise.resolve(undefined)
+  }
+
+  /** Buffers records for a stream. They are appended if and only if the transaction commits. */
+  produce(
+    stream: string,
+    given: Input | NewRecord | readonly (Input | NewRecord)[],
+    options: ProduceOptions = {},
+  ): void {
+    const { partition, ...common } = optionsOf(options, produceOptions, 'PRODUCE')
+    const all: readonly (Input | NewRecord)[] = Array.isArray(given) ? given : [given]
+    const records = all.map((record, i) => {
+      const { value, key, type, headers } = wireRecord(record, common, `PRODUCE: record ${i + 1}`)
+      return { value, key, type, headers: headers.map(({ name, value }) => [name, value] as const) }
+    })
+    if (records.length > 0) this.attempt.append({ stream, partition, records })
+  }
+
+  /** Implements the typed methods. */
+  protected invoke(spec: AnyMethodSpec, args: readonly unknown[]): Promise<unknown> | undefined {
+    const response = this.attempt.call(spec.name, spec, spec.args(...args))
+    return response?.then(each => readReply(spec, each, this.attempt.context.decode))
+  }
+}
+
+export interface Transaction<Data = string> extends TransactionMethods<Data> {}
+// biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the loop below defines what the interface declares
+export class Transaction<Data = string> extends Base<Data> {}
+
+defineMethods(Transaction.prototype, function (this: Transaction<unknown>, spec, args) {
+  return this.invoke(spec, args)
+})
