@@ -45,9 +45,12 @@ export const openSurvivors: OpenSurvivors = async (path, lost, wins) => {
     }
     const noted = decodeConfiguration(recovery.configuration)
     const named = { ...facts, group: noted.group, isMeta: noted.group === metaGroup }
-    const damaged = noted.quarantined ?? (recovery.damaged === null ? null : 'its log is damaged')
-    if (damaged !== null) {
-      groups.push({ ...named, kind: 'unusable', why: damaged })
+    const why =
+      noted.quarantined ??
+      (recovery.damaged === null ? null : 'its log is damaged') ??
+      (damaged.includes(replica) ? 'its state is damaged' : null)
+    if (why !== null) {
+      groups.push({ ...named, kind: 'unusable', why })
       continue
     }
     const start = { replica, lastIndex, hardState, ...startOf(noted, state.open(replica).checkpointed) }
