@@ -1,12 +1,17 @@
 import { RoundhouseError } from '../errors.ts'
-import { Arena } from '../lib/arena.ts'
-import { ByteReader } from '../lib/byte-reader.ts'
-import { ByteWriter } from '../lib/byte-writer.ts'
-import { type Bytes, toLatin1 } from '../lib/bytes.ts'
+import type { Bytes } from '../lib/bytes.ts'
 import { limits } from './limits.ts'
 import { Receipts } from './receipts.ts'
 import type { RowStore } from './rows/row-store.ts'
-import { dueKey, emptyRow, numberKey, prefixes, readCount, systemRows, writeCount } from './rows/rows.ts'
+import { dueKey, emptyRow, prefixes, readCount, systemRows, writeCount } from './rows/rows.ts'
+import {
+  encodeSession,
+  newSession,
+  replyRow,
+  type Session,
+  SessionStore,
+  unwrittenBytesMax,
+} from './session-store.ts'
 
 /**
  * The session table: the replicated state that makes a retried write apply only once.
@@ -17,7 +22,7 @@ import { dueKey, emptyRow, numberKey, prefixes, readCount, systemRows, writeCoun
  *  'e' filed(8) 's' id(16)     empty; when the sweep checks the session    one row per session
  *  'c' origin [tag(3)]         number of sessions of that origin (8)       since feature level 4
  * ```
- * All fields of the first row are varints. The kept sequences are ascending: their count, the first, then differences.
+ * The first two kinds of rows are written lazily (session-store.ts).
  *
  * **No write is applied twice, whatever the clients' clocks say.** An ID starts with a number, `created`, that the client
  * believed to be the time in ms. A shard without a live row for a session accepts it as new only while
@@ -64,30 +69,17 @@ const flagCounted = 1
 /** Receipts of the session may have been removed before its row adopted them. */
 const flagReceiptsLost = 2
 
-interface SessionRow {
-  flags: number
-  mark: number
-  lastUsedMs: number
-  filedMs: number
-  /** Ascending, all ≥ mark. */
-  sequences: number[]
-}
-
 export class SessionTable {
   readonly receipts: Receipts
+  readonly store: SessionStore
   private readonly rows: RowStore
   /** The count row of the largest origin seen. It is not replicated and serves only `usage`. */
   private largestOrigin: string = systemRows.origin
-  /**
-   * Caches the most recently used row, because consecutive writes usually share a session. A caller that modifies it
-   * must store it or clear the cache.
-   */
-  private last: { readonly bytes: Bytes; readonly row: SessionRow } | null = null
-  private readonly arena = new Arena()
 
   constructor(rows: RowStore) {
     this.rows = rows
     this.receipts = new Receipts(rows)
+    this.store = new SessionStore(rows)
   }
 
   /** The number of session rows, including expired ones not yet swept. */
@@ -107,14 +99,15 @@ export class SessionTable {
 
   /** Decides what happens to a write in an entry of feature level `level`. Changes no row. */
   check(use: SessionUse, logNowMs: number, level: number): SessionCheck {
-    const id = toLatin1(use.id)
-    const row = this.load(id)
+    const id = this.store.idOf(use.id)
+    const row = this.store.get(id)
     if (row === undefined || row.lastUsedMs + limits.sessionIdleMs <= logNowMs)
       return this.checkUnknown(use, id, logNowMs, level)
     const mark = Math.max(row.mark, use.ackedBelow)
     if (use.sequence < mark) return stale(use, mark)
-    if (row.sequences[lowerBound(row.sequences, use.sequence)] === use.sequence) {
-      const result = this.rows.get(prefixes.session + id + numberKey(use.sequence))
+    const position = lowerBound(row.sequences, use.sequence)
+    if (position < row.sequences.length && row.sequences[position] === use.sequence) {
+      const result = this.store.replyAt(row, position)
       if (result !== undefined) return { kind: 'repeated', result }
     }
     if ((row.flags & flagReceiptsLost) !== 0 && mayHaveReceipt(use)) return receiptLost()
@@ -170,10 +163,14 @@ export class SessionTable {
       : isNew
   }
 
-  /** Records a write for which `check` returned `new`: stores the reply, advances the mark and drops the replies below it. */
+  /**
+   * Records a write for which `check` returned `new`: stores the reply, advances the mark and drops the replies below it.
+   * This cannot be rolled back, so the entry must be committed afterward.
+   */
   keep(use: SessionUse, logNowMs: number, level: number, result: Bytes): void {
-    const id = toLatin1(use.id)
-    const known = this.load(id)
+    const { store } = this
+    const id = store.idOf(use.id)
+    const known = store.get(id)
     if (known === undefined && level >= isolationLevel && isSingleUse(use)) {
       this.receipts.add(id, use.sequence, result)
       return
@@ -182,30 +179,17 @@ export class SessionTable {
     row.lastUsedMs = logNowMs
     row.mark = Math.max(row.mark, use.ackedBelow)
     const below = lowerBound(row.sequences, row.mark)
-    for (let i = 0; i < below; i++) this.rows.delete(prefixes.session + id + numberKey(row.sequences[i]!))
-    if (below > 0) row.sequences.splice(0, below)
-    const place = lowerBound(row.sequences, use.sequence)
-    if (place === row.sequences.length) row.sequences.push(use.sequence)
-    else row.sequences.splice(place, 0, use.sequence)
-    this.rows.put(prefixes.session + id + numberKey(use.sequence), result)
-    this.store(id, row)
+    if (below > 0) store.dropFirst(row, below)
+    store.add(row, lowerBound(row.sequences, use.sequence), use.sequence, result)
+    if (store.unwrittenBytes > unwrittenBytesMax) store.flush()
   }
 
-  private create(use: SessionUse, id: string, logNowMs: number, level: number): SessionRow {
+  private create(use: SessionUse, id: string, logNowMs: number, level: number): Session {
     const isCounted = level >= isolationLevel
     const flags = (isCounted ? flagCounted : 0) | (this.receipts.mayHaveRemoved(id, 1) ? flagReceiptsLost : 0)
-    const row: SessionRow = {
-      flags,
-      mark: 0,
-      lastUsedMs: 0,
-      filedMs: logNowMs + limits.sessionIdleMs,
-      sequences: [],
-    }
-    for (const [sequence, result] of this.receipts.count === 0 ? [] : this.receipts.of(id)) {
-      if (sequence < use.ackedBelow) continue
-      row.sequences.push(sequence)
-      this.rows.put(prefixes.session + id + numberKey(sequence), result)
-    }
+    const row = newSession(id, flags, logNowMs + limits.sessionIdleMs)
+    for (const [sequence, result] of this.receipts.count === 0 ? [] : this.receipts.of(id))
+      if (sequence >= use.ackedBelow) this.store.add(row, row.sequences.length, sequence, result)
     this.rows.put(dueKey(row.filedMs, 'session', id), emptyRow)
     writeCount(this.rows, systemRows.sessions, this.count + 1)
     if (isCounted) this.addToOrigin(id, 1)
@@ -224,7 +208,9 @@ export class SessionTable {
    * rows and returns how many. A partly removed session stays expired and due.
    */
   sweep(id: string, filedMs: number, logNowMs: number, rowsMax: number): number {
-    const row = this.load(id)
+    // This works on rows, because a sweep can be rolled back and the cache cannot.
+    this.store.flush()
+    const row = this.store.read(id)
     if (row === undefined || row.filedMs !== filedMs) {
       this.rows.delete(dueKey(filedMs, 'session', id))
       return 1
@@ -234,57 +220,20 @@ export class SessionTable {
       this.rows.delete(dueKey(filedMs, 'session', id))
       this.rows.put(dueKey(dueMs, 'session', id), emptyRow)
       row.filedMs = dueMs
-      this.store(id, row)
+      this.rows.put(prefixes.session + id, encodeSession(row))
       return 1
     }
     const going = row.sequences.splice(0, rowsMax)
-    for (const sequence of going) this.rows.delete(prefixes.session + id + numberKey(sequence))
+    for (const sequence of going) this.rows.delete(replyRow(id, sequence))
     if (row.sequences.length > 0 || going.length === rowsMax) {
-      this.store(id, row)
+      this.rows.put(prefixes.session + id, encodeSession(row))
       return going.length
     }
-    this.last = null
     this.rows.delete(prefixes.session + id)
     this.rows.delete(dueKey(filedMs, 'session', id))
     writeCount(this.rows, systemRows.sessions, this.count - 1)
     if ((row.flags & flagCounted) !== 0) this.addToOrigin(id, -1)
     return going.length + 1
-  }
-
-  private load(id: string): SessionRow | undefined {
-    const bytes = this.rows.get(prefixes.session + id)
-    if (bytes === undefined) return undefined
-    if (bytes === this.last?.bytes) return this.last.row
-    const reader = new ByteReader(bytes)
-    const row: SessionRow = {
-      mark: reader.varint(),
-      lastUsedMs: reader.varint(),
-      filedMs: reader.varint(),
-      sequences: [],
-      flags: 0,
-    }
-    let sequence = 0
-    for (let left = reader.varint(); left > 0; left--) {
-      sequence += reader.varint()
-      row.sequences.push(sequence)
-    }
-    if (!reader.isAtEnd) row.flags = reader.varint()
-    reader.end()
-    this.last = { bytes, row }
-    return row
-  }
-
-  private store(id: string, row: SessionRow): void {
-    const writer = new ByteWriter(32 + row.sequences.length * 2)
-    writer.varint(row.mark)
-    writer.varint(row.lastUsedMs)
-    writer.varint(row.filedMs)
-    writer.varint(row.sequences.length)
-    writer.differences(row.sequences)
-    // Without flags the row has the bytes that level 3 wrote.
-    if (row.flags !== 0) writer.varint(row.flags)
-    this.last = { bytes: writer.finish(this.arena), row }
-    this.rows.put(prefixes.session + id, this.last.bytes)
   }
 }
 
@@ -349,6 +298,9 @@ function refused(error: RoundhouseError): SessionCheck {
 function lowerBound(ascending: readonly number[], value: number): number {
   let from = 0
   let to = ascending.length
+  // Most writes have the highest sequence so far and acknowledge nothing new.
+  if (to === 0 || ascending[0]! >= value) return 0
+  if (ascending[to - 1]! < value) return to
   while (from < to) {
     const middle = (from + to) >>> 1
     if (ascending[middle]! < value) from = middle + 1

@@ -80,7 +80,7 @@ export class Checkpointer {
     const { memtablesBytesMax = Number.POSITIVE_INFINITY } = this.options
     if (memtablesBytesMax === Number.POSITIVE_INFINITY) return false
     let bytes = 0
-    for (const { state } of this.replicas.all()) bytes += state.memtableBytes
+    for (const replica of this.replicas.all()) bytes += replica.unwrittenBytes
     return bytes > fractionOfLimit * memtablesBytesMax
   }
 
@@ -91,7 +91,7 @@ export class Checkpointer {
       if (
         this.isBehind(replica) &&
         replica.copiedAt === null &&
-        replica.state.memtableBytes > (found?.state.memtableBytes ?? -1)
+        replica.unwrittenBytes > (found?.unwrittenBytes ?? -1)
       )
         found = replica
     return found
@@ -220,7 +220,7 @@ export class Checkpointer {
     this.isRunning = true
     const { clock, log, onFatal } = this.options
     const started = clock.now()
-    const meta = replica.checkpointMeta()
+    const meta = replica.prepareCheckpoint()
     replica.checkpointedAtMs = this.begunMs = started
     replica.appliedBytes = 0
     try {

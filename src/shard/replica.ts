@@ -39,7 +39,7 @@ import {
   nodesOf,
 } from './configuration.ts'
 import { EntryWriter } from './entry-writer.ts'
-import type { Journal, ReplicaState, RowsDigest } from './ports.ts'
+import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.ts'
 import { type Read, type Settled, type Write, withdraw } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
@@ -856,7 +856,15 @@ export class Replica {
     }
   }
 
-  checkpointMeta(): { readonly index: number; readonly term: number; readonly configuration: Uint8Array } {
+  /** The memory that a checkpoint frees. */
+  get unwrittenBytes(): number {
+    return this.state.memtableBytes + this.machine.unwrittenBytes
+  }
+
+  /** Completes the rows and returns their metadata. The caller must freeze them before another entry is applied. */
+  prepareCheckpoint(): CheckpointMeta {
+    // Without its sessions, a checkpoint would let a retried write apply again after a restart or in a snapshot.
+    this.machine.flush()
     return {
       index: this.appliedIndex,
       term: this.appliedTerm,

@@ -155,8 +155,7 @@ class LayeredState implements ReplicaState {
   }
 
   delete(key: string): void {
-    // A write-once row in this memtable is in no lower layer, so it needs no tombstone (RocksDB's SingleDelete). Most
-    // session responses therefore never reach a checkpoint.
+    // A write-once row in this memtable is in no lower layer, so it needs no tombstone (RocksDB's SingleDelete).
     if (isPutOnce(key) && this.memtable.retract(key)) return
     this.write(key, null)
   }

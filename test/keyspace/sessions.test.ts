@@ -66,6 +66,7 @@ describe('a session', () => {
       [1, 2, 3, 4, 5].map(sequence => fixture.use(sequence)),
       ['SESSION_STALE', 'SESSION_STALE', 'SESSION_STALE', 'repeated 4', 'repeated 5'],
     )
+    fixture.table.store.flush()
     assert.equal(fixture.rows.size, 3 + 2)
   })
 

@@ -609,6 +609,27 @@ export const mutations: readonly Mutation[] = [
     replace: 'const below = lowerBound(row.sequences, use.sequence)',
   },
   {
+    name: 'checkpoint-without-cached-sessions',
+    why: 'A checkpoint lacks the sessions that changed in memory, so a retry is applied again after a restart.',
+    file: 'src/shard/replica.ts',
+    find: '    this.machine.flush()\n',
+    replace: '',
+  },
+  {
+    name: 'install-keeps-cached-sessions',
+    why: 'Sessions that are cached from before a snapshot hide its newer ones, so a retry is applied again.',
+    file: 'src/commands/machine/machine.ts',
+    find: 'this.keyspace.sessions.store.clear()',
+    replace: '',
+  },
+  {
+    name: 'sweep-misses-cached-sessions',
+    why: 'A sweep judges a session by its row, which lacks the latest writes, and removes it too early.',
+    file: 'src/keyspace/sessions.ts',
+    find: 'this.store.flush()',
+    replace: '',
+  },
+  {
     name: 'stale-sequence-applied',
     why: 'A write below the acknowledged sequence number, whose reply has been discarded, is applied again.',
     file: 'src/keyspace/sessions.ts',

@@ -23,8 +23,9 @@ import { Books } from './books.ts'
 import { Bounds } from './bounds.ts'
 import { JournalRules } from './journal-rules.ts'
 import { doIntersect, type GroupTruth, isQuorum, type ReplicaLedger } from './ledger.ts'
+import { watchSessions } from './session-rows.ts'
 import type { Sightings } from './sometimes.ts'
-import { rowsDigestOf } from './watched.ts'
+import { rowsDigestOf, sessionsOf } from './watched.ts'
 
 /** A new group's log may grow this long while a voter still has none of it. */
 const emptyLogMax = 16
@@ -149,6 +150,7 @@ export class Invariants extends Books {
     this.countTicks(node, replica)
     this.answers.watch(node, replica)
     this.bounds.watch(replica)
+    watchSessions(sessionsOf(replica), wrong => this.violated(`${node}: ${wrong}`))
     const apply = replica.applyCommitted.bind(replica)
     // The code that delays the apply also schedules the replica again.
     replica.applyCommitted = (untilMs, budget) => {
@@ -410,7 +412,7 @@ export class Invariants extends Books {
       this.violated(
         `${node}: replica ${replica.id} applied ${appliedIndex}, durable are ${ledger.durableLast}`,
       )
-    const digest = replica.isInstalling ? undefined : rowsDigestOf(state)
+    const digest = replica.isInstalling ? undefined : rowsDigestOf(replica)
     if (digest === undefined) return
     if (ledger.seenApplied === -1 && appliedIndex < group.commit && appliedIndex > 1)
       this.sightings.see('replayed')

@@ -2,19 +2,13 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
 import { SessionTable } from '../../src/keyspace/sessions.ts'
-import { wrongSessionRow } from './session-rows.ts'
+import { watchSessions } from './session-rows.ts'
 
-/** The simulator's verdict on the rows of these `[sequence, ackedBelow]` writes, bypassing the session's own check. */
+/** The simulator's verdict on these `[sequence, ackedBelow]` writes, bypassing the session's own check. */
 function judge(...writes: readonly (readonly [number, number])[]): string[] {
-  const rows = new MemoryRows()
   const wrong: string[] = []
-  const put = rows.put.bind(rows)
-  rows.put = (key, value) => {
-    const text = wrongSessionRow(key, value, () => rows.get(key))
-    if (text !== null) wrong.push(text)
-    put(key, value)
-  }
-  const table = new SessionTable(rows)
+  const table = new SessionTable(new MemoryRows())
+  watchSessions(table, text => wrong.push(text))
   for (const [sequence, ackedBelow] of writes)
     table.keep({ id: new Uint8Array(16), sequence, ackedBelow }, 1_000, 3, new Uint8Array(3))
   return wrong

@@ -1,16 +1,15 @@
 /**
- * Checks session rows (keyspace/sessions.ts) as they are written: they stay within their limits and never forget an
+ * Checks sessions (keyspace/sessions.ts) as they change: they stay within their limits and never forget an
  * applied write. A write whose reply is already stored was applied twice, and a mark that decreases would let others be
  * applied twice.
  */
 import { decodeResult } from '../../src/commands/shared/answer.ts'
 import { limits } from '../../src/keyspace/limits.ts'
 import { prefixes, readNumber, systemRows } from '../../src/keyspace/rows/rows.ts'
-import { ByteReader } from '../../src/lib/byte-reader.ts'
-import type { Bytes } from '../../src/lib/bytes.ts'
+import { unwrittenBytesMax } from '../../src/keyspace/session-store.ts'
+import type { SessionTable } from '../../src/keyspace/sessions.ts'
+import { type Bytes, toLatin1 } from '../../src/lib/bytes.ts'
 
-/** A session's key is `'s' id(16)`. With a sequence number appended, it is the key of that write's reply. */
-const sessionKeyChars = 17
 /** The size of the outcome header that precedes a stored reply. */
 const answerBytesMax = 64
 
@@ -21,35 +20,36 @@ export function wrongSessionRow(key: string, value: Bytes, before: () => Bytes |
     const count = readNumber(value, 0)
     return count > max ? `${count} ${key.slice(1, 9)} in a shard, the limit is ${max}` : null
   }
-  if (key[0] === prefixes.receipt)
-    return before() === undefined ? null : 'a single-use write is applied again'
-  if (key[0] !== prefixes.session) return null
-  if (key.length > sessionKeyChars) {
-    if (before() !== undefined) return 'a write of a session is applied again'
-    return value.byteLength > limits.sessionReplyBytesMax + answerBytesMax && !hasValues(value)
-      ? `an answer of ${value.byteLength} bytes is kept, the limit is ${limits.sessionReplyBytesMax}`
-      : null
+  return key[0] === prefixes.receipt && before() !== undefined ? 'a single-use write is applied again' : null
+}
+
+/** Checks each write that the table records. Sessions change in memory, so most of their states never reach a row. */
+export function watchSessions(table: SessionTable, violated: (what: string) => void): void {
+  const keep = table.keep.bind(table)
+  const { store } = table
+  table.keep = (use, logNowMs, level, reply) => {
+    const id = toLatin1(use.id)
+    const { mark = 0, sequences = [] } = store.get(id) ?? {}
+    if (sequences.includes(use.sequence)) violated('a write of a session is applied again')
+    if (reply.length > limits.sessionReplyBytesMax + answerBytesMax && !hasValues(reply))
+      violated(`a reply of ${reply.length} bytes is kept, the limit is ${limits.sessionReplyBytesMax}`)
+    keep(use, logNowMs, level, reply)
+    if (store.unwrittenBytes > unwrittenBytesMax)
+      violated(`${store.unwrittenBytes} bytes of sessions are cached, the limit is ${unwrittenBytesMax}`)
+    const after = store.get(id)
+    if (after === undefined) return
+    if (after.sequences.length > limits.sessionSequencesMax)
+      violated(
+        `${after.sequences.length} replies kept for a session, the limit is ${limits.sessionSequencesMax}`,
+      )
+    if (after.mark < mark) violated(`the mark of a session goes back from ${mark} to ${after.mark}`)
   }
-  const { mark, kept } = read(value)
-  if (kept > limits.sessionSequencesMax)
-    return `${kept} answers kept for a session, the limit is ${limits.sessionSequencesMax}`
-  const earlier = before()
-  if (earlier === undefined || read(earlier).mark <= mark) return null
-  return `the mark of a session goes back from ${read(earlier).mark} to ${mark}`
 }
 
 function countLimitOf(key: string): number | null {
   if (key === systemRows.sessions) return limits.sessionsTotalMax
   if (key === systemRows.receipts) return limits.receiptsMax
   return key.startsWith(systemRows.origin) ? limits.sessionsPerOriginMax : null
-}
-
-function read(row: Bytes): { readonly mark: number; readonly kept: number } {
-  const reader = new ByteReader(row)
-  const mark = reader.varint()
-  reader.varint()
-  reader.varint()
-  return { mark, kept: reader.varint() }
 }
 
 /** Values that a write removed from the keyspace exist nowhere else, so such a reply is stored at any size. */

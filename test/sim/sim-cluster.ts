@@ -698,6 +698,7 @@ export class SimCluster {
       for (const replica of node.host.all()) {
         if (replica.halted !== null || replica.isInstalling) continue
         const place = `group ${replica.group} at ${replica.appliedIndex}`
+        replica.prepareCheckpoint()
         const rows = machine.look(() => [...replica.state.range('', '\u00ff'.repeat(8))])
         const text = rows.map(([key, value]) => `${key}=${Buffer.from(value).toString('latin1')}`).join('\n')
         const other = seen.get(place)

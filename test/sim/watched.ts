@@ -3,9 +3,13 @@
  * replica's rows. It patches the objects' own methods instead of putting a wrapper between a port and its user.
  */
 
+import type { Keyspace } from '../../src/keyspace/keyspace.ts'
+import type { SessionStore } from '../../src/keyspace/session-store.ts'
+import type { SessionTable } from '../../src/keyspace/sessions.ts'
 import type { Bytes } from '../../src/lib/bytes.ts'
 import { crc32 } from '../../src/lib/crc.ts'
 import type { Journal, JournalRecord, ReplicaState, StateStore } from '../../src/shard/ports.ts'
+import type { Replica } from '../../src/shard/replica.ts'
 import { mix } from './ledger.ts'
 
 export interface JournalWatcher {
@@ -40,9 +44,16 @@ export function watchJournal(journal: Journal, watcher: JournalWatcher): void {
 
 const watched = new WeakMap<ReplicaState, RowsWatch>()
 
-/** The digest of all rows of a state, or undefined if it was not opened through a watched store. */
-export function rowsDigestOf(state: ReplicaState): number | undefined {
-  return watched.get(state)?.digest
+/**
+ * The digest of all rows of a replica, including the session rows that it has not written yet. Undefined if its state
+ * was not opened through a watched store.
+ */
+export function rowsDigestOf(replica: Replica): number | undefined {
+  return watched.get(replica.state)?.digestWith(sessionsOf(replica).store)
+}
+
+export function sessionsOf(replica: Replica): SessionTable {
+  return (replica as unknown as { machine: { keyspace: Keyspace } }).machine.keyspace.sessions
 }
 
 /** Runs a read of rows that is exempt from injected faults. */
@@ -63,7 +74,7 @@ export function watchStates(store: StateStore, look: Look, seen: RowWatcher): vo
 
 class RowsWatch {
   /** An order-independent digest of all rows. */
-  digest = 0
+  private digest = 0
   private readonly hashes = new Map<string, number>()
 
   private readonly look: Look
@@ -93,6 +104,14 @@ class RowsWatch {
       }
       return staged
     }
+  }
+
+  digestWith(sessions: SessionStore): number {
+    let { digest } = this
+    sessions.visitUnwritten((key, value) => {
+      digest = (digest - (this.hashes.get(key) ?? 0) + (value === null ? 0 : rowHash(key, value))) >>> 0
+    })
+    return digest
   }
 
   /** Recomputes the digest from the actual rows after they were replaced or loaded from a checkpoint. */

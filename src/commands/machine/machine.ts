@@ -90,6 +90,7 @@ export class StateMachine {
   /** Discards cached state after a snapshot has replaced the rows. */
   reload(): void {
     this.rows.forgetGaps()
+    this.keyspace.sessions.store.clear()
     const bytes = this.rows.get(systemRows.clock)
     this.clockMs = bytes === undefined ? 0 : readNumber(bytes, 0)
     this.lastIndex = bytes === undefined ? 0 : readNumber(bytes, 8)
@@ -121,11 +122,14 @@ export class StateMachine {
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
     const applied = this.applyInBatch(index, bytes, term)
-    this.endBatch()
+    this.flush()
     return applied
   }
 
-  /** Like `apply`, but defers the clock row to `endBatch`. The rows must not be checkpointed or copied until then. */
+  /**
+   * Like `apply`, but defers the clock row to `endBatch` and the rows of sessions to `flush`. The rows must not be
+   * checkpointed until then.
+   */
   applyInBatch(index: number, bytes: Bytes, term: number): Applied {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
@@ -156,6 +160,17 @@ export class StateMachine {
     writeNumber(row, 0, this.clockMs)
     writeNumber(row, 8, this.lastIndex)
     this.base.put(systemRows.clock, row)
+  }
+
+  /** Writes all state that is only in memory to the rows. */
+  flush(): void {
+    this.endBatch()
+    this.keyspace.sessions.store.flush()
+  }
+
+  /** The memory that `flush` moves to the rows. */
+  get unwrittenBytes(): number {
+    return this.keyspace.sessions.store.unwrittenBytes
   }
 
   private applyEnvelope(index: number, revision: number, envelope: Envelope, nowMs: number): Applied {

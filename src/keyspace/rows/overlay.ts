@@ -27,7 +27,7 @@ export class Overlay implements RowStore {
   /**
    * By namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
    * checkpoint; without this, each step of draining a range would skip the tombstones of all earlier steps again.
-   * Invariant: every put into the base goes through `commit`, which shortens the gap that it falls into.
+   * Invariant: every put into a drained namespace goes through `commit`, which shortens the gap that it falls into.
    */
   private readonly gaps = new Array<{ readonly from: string; to: string } | null>(256).fill(null)
   /** Reads bypass the buffer, because an entry that writes records never reads any. */
@@ -45,6 +45,11 @@ export class Overlay implements RowStore {
       bytesOf: log => base.records.bytesOf(log),
       cutFor: (log, bytesMax) => base.records.cutFor(log, bytesMax),
     }
+  }
+
+  /** Only for namespaces that are never drained (see `gaps`). */
+  get committed(): RowStore {
+    return this.base
   }
 
   get(key: string, isGlance = false): Bytes | undefined {

@@ -11,6 +11,8 @@ import type { Packed } from '../../lib/packed.ts'
 export interface RowStore {
   /** Storage for stream records. The rows define where each log starts and ends. */
   readonly records: RecordStore
+  /** If this store buffers the writes of an entry, the store that they are committed to. */
+  readonly committed?: RowStore
   /**
    * With `isGlance`, the caller promises to be done with the bytes before its next call and to need only the first
    * `glanceBytes` of a large row, so the store can avoid a copy.

@@ -1,0 +1,183 @@
+/**
+ * The rows of sessions and their replies (sessions.ts), behind a write-back cache. A write changes its session in
+ * memory, and `flush` turns the changes into rows. Most replies are acknowledged by then and never become a row.
+ *
+ * ```
+ *  's' id(16)               mark, last used ms, filed ms, kept sequences [, flags]
+ *  's' id(16) sequence(8)   the reply
+ * ```
+ * All fields of the first row are varints. The kept sequences are ascending: their count, the first, then differences.
+ *
+ * Invariant: the rows after a flush do not depend on when earlier flushes happened. Replicas may therefore flush at
+ * different times, as long as each flushes before a checkpoint. After a crash, the journal rebuilds the cache.
+ */
+import { ByteReader } from '../lib/byte-reader.ts'
+import { ByteWriter } from '../lib/byte-writer.ts'
+import { type Bytes, toLatin1 } from '../lib/bytes.ts'
+import type { RowStore } from './rows/row-store.ts'
+import { numberKey, prefixes } from './rows/rows.ts'
+
+/** The cache of one replica is flushed when it holds more than this. It fits one session with a full window. */
+export const unwrittenBytesMax = 256 * 1024
+/** The estimated memory of a cached session, and of a cached reply besides its bytes. */
+const sessionOverheadBytes = 512
+const replyOverheadBytes = 224
+
+export interface Session {
+  readonly id: string
+  flags: number
+  mark: number
+  lastUsedMs: number
+  filedMs: number
+  /** Ascending, all ≥ mark. */
+  readonly sequences: number[]
+  /** The reply to each of `sequences`, or null if it is in a row. */
+  readonly replies: (Bytes | null)[]
+  /** Sequences that are no longer kept but still have a row. */
+  readonly dropped: number[]
+  isChanged: boolean
+}
+
+export function newSession(id: string, flags: number, filedMs: number): Session {
+  return {
+    id,
+    flags,
+    mark: 0,
+    lastUsedMs: 0,
+    filedMs,
+    sequences: [],
+    replies: [],
+    dropped: [],
+    isChanged: false,
+  }
+}
+
+export class SessionStore {
+  private readonly rows: RowStore
+  private readonly changed = new Map<string, Session>()
+  /** The session that was used last, because consecutive writes usually share one. */
+  private recent: Session | null = null
+  private bytes = 0
+
+  constructor(rows: RowStore) {
+    this.rows = rows
+  }
+
+  /** The estimated memory of the changes that are not in rows yet. */
+  get unwrittenBytes(): number {
+    return this.bytes
+  }
+
+  /** Converts an ID to latin1, without allocating if it is that of the last session. */
+  idOf(bytes: Bytes): string {
+    const id = this.recent?.id
+    if (id === undefined) return toLatin1(bytes)
+    for (let i = id.length - 1; i >= 0; i--) if (id.charCodeAt(i) !== bytes[i]) return toLatin1(bytes)
+    return id
+  }
+
+  /** A caller that modifies the session must then call `add`. */
+  get(id: string): Session | undefined {
+    if (this.recent?.id === id) return this.recent
+    const session = this.changed.get(id) ?? this.read(id)
+    if (session !== undefined) this.recent = session
+    return session
+  }
+
+  /** Reads a session from its row, bypassing the cache. */
+  read(id: string): Session | undefined {
+    const bytes = this.rows.get(prefixes.session + id)
+    return bytes && decodeSession(id, bytes)
+  }
+
+  /** Returns the reply at a position of `session.sequences`. */
+  replyAt({ id, sequences, replies }: Session, position: number): Bytes | undefined {
+    return replies[position] ?? this.rows.get(replyRow(id, sequences[position]!))
+  }
+
+  /** Inserts a reply at a position of `session.sequences`. */
+  add(session: Session, position: number, sequence: number, reply: Bytes): void {
+    const { sequences, replies } = session
+    if (position === sequences.length) {
+      sequences.push(sequence)
+      replies.push(reply)
+    } else {
+      sequences.splice(position, 0, sequence)
+      replies.splice(position, 0, reply)
+    }
+    this.bytes += replyOverheadBytes + reply.length
+    if (session.isChanged) return
+    session.isChanged = true
+    this.changed.set(session.id, session)
+    this.bytes += sessionOverheadBytes
+  }
+
+  /** Drops the session's first replies. */
+  dropFirst({ sequences, replies, dropped }: Session, count: number): void {
+    for (let i = 0; i < count; i++) {
+      const reply = replies[i]!
+      if (reply === null) dropped.push(sequences[i]!)
+      else this.bytes -= replyOverheadBytes + reply.length
+    }
+    sequences.splice(0, count)
+    replies.splice(0, count)
+  }
+
+  /** Visits the row changes that `flush` would make. A null value is a deletion. */
+  visitUnwritten(visit: (row: string, value: Bytes | null) => void): void {
+    for (const session of this.changed.values()) {
+      const { id, sequences, replies, dropped } = session
+      for (const sequence of dropped) visit(replyRow(id, sequence), null)
+      for (const [i, reply] of replies.entries())
+        if (reply !== null) visit(replyRow(id, sequences[i]!), reply)
+      visit(prefixes.session + id, encodeSession(session))
+    }
+  }
+
+  /** Writes the changes as rows. They belong to earlier entries, so a rollback of the current one must not undo them. */
+  flush(): void {
+    const rows = this.rows.committed ?? this.rows
+    this.visitUnwritten((row, value) => (value === null ? rows.delete(row) : rows.put(row, value)))
+    this.clear()
+  }
+
+  /** Discards the cache, including the changes that are not in rows. */
+  clear(): void {
+    if (this.changed.size > 0) this.changed.clear()
+    this.recent = null
+    this.bytes = 0
+  }
+}
+
+export function replyRow(id: string, sequence: number): string {
+  return prefixes.session + id + numberKey(sequence)
+}
+
+export function encodeSession({ mark, lastUsedMs, filedMs, sequences, flags }: Session): Bytes {
+  const writer = new ByteWriter(32 + sequences.length * 2)
+  writer.varint(mark)
+  writer.varint(lastUsedMs)
+  writer.varint(filedMs)
+  writer.varint(sequences.length)
+  writer.differences(sequences)
+  // Without flags the row has the bytes that level 3 wrote.
+  if (flags !== 0) writer.varint(flags)
+  return writer.finish()
+}
+
+function decodeSession(id: string, bytes: Bytes): Session {
+  const reader = new ByteReader(bytes)
+  const session = newSession(id, 0, 0)
+  session.mark = reader.varint()
+  session.lastUsedMs = reader.varint()
+  session.filedMs = reader.varint()
+  let sequence = 0
+  for (let left = reader.varint(); left > 0; left--) {
+    sequence += reader.varint()
+    session.sequences.push(sequence)
+    session.replies.push(null)
+  }
+  if (!reader.isAtEnd) session.flags = reader.varint()
+  reader.end()
+  return session
+}
