@@ -353,6 +353,24 @@ describe("the client's commands", () => {
     assert.equal(await client.get('{c}n'), '8')
   })
 
+  it('expire the fields of a hash', async () => {
+    const at = new Date(9_999_999_999_000)
+    assert.equal(await client.hsetexFields('he', { a: 1, b: 2, c: 3 }, { fnx: true, ex: '1h' }), true)
+    assert.deepEqual(await client.hexpire('he', '2h', ['a', 'none'], { gt: true }), [1, -2])
+    assert.deepEqual(await client.hpexpire('he', 1_000, ['a'], { nx: true }), [0])
+    assert.ok((await client.httl('he', ['a']))[0]! > 3_600 && (await client.hpttl('he', ['b']))[0]! > 3_600)
+    assert.deepEqual(
+      [await client.hexpireat('he', at, ['a']), await client.hpexpireat('he', 1, ['b'])],
+      [[1], [2]],
+    )
+    assert.deepEqual(await client.hexpiretime('he', ['a', 'b']), [9_999_999_999, -2])
+    assert.deepEqual(await client.hpersist('he', ['a', 'a']), [1, -1])
+    assert.deepEqual(await client.hgetex('he', ['c', 'b'], { pxAt: at }), ['3', null])
+    assert.deepEqual(await client.hpexpiretime('he', ['a', 'c']), [-1, at.getTime()])
+    assert.deepEqual(await client.hgetdel('he', ['a', 'c', 'a']), ['1', '3', null])
+    assert.equal(await client.type('he'), 'none')
+  })
+
   it('pick random fields and members, with or without a count', async () => {
     await client.hmset('rh1', { f: 1 })
     assert.deepEqual(

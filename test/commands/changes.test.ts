@@ -99,8 +99,8 @@ describe('the changes of a shard', () => {
     assert.deepEqual(shard.since(before), ['expire deleted', 'set replaced=2'])
     const swept = shard.entries.length
     shard.sweep()
-    // The expiry of a field is not a change of its key.
-    assert.deepEqual(shard.since(swept).sort(), ['expire fields hash', 'expire swept'])
+    // A hash that loses only some of its fields has changed, and still exists.
+    assert.deepEqual(shard.since(swept).sort(), ['expire fields hash', 'expire swept', 'set some hash'])
     const later = shard.entries.length
     shard.call('SET', 'k', '1')
     shard.call('PEXPIREAT', 'k', '1')

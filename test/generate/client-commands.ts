@@ -58,6 +58,8 @@ const spellings: Readonly<Record<string, string>> = {
   'IDX WITHMATCHLEN': 'idx',
   'WITHCOORD WITHDIST WITHHASH': 'withDetails',
 }
+/** Commands whose own name belongs to a released method with other parameters. */
+const methodNames: Readonly<Record<string, string>> = { HSETEX: 'hsetexFields' }
 const spelled = (words: string) => spellings[words] ?? words.toLowerCase()
 const capitalized = (name: string) => name[0]!.toUpperCase() + name.slice(1)
 const camelCase = (name: string) =>
@@ -137,10 +139,10 @@ interface Rendered {
 }
 
 function renderCommand(command: Command): Rendered {
-  const { parameters, options: allOptions } = parseUsage(command.usage)
+  const { parameters, options: allOptions, fields: fieldsKind } = parseUsage(command.usage)
   const { default: result, count: countedResult, ...variants } = resultsOf(command)
   const subcommand = parameters.flatMap(each => (each.kind === 'literal' ? [`.${each.word}`] : [])).join('')
-  const base = camelCase(command.name + subcommand)
+  const base = methodNames[command.name] ?? camelCase(command.name + subcommand)
   // An option that changes the type of the result is a method of its own.
   const variantWords = Object.keys(variants).flatMap(words => words.split(' '))
   const options = allOptions.filter(({ word }) => !variantWords.includes(word))
@@ -156,6 +158,9 @@ function renderCommand(command: Command): Rendered {
       const name = option.name === 'key' ? 'destination' : option.name
       return [`${name}: ${typeOf(option.name).type}`, `'${option.word}', ${name}`]
     })
+    if (fieldsKind === 'names')
+      tail.push(['fields: readonly Input[]', `...fieldList('${command.name}', fields)`])
+    if (fieldsKind === 'pairs') tail.push(['values: Fields', `...fieldPairs('${command.name}', values)`])
     const declarations = [...parts, ...tail].flatMap(([declaration]) => declaration ?? [])
     const args = parts.map(([, expression]) => expression)
     if (options.length > 0) {
@@ -217,7 +222,7 @@ ${rendered.flatMap(({ optionsType }) => optionsType ?? []).join('\n\n')}
     'src/client/commands/generated/methods.ts': `${header}
 import type { Duration, Input } from '../../core/input.ts'
 import { amount, any, flag, moment, oneOf, wordsOf } from '../../core/options.ts'
-import { converted, counted, type Fields, limit, list, optional, pairs, repeated } from '../arguments.ts'
+import { converted, counted, type Fields, fieldList, fieldPairs, limit, list, optional, pairs, repeated } from '../arguments.ts'
 import { method, withCount } from '../method.ts'
 import type * as types from './options.ts'
 

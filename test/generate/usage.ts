@@ -32,6 +32,8 @@ export type Option = { readonly word: string } & (
 export interface Usage {
   readonly parameters: readonly Parameter[]
   readonly options: readonly Option[]
+  /** What follows the options after `FIELDS numfields`: names, or names with values. */
+  readonly fields: 'names' | 'pairs' | null
 }
 
 /** The parameter name for each choice. An optional choice that is not listed here is a set of flags. */
@@ -77,7 +79,9 @@ const optionRules: readonly Rule<Option>[] = [
 export function parseUsage(usage: string): Usage {
   const parameters: Parameter[] = []
   const options: Option[] = []
-  let rest = usage
+  const [head, tail] = usage.split(' FIELDS numfields ') as [string, string?]
+  const fields = tail === undefined ? null : tail.includes('value') ? 'pairs' : 'names'
+  let rest = head
   const take = <Item>(rules: readonly Rule<Item>[], prefix = ''): Item[] | null => {
     if (!rest.startsWith(prefix)) return null
     for (const [pattern, itemsOf] of rules) {
@@ -102,5 +106,5 @@ export function parseUsage(usage: string): Usage {
     if (found === null) throw new Error(`cannot parse the usage "${usage}" at "${rest}"`)
     options.push(...found)
   }
-  return { parameters, options }
+  return { parameters, options, fields }
 }

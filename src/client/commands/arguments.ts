@@ -24,6 +24,19 @@ export function counted(command: string, keys: readonly Input[]): Input[] {
   return [keys.length, ...keys]
 }
 
+/** Returns `FIELDS numfields field [field …]`. Throws TypeError. */
+export function fieldList(command: string, fields: readonly Input[]): Input[] {
+  if (!Array.isArray(fields))
+    throw new TypeError(`${command}: expected an array of fields, got ${typeof fields}`)
+  return ['FIELDS', fields.length, ...fields]
+}
+
+/** Returns `FIELDS numfields field value [field value …]`. Throws TypeError. */
+export function fieldPairs(command: string, fields: Fields): Input[] {
+  const words = pairs(command, fields)
+  return ['FIELDS', words.length / 2, ...words]
+}
+
 export function optional(value: Input | undefined): Input[] {
   return value === undefined ? [] : [value]
 }

@@ -1,4 +1,4 @@
-/** Hash commands. HSET has its own file. */
+/** Hash commands. HSET and the commands for the expiry of fields have their own files. */
 
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
@@ -11,6 +11,7 @@ import { addExact, countOf, integerBytes, parseAmount, parseInt64 } from '../sha
 import { elementScan } from '../shared/paging.ts'
 import { rejectHashValue, rejectOptions } from '../shared/refusals.ts'
 import { count, done, listOf, valueList, valueOrNil } from '../shared/replies.ts'
+import { fieldExpiryCommands } from './field-expiry.ts'
 import { hset } from './hset.ts'
 
 const hsetnx = write({
@@ -237,4 +238,5 @@ export const hashCommands = [
   hstrlen,
   hincrbyfloat,
   hrandfield,
+  ...fieldExpiryCommands,
 ]

@@ -43,8 +43,16 @@ export class KeyEvents implements EventSource {
     for (let i = kept; i < count; i++) {
       const row = rows[i]!
       const isOver = kinds[i] === 'expire' || command === sweep
+      const isRepeated = i + 1 < count && row === rows[i + 1]
+      // A sweep reports expired fields as `set`. If they were the last ones, the key's deletion comes just before.
+      if (command === sweep && (kinds[i] === 'set' || (isRepeated && kinds[i + 1] === 'set'))) {
+        rows[kept] = row
+        events[kept++] = kinds[i] === 'set' ? 'hexpired' : 'hexpired del'
+        if (kinds[i] !== 'set') i++
+        continue
+      }
       // The operation wrote the same key again, so only the last change counts.
-      if (!isOver && i + 1 < count && row === rows[i + 1]) continue
+      if (!isOver && isRepeated) continue
       rows[kept] = row
       events[kept++] = isOver ? 'expired' : eventsOf(command.events ?? '', args, row, kinds[i] === 'delete')
     }

@@ -32,10 +32,15 @@ export class Hashes {
 
   /** Returns the values of `fields`, in the same order. Throws WRONG_TYPE. */
   get(key: Bytes, fields: readonly Bytes[]): (Bytes | undefined)[] {
+    return this.rows(key, fields).map(row => row?.value)
+  }
+
+  /** Like `get`, but with each field's expiry. */
+  rows(key: Bytes, fields: readonly Bytes[]): (FieldRow | undefined)[] {
     const header = this.keys.findTyped(toLatin1(key), 'hash')
     return fields.map(field => {
       const row = header && this.load(header, rowNameOfBytes(field))
-      return row === undefined || this.keys.isExpired(row.expiresAtMs) ? undefined : row.value
+      return row === undefined || this.keys.isExpired(row.expiresAtMs) ? undefined : row
     })
   }
 
@@ -160,6 +165,8 @@ export class Hashes {
     // If the budget ran out, expired fields may remain. The due row then stays, so the next sweep continues.
     if (due.length < rowsMax) this.refile(name, header)
     keys.settle(name, header, header.revision)
+    // The header keeps its revision, so `settle` reports only a deletion.
+    if (due.length > 0) keys.onKey(prefixes.header + name, 'set')
     return due.length + 1
   }
 

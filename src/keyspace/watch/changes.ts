@@ -17,8 +17,9 @@ import {
  * replicas record the same changes because they apply the same entries. The ring is not part of checkpoints or
  * snapshots, so it starts at the index at which its replica started.
  *
- * A key has changed when its header is deleted or written with a new revision. Only an entry's final result matters, so
- * changes are recorded when its rows are committed. They are stored in columns to avoid an allocation per change.
+ * A key has changed when its header is deleted or written with a new revision, or when fields of it expire. Only an
+ * entry's final result matters, so changes are recorded when its rows are committed. They are stored in columns to
+ * avoid an allocation per change.
  *
  * Invariant: the ring holds every applied change after `start` and no unapplied one. The latest entry is never trimmed.
  */
@@ -186,8 +187,8 @@ export class ChangeRing {
     if (row.charCodeAt(0) !== headerCode) return
     const { index, timeMs, isSweep } = this.entry
     if (value !== null) {
-      // Sweeping a hash's fields rewrites the header without a new revision, which is not a change.
-      if (revisionOfHeader(value) !== index) return
+      // A sweep rewrites the header of a hash without a new revision. That is a change only if fields expired.
+      if (revisionOfHeader(value) !== index && !(isSweep && this.entry.events.of(row) !== '')) return
       const type = typeOfHeader(value)
       const isKept = type === 'string' && value.length <= changeLimits.valueBytesMax
       this.add(row, 'set', type, timeMs, isKept ? value : null)

@@ -14,12 +14,18 @@ const unorderedPairs = ['HGETALL', 'HSCAN', 'ZSCAN']
 const byChance = ['SRANDMEMBER', 'HRANDFIELD', 'ZRANDMEMBER', 'SPOP', 'RANDOMKEY']
 /** These replies depend on the clock, which advances between the two calls. */
 const timed = ['TTL', 'PTTL', 'EXPIRETIME', 'PEXPIRETIME']
+const timedFields = ['HTTL', 'HPTTL', 'HEXPIRETIME', 'HPEXPIRETIME']
 const clockMs = 2_000
 
 /** Whether a client could tell two replies to the same call apart. */
 export function differs([name, ...args]: readonly string[], ours: Seen, redis: Seen): boolean {
   if (timed.includes(name!) && typeof ours === 'number' && typeof redis === 'number')
     return Math.sign(ours) !== Math.sign(redis) || Math.abs(ours - redis) > clockMs
+  if (timedFields.includes(name!) && Array.isArray(ours) && Array.isArray(redis))
+    return (
+      ours.length !== redis.length ||
+      ours.some((time, i) => (time < 0 ? time !== redis[i] : differs(['PTTL'], time, redis[i])))
+    )
   // Roundhouse validates a call before it reads any key. Redis often checks the key first, and finds it missing or of
   // another type.
   if (isError(ours) && !ours.startsWith('-WRONGTYPE') && (isError(redis) ? isOfState(redis) : isEmpty(redis)))

@@ -8,7 +8,7 @@ import { fromLatin1 } from '../../../src/lib/bytes.ts'
 import { Prng } from '../../../src/lib/prng.ts'
 import { Shard } from '../shard.ts'
 
-/** A sequence of calls, each with the notifications that Redis 7.0.15 sends. */
+/** A sequence of calls, each with the notifications that Redis sends (7.0.15, or 8.8.0 for later commands). */
 const notified = `
 SET a 1                                      a set
 SET a 1 EX 100                               a set, a expire
@@ -103,6 +103,20 @@ HMSET e a 1                                  e hset
 HSETNX e b 1                                 e hset
 HINCRBY e a 1                                e hincrby
 HINCRBYFLOAT e a 1.5                         e hincrbyfloat
+HSETEX hx FIELDS 3 a 1 b 2 c 3                hx hset
+HSETEX hx EX 100 FIELDS 1 d 4                 hx hset, hx hexpire
+HSETEX hx FNX FIELDS 1 d 4
+HSETEX hx EX 0 FIELDS 1 d 4                   hx hset, hx hdel
+HEXPIRE hx 100 FIELDS 2 a b                   hx hexpire
+HPEXPIRE hx 100 NX FIELDS 1 a
+HPERSIST hx FIELDS 1 a                        hx hpersist
+HPERSIST hx FIELDS 1 a
+HGETEX hx FIELDS 1 a
+HGETEX hx EX 100 FIELDS 1 a                   hx hexpire
+HGETEX hx PERSIST FIELDS 1 a                  hx hpersist
+HGETDEL hx FIELDS 1 a                         hx hdel
+HEXPIREAT hx 1 FIELDS 1 b                     hx hdel
+HPEXPIREAT hx 1 FIELDS 1 c                    hx hdel, hx del
 HDEL e a                                     e hdel
 HDEL e b                                     e hdel, e del
 RPUSH d 1
@@ -165,6 +179,16 @@ describe('the events of a change', () => {
       's del, s rpush, s lpop, s del, t set',
     )
     assert.equal(shard.eventsOf('SET t 2', 'RPUSH t 1'), '')
+  })
+
+  it('report expired fields, and the deletion of a hash that loses its last field', () => {
+    const shard = new Noted()
+    shard.eventsOf('HSETEX all PX 10 FIELDS 2 a 1 b 2')
+    shard.eventsOf('HSET some a 1 b 2', 'HPEXPIRE some 10 FIELDS 1 a')
+    shard.eventsOf('HSETEX spared PX 10 FIELDS 1 a 1', 'HPERSIST spared FIELDS 1 a')
+    shard.nowMs += 20
+    shard.sweep()
+    assert.equal(shard.lastEvents(), 'all hexpired, all del, some hexpired')
   })
 
   it('report the expiry of a key before the write that replaces it', () => {

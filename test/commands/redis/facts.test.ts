@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { categoriesOf, redisInfo } from '../../../src/commands/redis/facts.ts'
 import { commands } from '../../../src/commands/table.ts'
 
-/** The output of COMMAND in Redis 7.0.15: name, arity, first key, last key, step, flags. */
+/** The output of COMMAND in Redis 7.0.15 (8.8.0 for later commands): name, arity, first key, last key, step, flags. */
 const told = `
 append 3 1 1 1 denyoom fast write
 bitcount -2 1 1 1 readonly
@@ -49,6 +49,18 @@ getex -2 1 1 1 fast write
 getrange 4 1 1 1 readonly
 getset 3 1 1 1 denyoom fast write
 hdel -3 1 1 1 fast write
+hexpire -6 1 1 1 fast write
+hexpireat -6 1 1 1 fast write
+hexpiretime -5 1 1 1 fast readonly
+hgetdel -5 1 1 1 fast write
+hgetex -5 1 1 1 fast write
+hpersist -5 1 1 1 fast write
+hpexpire -6 1 1 1 fast write
+hpexpireat -6 1 1 1 fast write
+hpexpiretime -5 1 1 1 fast readonly
+hpttl -5 1 1 1 fast readonly
+hsetex -6 1 1 1 denyoom fast write
+httl -5 1 1 1 fast readonly
 hexists 3 1 1 1 fast readonly
 hget 3 1 1 1 fast readonly
 hgetall 2 1 1 1 readonly

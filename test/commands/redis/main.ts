@@ -21,7 +21,8 @@ const help = `Usage: npm run compare-redis -- [--calls N] [--seed S] [--only NAM
   --slots        keys are in several slots, and our side has 64 shards
   --port PORT    our side is what listens there on 127.0.0.1, in place of a machine in memory; its keys are deleted
 
-redis-server must be installed: Debian's package redis-server, or conda-forge's.`
+redis-server must be installed: Debian's package redis-server, or conda-forge's. The commands for the expiry of hash
+fields need Redis 8: put conda-forge's first on PATH.`
 
 const values = parseCommandLine(help, {
   calls: { type: 'string', default: '100000' },
@@ -48,8 +49,19 @@ async function main(): Promise<number> {
   const real = await RedisConnection.open(server.port)
   const wire = values.port === undefined ? null : await RedisConnection.open(Number(values.port))
   const only = values.only?.toUpperCase().split(',')
+  const served = new Set(((await real.call(['COMMAND', 'LIST'])) as string[]).map(name => name.toUpperCase()))
+  const isRedis = (name: string) => commands.get(name)?.redis !== undefined
+  const lacking = [...commands.keys()].filter(name => isRedis(name) && !served.has(name))
+  if (lacking.length > 0)
+    console.log(`not compared, because this redis-server lacks them: ${lacking.join(' ')}`)
+  if (only?.every(name => !served.has(name))) {
+    real.close()
+    wire?.close()
+    await server.stop()
+    return 1
+  }
   const isKnown = (name: string) =>
-    commands.get(name)?.redis !== undefined && !(values.slots && inOneSlot.includes(name))
+    isRedis(name) && served.has(name) && !(values.slots && inOneSlot.includes(name))
   const next = (isWanted: (name: string) => boolean) => {
     const call = randomCall(random, isWanted)
     return values.slots ? call.map(word => word.replace('{k}', '')) : call

@@ -2,7 +2,7 @@
 
 import type { Duration, Input } from '../../core/input.ts'
 import { amount, any, flag, moment, oneOf, wordsOf } from '../../core/options.ts'
-import { converted, counted, type Fields, limit, list, optional, pairs, repeated } from '../arguments.ts'
+import { converted, counted, type Fields, fieldList, fieldPairs, limit, list, optional, pairs, repeated } from '../arguments.ts'
 import { method, withCount } from '../method.ts'
 import type * as types from './options.ts'
 
@@ -20,6 +20,12 @@ const sortRoOptions = { by: any(), limit: limit, get: repeated('GET'), asc: flag
 const setOptions = { ex: amount(1_000), px: amount(1), exAt: moment(1_000), pxAt: moment(1), keepTtl: flag, nx: flag, xx: flag, ifEqual: { ...any(), word: 'IFEQ' }, ifRevision: { ...any(), word: 'IFREV' } }
 const getexOptions = { ex: amount(1_000), px: amount(1), exAt: moment(1_000), pxAt: moment(1), persist: flag }
 const lcsOptions = { minMatchLen: any() }
+const hexpireOptions = { nx: flag, xx: flag, gt: flag, lt: flag }
+const hpexpireOptions = { nx: flag, xx: flag, gt: flag, lt: flag }
+const hexpireatOptions = { nx: flag, xx: flag, gt: flag, lt: flag }
+const hpexpireatOptions = { nx: flag, xx: flag, gt: flag, lt: flag }
+const hgetexOptions = { ex: amount(1_000), px: amount(1), exAt: moment(1_000), pxAt: moment(1), persist: flag }
+const hsetexFieldsOptions = { fnx: flag, fxx: flag, ex: amount(1_000), px: amount(1), exAt: moment(1_000), pxAt: moment(1), keepTtl: flag }
 const lposOptions = { rank: any(), maxLen: any() }
 const lmpopOptions = { count: any() }
 const sintercardOptions = { limit: any() }
@@ -177,6 +183,30 @@ export const generatedMethods = {
   hrandfield: withCount(method('HRANDFIELD', 'value', (key: Input) => [key]), method('HRANDFIELD', 'list', (key: Input, count: number) => [key, count])),
   /** `hrandfield` with WITHVALUES. */
   hrandfieldWithValues: method('HRANDFIELD', 'entries', (key: Input, count: number) => [key, count, 'WITHVALUES']),
+  /** Sets the time to live of fields in seconds; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing). */
+  hexpire: method('HEXPIRE', 'integers', (key: Input, seconds: Duration, fields: readonly Input[], ...options: [options?: types.HexpireOptions]) => [key, converted(amount(1_000), seconds), ...wordsOf(options, hexpireOptions, 'HEXPIRE'), ...fieldList('HEXPIRE', fields)]),
+  /** Sets the time to live of fields in milliseconds; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing). */
+  hpexpire: method('HPEXPIRE', 'integers', (key: Input, milliseconds: Duration, fields: readonly Input[], ...options: [options?: types.HpexpireOptions]) => [key, converted(amount(1), milliseconds), ...wordsOf(options, hpexpireOptions, 'HPEXPIRE'), ...fieldList('HPEXPIRE', fields)]),
+  /** Sets the expiry of fields as Unix time in seconds; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing). */
+  hexpireat: method('HEXPIREAT', 'integers', (key: Input, unixTimeSeconds: number | Date, fields: readonly Input[], ...options: [options?: types.HexpireatOptions]) => [key, converted(moment(1_000), unixTimeSeconds), ...wordsOf(options, hexpireatOptions, 'HEXPIREAT'), ...fieldList('HEXPIREAT', fields)]),
+  /** Sets the expiry of fields as Unix time in milliseconds; returns for each 1 (set), 0 (condition not met), 2 (deleted) or -2 (missing). */
+  hpexpireat: method('HPEXPIREAT', 'integers', (key: Input, unixTimeMilliseconds: number | Date, fields: readonly Input[], ...options: [options?: types.HpexpireatOptions]) => [key, converted(moment(1), unixTimeMilliseconds), ...wordsOf(options, hpexpireatOptions, 'HPEXPIREAT'), ...fieldList('HPEXPIREAT', fields)]),
+  /** Returns the time to live of fields in seconds, with -1 for no expiry and -2 for a missing field. */
+  httl: method('HTTL', 'integers', (key: Input, fields: readonly Input[]) => [key, ...fieldList('HTTL', fields)]),
+  /** Returns the time to live of fields in milliseconds, with -1 for no expiry and -2 for a missing field. */
+  hpttl: method('HPTTL', 'integers', (key: Input, fields: readonly Input[]) => [key, ...fieldList('HPTTL', fields)]),
+  /** Returns the expiry of fields as Unix time in seconds, with -1 for no expiry and -2 for a missing field. */
+  hexpiretime: method('HEXPIRETIME', 'integers', (key: Input, fields: readonly Input[]) => [key, ...fieldList('HEXPIRETIME', fields)]),
+  /** Returns the expiry of fields as Unix time in milliseconds, with -1 for no expiry and -2 for a missing field. */
+  hpexpiretime: method('HPEXPIRETIME', 'integers', (key: Input, fields: readonly Input[]) => [key, ...fieldList('HPEXPIRETIME', fields)]),
+  /** Removes the expiry of fields; returns for each 1 (removed), -1 (no expiry) or -2 (missing). */
+  hpersist: method('HPERSIST', 'integers', (key: Input, fields: readonly Input[]) => [key, ...fieldList('HPERSIST', fields)]),
+  /** Deletes fields and returns their values, with nil for a missing field. */
+  hgetdel: method('HGETDEL', 'values', (key: Input, fields: readonly Input[]) => [key, ...fieldList('HGETDEL', fields)]),
+  /** Returns the values of fields, and sets or removes their expiry. */
+  hgetex: method('HGETEX', 'values', (key: Input, fields: readonly Input[], ...options: [options?: types.HgetexOptions]) => [key, ...wordsOf(options, hgetexOptions, 'HGETEX'), ...fieldList('HGETEX', fields)]),
+  /** Sets fields with an expiry; with FNX only if none exists, with FXX only if all do; returns 1 if set. */
+  hsetexFields: method('HSETEX', 'boolean', (key: Input, values: Fields, ...options: [options?: types.HsetexFieldsOptions]) => [key, ...wordsOf(options, hsetexFieldsOptions, 'HSETEX'), ...fieldPairs('HSETEX', values)]),
   /** Adds elements to the head of a list one by one, and returns its new length. */
   lpush: method('LPUSH', 'integer', (key: Input, ...elements: Input[]) => [key, ...elements]),
   /** Adds elements to the tail of a list one by one, and returns its new length. */

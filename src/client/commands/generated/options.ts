@@ -165,6 +165,86 @@ export interface LcsOptions {
   readonly MINMATCHLEN?: number | undefined
 }
 
+/** `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
+export interface HexpireOptions {
+  readonly nx?: boolean | undefined
+  readonly NX?: boolean | undefined
+  readonly xx?: boolean | undefined
+  readonly XX?: boolean | undefined
+  readonly gt?: boolean | undefined
+  readonly GT?: boolean | undefined
+  readonly lt?: boolean | undefined
+  readonly LT?: boolean | undefined
+}
+
+/** `HPEXPIRE key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
+export interface HpexpireOptions {
+  readonly nx?: boolean | undefined
+  readonly NX?: boolean | undefined
+  readonly xx?: boolean | undefined
+  readonly XX?: boolean | undefined
+  readonly gt?: boolean | undefined
+  readonly GT?: boolean | undefined
+  readonly lt?: boolean | undefined
+  readonly LT?: boolean | undefined
+}
+
+/** `HEXPIREAT key unix-time-seconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
+export interface HexpireatOptions {
+  readonly nx?: boolean | undefined
+  readonly NX?: boolean | undefined
+  readonly xx?: boolean | undefined
+  readonly XX?: boolean | undefined
+  readonly gt?: boolean | undefined
+  readonly GT?: boolean | undefined
+  readonly lt?: boolean | undefined
+  readonly LT?: boolean | undefined
+}
+
+/** `HPEXPIREAT key unix-time-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field …]` */
+export interface HpexpireatOptions {
+  readonly nx?: boolean | undefined
+  readonly NX?: boolean | undefined
+  readonly xx?: boolean | undefined
+  readonly XX?: boolean | undefined
+  readonly gt?: boolean | undefined
+  readonly GT?: boolean | undefined
+  readonly lt?: boolean | undefined
+  readonly LT?: boolean | undefined
+}
+
+/** `HGETEX key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] FIELDS numfields field [field …]` */
+export interface HgetexOptions {
+  readonly ex?: Duration | undefined
+  readonly EX?: Duration | undefined
+  readonly px?: Duration | undefined
+  readonly PX?: Duration | undefined
+  readonly exAt?: number | Date | undefined
+  readonly EXAT?: number | Date | undefined
+  readonly pxAt?: number | Date | undefined
+  readonly PXAT?: number | Date | undefined
+  readonly persist?: boolean | undefined
+  readonly PERSIST?: boolean | undefined
+}
+
+/** `HSETEX key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields field value [field value …]` */
+export interface HsetexFieldsOptions {
+  readonly fnx?: boolean | undefined
+  readonly FNX?: boolean | undefined
+  readonly fxx?: boolean | undefined
+  readonly FXX?: boolean | undefined
+  readonly ex?: Duration | undefined
+  readonly EX?: Duration | undefined
+  readonly px?: Duration | undefined
+  readonly PX?: Duration | undefined
+  readonly exAt?: number | Date | undefined
+  readonly EXAT?: number | Date | undefined
+  readonly pxAt?: number | Date | undefined
+  readonly PXAT?: number | Date | undefined
+  readonly keepTtl?: boolean | undefined
+  readonly KEEPTTL?: boolean | undefined
+}
+
 /** `LPOS key element [RANK rank] [COUNT count] [MAXLEN length]` */
 export interface LposOptions {
   readonly rank?: number | undefined
