@@ -24,7 +24,7 @@ const allowedImports: Record<string, readonly string[]> = {
   shard: ['raft', 'commands', 'keyspace', ...base],
   metadata: ['shard', 'commands', 'keyspace', 'api', ...base],
   node: ['metadata', 'shard', 'raft', 'ring', 'gossip', 'commands', 'keyspace', 'geometry', 'api', ...base],
-  auth: ['node', 'metadata', 'commands', 'net', ...base],
+  auth: ['api', 'node', 'metadata', 'commands', 'net', ...base],
   peer: ['auth', 'net', 'gen', 'commands', 'raft', 'gossip', ...base],
   backup: ['shard', 'log', 'keyspace', 'api', 'net', ...base],
   wire: [

@@ -7,9 +7,9 @@ import type { Enforcer, Model } from 'casbin'
 import { LRUCache } from 'lru-cache'
 import { RoundhouseError } from '../errors.ts'
 import { fromLatin1, toUtf8 } from '../lib/bytes.ts'
-import { extendMatcher, matcherFunctions, namesExcludedBy } from './rules/matcher.ts'
+import { decideAcrossDatabases, extendMatcher, matcherFunctions, namesExcludedBy } from './rules/matcher.ts'
 import { ownModel, type PolicyLines, type PolicyShape, readPolicy } from './rules/policy.ts'
-import { type Action, type Need, objectOf, type Rights, rightsFrom } from './rules/rights.ts'
+import { type Action, keyObject, type Need, type Rights, rightsFrom } from './rules/rights.ts'
 import type { Read } from './rules/users.ts'
 
 const decisionsMax = 100_000
@@ -58,7 +58,7 @@ export function intersectRules(a: Rules, b: Rules): Rules {
       if (first === null || second === null) return null
       return {
         may: (action, object) => first.may(action, object) && second.may(action, object),
-        mayOnKey: (action, key) => first.mayOnKey(action, key) && second.mayOnKey(action, key),
+        mayOnKey: (...request) => first.mayOnKey(...request) && second.mayOnKey(...request),
       }
     },
   }
@@ -115,13 +115,14 @@ async function customRights(enforcer: Enforcer): Promise<Rules['rightsOf']> {
   enforcer.enforceSync('', 'cluster', 'read')
   const decide = cached((user, object, action) => {
     // Objects hold one character per byte, and the policy is Unicode text.
-    const name = toUtf8(fromLatin1(object))
-    return [name, ...namesExcludedBy(written, name)].every(each => enforcer.enforceSync(user, each, action))
+    return decideAcrossDatabases(toUtf8(fromLatin1(object)), name =>
+      [name, ...namesExcludedBy(written, name)].every(each => enforcer.enforceSync(user, each, action)),
+    )
   })
   // A custom matcher can grant rights to any name, so every user counts as named.
   return user => ({
     may: (action, object) => decide(user, object, action),
-    mayOnKey: (action, key) => decide(user, objectOf('key', key), action),
+    mayOnKey: (action, key, database = 0) => decide(user, keyObject(database, key), action),
   })
 }
 

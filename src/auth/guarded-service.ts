@@ -6,8 +6,9 @@
  */
 
 import type { Reply } from '../commands/command.ts'
+import { checkDatabase } from '../commands/shared/databases.ts'
 import { RoundhouseError } from '../errors.ts'
-import { fromLatin1, quote } from '../lib/bytes.ts'
+import { type Bytes, fromLatin1, quote, toLatin1 } from '../lib/bytes.ts'
 import { defaultStream } from '../metadata/streams.ts'
 import type { Call, CallResult, CopyService, PeerService, Service, StreamService } from '../node/ports.ts'
 import { executeOnNode } from '../node/pubsub/commands.ts'
@@ -20,8 +21,9 @@ import type {
   WatchResult,
   WatchService,
 } from '../node/watch/ports.ts'
+import { flushPermitted, usedDatabasesOf } from './databases.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
-import { type Action, objectOf, type Rights } from './rules/rights.ts'
+import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
 
 export interface Guard {
   /** The name used in error messages. */
@@ -63,7 +65,7 @@ export function guardedService(service: Service, guard: Guard): Service {
   const denyPeer = (what: string): never => rejectPeer(guard, what)
   const streams = guardedStreams(service.streams, { authorize, authorizeAppend, administer }, guard)
 
-  const authorizeAll = (found: CommandNeeds | null): void => {
+  const authorizeAll = (found: CommandNeeds | null, database: number): void => {
     switch (found?.kind) {
       case undefined:
       case 'names':
@@ -77,10 +79,11 @@ export function guardedService(service: Service, guard: Guard): Service {
         return
       case 'several':
         for (const { command, args } of found.operations) {
-          const needs = needsOf(command, args)
+          const needs = needsOf(command, args, database)
           // Neither kind is valid inside an atomic entry, but that is checked only later.
-          if (needs?.kind === 'several' || needs?.kind === 'names') authorize('write', 'key:*')
-          else authorizeAll(needs)
+          if (needs?.kind === 'several' || needs?.kind === 'names')
+            authorize('write', keyObject(database, '*'))
+          else authorizeAll(needs, database)
         }
         return
       case 'stream': {
@@ -108,28 +111,35 @@ export function guardedService(service: Service, guard: Guard): Service {
   const guarded: Service = {
     nodeId: service.nodeId,
     execute(call: Call): Promise<CallResult> {
+      const { database = 0 } = call
       let needs: CommandNeeds | null
       try {
         if (call.hops > 0 || call.shard !== null || call.isChecked === true) denyPeer('forward calls')
+        if (database !== 0) checkDatabase(database)
         const known = firstKeyActions(call.command, call.args)
         if (known !== undefined) {
           const rights = guard.rights()
           const key = call.args[0]!
-          for (const action of known) if (!rights.mayOnKey(action, key)) deny(action, objectOf('key', key))
+          for (const action of known)
+            if (!rights.mayOnKey(action, key, database)) deny(action, keyObject(database, key))
           return service.execute(call)
         }
-        needs = needsOf(call.command, call.args)
-        authorizeAll(needs)
+        needs = needsOf(call.command, call.args, database)
+        authorizeAll(needs, database)
         // These commands run on the guarded ports, which authorize each of their steps.
         const onNode = executeOnNode(guarded, call)
         if (onNode !== null) return onNode
       } catch (error) {
         return Promise.reject(error)
       }
-      const result = service.execute(call)
+      const isFlushAll = isFlush(needs) && call.command.toUpperCase() === 'FLUSHALL'
+      const result = isFlushAll ? flushPermitted(service, call, guard.rights(), deny) : service.execute(call)
       if (isFlush(needs)) return noted(guard, call.command.toUpperCase(), result)
       if (needs?.kind !== 'names') return result
-      return result.then(found => ({ ...found, reply: readableOf(found.reply, needs.of, guard.rights()) }))
+      return result.then(found => ({
+        ...found,
+        reply: readableOf(found.reply, needs.of, database, guard.rights()),
+      }))
     },
     heartbeat: () => denyPeer('speak as a peer'),
     readChunk: () => denyPeer('read snapshots'),
@@ -174,7 +184,7 @@ export function guardedService(service: Service, guard: Guard): Service {
       encode: (scan, position) => service.scanCursors.encode(scan, position),
       async decode(scan, ...args) {
         if (scan.command === 'SCAN') guard.rights()
-        else authorize('read', objectOf('key', scan.key))
+        else authorize('read', keyObject(scan.database ?? 0, scan.key))
         return service.scanCursors.decode(scan, ...args)
       },
     },
@@ -184,7 +194,7 @@ export function guardedService(service: Service, guard: Guard): Service {
         return service.replication.wait(...args)
       },
     },
-    copies: guardedCopies(service.copies, authorize, guard),
+    copies: guardedCopies(service, authorize, guard),
   }
   return guarded
 }
@@ -193,7 +203,7 @@ export function guardedService(service: Service, guard: Guard): Service {
 function isFlush(needs: CommandNeeds | null): boolean {
   if (needs?.kind !== 'objects' || needs.needs.length !== 1) return false
   const { action, object } = needs.needs[0]!
-  return action === 'write' && object === 'key:*'
+  return action === 'write' && /^key(?:@\d+)?:\*$/.test(object)
 }
 
 function rejectPeer(guard: Guard, what: string): never {
@@ -208,9 +218,13 @@ export function noPeerService(guard: Guard): PeerService {
   return { admit: deny, receive: deny, ask: async () => deny() }
 }
 
-function readableOf(reply: Reply, kind: 'key' | 'geo', rights: Rights): Reply {
+function readableOf(reply: Reply, kind: 'key' | 'geo' | 'database', database: number, rights: Rights): Reply {
   if (reply.kind !== 'list') return reply
-  return { ...reply, items: reply.items.filter(({ key }) => rights.may('read', objectOf(kind, key!))) }
+  const object = (name: Bytes) => {
+    if (kind === 'database') return keyObject(Number(toLatin1(name)), '*')
+    return kind === 'key' ? keyObject(database, name) : objectOf(kind, name)
+  }
+  return { ...reply, items: reply.items.filter(({ key }) => rights.may('read', object(key!))) }
 }
 
 type Authorize = (action: Action, object: string) => void
@@ -307,7 +321,8 @@ function guardedStreams(
 }
 
 /** A copy of a shard contains all of its data, so it requires the right to read everything. */
-function guardedCopies(copies: CopyService, authorize: Authorize, guard: Guard): CopyService {
+function guardedCopies(service: Service, authorize: Authorize, guard: Guard): CopyService {
+  const { copies } = service
   const authorizeAll = () => {
     authorize('admin', 'cluster')
     authorize('consume', 'stream:*')
@@ -316,7 +331,16 @@ function guardedCopies(copies: CopyService, authorize: Authorize, guard: Guard):
   return {
     async make(shard, cut) {
       authorizeAll()
-      return noted(guard, `copy shard ${shard}`, copies.make(shard, cut))
+      const copy = await noted(guard, `copy shard ${shard}`, copies.make(shard, cut))
+      try {
+        // A database stays listed once it was written, so this later check covers every database in the copy.
+        for (const database of await usedDatabasesOf(service, shard, guard.rights()))
+          authorize('read', keyObject(database, '*'))
+      } catch (error) {
+        await copies.drop(copy.node, copy.id)
+        throw error
+      }
+      return copy
     },
     async cut() {
       authorizeAll()
@@ -353,16 +377,19 @@ const watchCheckMs = 1_000
 function guardedWatches(watches: WatchService, authorize: Authorize, guard: Guard): WatchService {
   return {
     async open(options: WatchOptions): Promise<OpenWatch> {
-      const { key } = options
+      const { key, database = 0 } = options
       const check = () => {
-        if (key !== null) authorize('read', objectOf('key', key))
+        if (key !== null && database !== 'all') authorize('read', keyObject(database, key))
         else guard.rights()
       }
       check()
       return checkedWatch(await watches.open(options), check, news => {
         const rights = guard.rights()
         // A prefix watch leaves out the keys that the caller may not read. Its cursor still advances.
-        return { ...news, changes: news.changes.filter(each => rights.may('read', `key:${each.key}`)) }
+        return {
+          ...news,
+          changes: news.changes.filter(each => rights.may('read', keyObject(each.database ?? 0, each.key))),
+        }
       })
     },
   }
@@ -402,9 +429,10 @@ function guardedChannels(channels: ChannelService, authorize: Authorize, guard: 
         let isAllowed = false
         try {
           const rights = guard.rights()
-          const key = notifiedKey(channel, message)
+          const about = notifiedKey(channel, message)
           isAllowed =
-            rights.may('read', `channel:${channel}`) && (key === null || rights.may('read', `key:${key}`))
+            rights.may('read', `channel:${channel}`) &&
+            (about === null || rights.may('read', keyObject(about.database, about.key)))
         } catch {}
         if (isAllowed) subscriber(channel, message, pattern)
       }

@@ -86,7 +86,7 @@ export interface Command {
    * Validates what it can without the state or the clock. It runs on the node that receives the call, so that a
    * malformed call is not forwarded. Throws RoundhouseError.
    */
-  readonly check?: (args: readonly Bytes[]) => void
+  readonly check?: (args: readonly Bytes[], database: number) => void
   /**
    * Runs once, on the leader, before the entry is created: it makes relative times absolute and draws random numbers.
    * `run` receives the arguments that it returns. Throws RoundhouseError.

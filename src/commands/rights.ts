@@ -30,8 +30,8 @@ export type Rights =
   | { readonly kind: 'stream'; readonly action: 'produce' | 'consume' | 'admin'; readonly isAppend: boolean }
   /** Write access to a geo namespace, and admin access to the stream that receives its events. */
   | { readonly kind: 'fence'; readonly namespace: Bytes; readonly stream: Bytes }
-  /** The reply lists keys or geo namespaces, and omits those that the caller may not read. */
-  | { readonly kind: 'names'; readonly of: 'key' | 'geo' }
+  /** The reply lists keys, geo namespaces or databases, and omits those that the caller may not read. */
+  | { readonly kind: 'names'; readonly of: 'key' | 'geo' | 'database' }
   | { readonly kind: 'cluster-admin' }
 
 export const readOnly: KeyRights = { kind: 'keys', first: ['read'], others: ['read'] }

@@ -16,6 +16,7 @@ import type { Operation } from './machine/envelope.ts'
 import type { CommandTable } from './machine/machine.ts'
 import { serverCommands } from './server/server.ts'
 import { setCommands } from './sets/sets.ts'
+import { usesDatabase } from './shared/databases.ts'
 import { checkOneSlot } from './shared/one-slot.ts'
 import { keysOf } from './shared/scatter.ts'
 import { sortedSetCommands } from './sorted-sets/sorted-sets.ts'
@@ -48,7 +49,8 @@ export interface ParsedCall {
 
 /**
  * The single entry point for calls from all protocols. It finds the command and validates everything that needs no
- * state. `isChecked` skips the command's `check` for arguments that this node built itself. Throws UNKNOWN_COMMAND,
+ * state. `isChecked` skips the command's `check` for arguments that this node built itself. In a `database` other
+ * than 0, all keys share a shard, so their slots do not matter. Throws UNKNOWN_COMMAND,
  * WRONG_ARITY, EMPTY_KEY, TOO_LARGE, INVALID_ARGUMENT, and whatever `check` throws.
  */
 export function parseCall(
@@ -56,6 +58,7 @@ export function parseCall(
   args: readonly Bytes[],
   table: CommandTable = commands,
   isChecked = false,
+  database = 0,
 ): ParsedCall {
   const command = table.get(name) ?? table.get(name.toUpperCase())
   if (command === undefined || command.isInternal === true) throw unknownCommand(name, table)
@@ -82,18 +85,23 @@ export function parseCall(
   }
   checkSize('command', bytes, limits.argumentBytesMax)
   if (!isChecked) {
-    command.check?.(args)
-    if (keyArgs.length > 1 && command.gather === undefined && command.across === undefined)
+    command.check?.(args, database)
+    if (keyArgs.length > 1 && database === 0 && command.gather === undefined && command.across === undefined)
       for (const key of keyArgs.slice(1)) checkOneSlot(keyArgs[0]!, key)
   }
-  if (command.operations !== undefined) checkOperations(args[0]!, command.operations(args), table)
+  if (command.operations !== undefined) checkOperations(args[0]!, command.operations(args), table, database)
   return { command, args }
 }
 
 /**
  * Each operation must be a valid call on keys in the slot of `key`. Throws CROSS_SHARD, and what `parseCall` throws.
  */
-function checkOperations(key: Bytes, operations: readonly Operation[], table: CommandTable): void {
+function checkOperations(
+  key: Bytes,
+  operations: readonly Operation[],
+  table: CommandTable,
+  database: number,
+): void {
   if (operations.length > limits.operationsMax)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${operations.length} commands`,
@@ -101,13 +109,20 @@ function checkOperations(key: Bytes, operations: readonly Operation[], table: Co
     })
   const slot = slotOf(key)
   for (const { command: name, args } of operations) {
-    const { command } = parseCall(name, args, table)
+    const { command } = parseCall(name, args, table, false, database)
     const keys = keysOf(command, args)
     if (keys.length === 0 || command.operations !== undefined || command.mayBeAtomic === false)
       throw new RoundhouseError('INVALID_ARGUMENT', {
         what: `${name} in an atomic entry`,
         accepted: 'commands on keys with one hash tag, STREAM.APPEND or STREAM.TRIM',
       })
+    if (database !== 0) {
+      if (usesDatabase(command)) continue
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: `${name} in an atomic entry of database ${database}`,
+        accepted: 'commands on keys; use database 0 to combine them with streams or geo objects',
+      })
+    }
     for (const other of keys)
       if (slotOf(other) !== slot)
         throw new RoundhouseError('CROSS_SHARD', {

@@ -5,6 +5,7 @@ import { GeoObjects } from './geo/objects.ts'
 import { Groups } from './groups/groups.ts'
 import { Keys, type ValueType } from './keys.ts'
 import type { ApplyLimits } from './limits.ts'
+import { DatabaseRows, databasePrefix, usedDatabases } from './rows/database-rows.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { decodeHeader, endOf, type Header, prefixes, type StringHeader } from './rows/rows.ts'
 import { SessionTable } from './sessions.ts'
@@ -18,6 +19,9 @@ import { SortedSets } from './types/sorted-sets.ts'
 /**
  * The typed view of a shard's rows that commands use: strings and collections, each with an optional expiry. An expired
  * key is invisible even before it is swept. See keys.ts for the clock and rows/rows.ts for the encoding.
+ *
+ * A shard has one keyspace for each database. The one of database 0, the root, also holds what belongs to the shard as a
+ * whole: sessions, partitions, consumer groups and geo objects.
  *
  * As in Redis, `keyCount` includes expired keys that have not been swept yet.
  */
@@ -33,10 +37,19 @@ export class Keyspace {
   readonly partitions: Partitions
   readonly fences: Fences
   readonly geoObjects: GeoObjects
+  readonly database: number
+  readonly root: Keyspace
   private readonly sweeper: Sweeper
+  /** In the root: the keyspaces of the other databases, created on first use. */
+  private readonly others = new Map<number, Keyspace>()
+  /** In the root: the number of entries and reads so far. In the others: its value when they last joined one. */
+  private turn = 0
+  private isEntry = false
 
-  constructor(rows: RowStore) {
+  constructor(rows: RowStore, database = 0, root: Keyspace | null = null) {
     this.rows = rows
+    this.database = database
+    this.root = root ?? this
     this.keys = new Keys(rows)
     this.sessions = new SessionTable(rows)
     this.hashes = new Hashes(this.keys)
@@ -59,12 +72,44 @@ export class Keyspace {
 
   /** `revision` and `term` are those of the entry. `logNowMs` is the log clock, including the entry's timestamp. */
   beginEntry(revision: number, logNowMs: number, term = 0, level = 1): void {
+    this.turn++
+    this.isEntry = true
     this.keys.beginEntry(revision, logNowMs, term, level)
   }
 
   /** `wallNowMs` is the leader's wall clock for a linearizable read, null for a stale one. */
   beginRead(revision: number, logNowMs: number, wallNowMs: number | null): void {
+    this.turn++
+    this.isEntry = false
     this.keys.beginRead(revision, logNowMs, wallNowMs)
+  }
+
+  /** Returns the keyspace of a database in this shard, as part of the current entry or read. */
+  inDatabase(database: number): Keyspace {
+    const { root } = this
+    if (database === 0) return root
+    const other = root.others.get(database) ?? root.open(database)
+    // It begins once per entry, because beginning again would reuse the generations of new collections.
+    if (other.turn === root.turn) return other
+    const { revision, logNowMs, wallNowMs, term, level } = root.keys
+    if (root.isEntry) other.beginEntry(revision, logNowMs, term, level)
+    else other.beginRead(revision, logNowMs, wallNowMs)
+    other.turn = root.turn
+    return other
+  }
+
+  private open(database: number): Keyspace {
+    const other = new Keyspace(new DatabaseRows(this.rows, database), database, this)
+    const prefix = databasePrefix(database)
+    other.keys.onKey = (row, became) => this.keys.onKey(prefix + row, became)
+    other.turn = -1
+    this.others.set(database, other)
+    return other
+  }
+
+  /** Returns the root and the keyspaces of the other databases that have rows in this shard. */
+  everyDatabase(): Keyspace[] {
+    return [0, ...usedDatabases(this.root.rows)].map(database => this.inDatabase(database))
   }
 
   /**
@@ -87,7 +132,7 @@ export class Keyspace {
 
   /** Makes later entries have revisions above this one. */
   raiseRevision(revision: number): void {
-    this.keys.raiseRevision(revision)
+    this.root.keys.raiseRevision(revision)
   }
 
   /** The feature level recorded in the entry being applied, or `readLevel` (commands/machine/release.ts). */
@@ -230,11 +275,14 @@ export class Keyspace {
 
   /** Returns the log time at which a sweep next has work, which may be in the past, or null if nothing will expire. */
   nextDueMs(): number | null {
-    return this.sweeper.nextDueMs()
+    const due = this.everyDatabase().flatMap(each => each.sweeper.nextDueMs() ?? [])
+    return due.length === 0 ? null : Math.min(...due)
   }
 
-  /** Removes about `rowsMax` unreachable rows and returns how many. */
+  /** Removes about `rowsMax` unreachable rows of all databases and returns how many. */
   sweep(rowsMax: number): number {
-    return this.sweeper.sweep(rowsMax)
+    let swept = 0
+    for (const each of this.everyDatabase()) if (swept < rowsMax) swept += each.sweeper.sweep(rowsMax - swept)
+    return swept
   }
 }

@@ -1,3 +1,4 @@
+import { databasesLevel } from '../api/databases.ts'
 import type { CommandTable } from '../commands/machine/machine.ts'
 import { levelOf } from '../commands/machine/release.ts'
 import { RoundhouseError } from '../errors.ts'
@@ -28,7 +29,24 @@ export function rejectAbove(
   const needed = levelOf(operations, table)
   const level = metadata?.level ?? 1
   if (needed <= level) return
-  const { command } = operations.find(each => levelOf([each], table) === needed)!
+  rejectLevel(metadata, operations.find(each => levelOf([each], table) === needed)!.command, needed)
+}
+
+/** Throws LEVEL_TOO_LOW if the cluster has no databases other than 0 yet. */
+export function rejectEarlyDatabase(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  database: number,
+): void {
+  if (database !== 0 && (metadata?.level ?? 1) < databasesLevel)
+    rejectLevel(metadata, `database ${database}`, databasesLevel)
+}
+
+function rejectLevel(
+  metadata: Pick<ClusterMetadata, 'level' | 'nodes'> | null,
+  command: string,
+  needed: number,
+): never {
+  const level = metadata?.level ?? 1
   const behind = (metadata?.nodes ?? []).filter(node => node.state !== 'left' && levelOfNode(node) < needed)
   throw new RoundhouseError('LEVEL_TOO_LOW', {
     ...{ command, needed, level },

@@ -19,6 +19,8 @@ export interface Call {
   readonly command: string
   /** All arguments. If the command has keys, args[0] is the first. */
   readonly args: readonly Bytes[]
+  /** The database of the keys (api/databases.ts). Absent: 0. */
+  readonly database?: number | undefined
   readonly session: Session | null
   readonly read: 'linearizable' | 'stale'
   /** If false, a node that is not the leader returns NOT_LEADER instead of forwarding. */
@@ -114,9 +116,10 @@ export interface Service {
   readonly replication: ReplicationService
 }
 
-export type Scan =
+export type Scan = { readonly database?: number } & (
   | { readonly command: 'SCAN' }
   | { readonly command: 'HSCAN' | 'SSCAN' | 'ZSCAN'; readonly key: Bytes }
+)
 
 /** Translates between scan positions and the integers below 2^53 that Redis clients use (routing/scan-cursors.ts). */
 export interface ScanCursorService {

@@ -105,6 +105,7 @@ export function readRequest(request: CommandRequest, isKeyed: (command: string) 
     forward: !request.noForward,
     hops: request.hops,
     shard: request.shard ?? null,
+    ...(request.database === undefined ? {} : { database: request.database }),
   }
 }
 
@@ -141,6 +142,7 @@ export function writeRequest(call: Call): CommandRequest {
     noForward: !call.forward,
     hops: call.hops,
     shard: call.shard ?? undefined,
+    database: call.database === 0 ? undefined : call.database,
     transfer: undefined,
   }
 }

@@ -12,6 +12,7 @@ export interface Write {
   /** See `Envelope`. */
   readonly level?: number
   readonly isIndependent?: boolean
+  readonly database?: number | undefined
   /** Returns true once an earlier write that this one must not overtake was rejected. */
   readonly isWithdrawn?: (() => boolean) | undefined
   /** On the node's monotonic clock. */
@@ -30,6 +31,7 @@ export function withdraw(write: Write): boolean {
 export interface Read {
   readonly command: Command
   readonly args: readonly Bytes[]
+  readonly database?: number | undefined
   readonly deadline: number
   settle(result: Settled): void
 }

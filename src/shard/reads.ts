@@ -92,7 +92,7 @@ export class Reads {
       read.settle({ ok: false, error: this.replica.clockUnknown(), isDefinite: true })
       return
     }
-    const result = machine.read(read.command, read.args, { wallNowMs })
+    const result = machine.read(read.command, read.args, { wallNowMs, database: read.database })
     if (result.kind === 'reply') {
       read.settle({ ok: true, replies: [result.reply], index: result.revision })
     } else if (result.kind === 'refused') {

@@ -368,6 +368,7 @@ export class Replica {
   readStale(
     command: Command,
     args: readonly Bytes[],
+    database = 0,
   ): { readonly reply: Reply; readonly index: number; readonly lagMs: number } {
     const { group } = this
     if (this.halted !== null) throw new RoundhouseError('QUARANTINED', { shard: group, why: this.halted })
@@ -384,9 +385,9 @@ export class Replica {
     // The log clock stops while a shard is idle, so expiry uses the cluster time as of this state, minus the maximum
     // clock difference. Otherwise a key could be expired here but still exist on the leader.
     this.staleMs = Math.max(this.staleMs, Math.floor(clusterMs - clocksApartMsMax - lagMs))
-    let result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs })
+    let result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: clusterMs, database })
     if (result.kind === 'clock-wanted') {
-      result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: null })
+      result = this.machine.read(command, args, { nowMs: this.staleMs, wallNowMs: null, database })
       lagMs += clocksApartMsMax
     }
     assert(result.kind !== 'clock-wanted', 'a stale read requested a clock entry')
@@ -516,8 +517,8 @@ export class Replica {
           throw new BrokenInvariant(`${operation.command} was proposed but is not a known command`)
         return prepareOperation(command, operation.args, { wallMs: timestampMs, random })
       })
-      const { session, level = 1, isIndependent = false } = write
-      return entries.add({ timestampMs, session, operations, level, isIndependent })
+      const { session, level = 1, isIndependent = false, database = 0 } = write
+      return entries.add({ timestampMs, session, operations, level, isIndependent, database })
     } catch (error) {
       if (!isError(error)) throw error
       write.settle({ ok: false, error, isDefinite: true })

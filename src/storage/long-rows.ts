@@ -1,3 +1,4 @@
+import { rowInDatabase } from '../keyspace/rows/database-rows.ts'
 import { glanceBytes } from '../keyspace/rows/row-store.ts'
 import { prefixes } from '../keyspace/rows/rows.ts'
 import type { Bytes } from '../lib/bytes.ts'
@@ -21,7 +22,12 @@ export class LongRows {
   note(key: string, value: Bytes | null): void {
     const { heads } = this
     if (heads.size > 0) heads.delete(key)
-    if (value === null || value.length < longRowLimits.bytesMin || !key.startsWith(prefixes.header)) return
+    if (
+      value === null ||
+      value.length < longRowLimits.bytesMin ||
+      !rowInDatabase(key).startsWith(prefixes.header)
+    )
+      return
     // Copy the bytes, since a view would retain the whole value.
     heads.set(key, new Uint8Array(value.subarray(0, glanceBytes)))
     if (heads.size > longRowLimits.rowsMax) heads.delete(heads.keys().next().value!)

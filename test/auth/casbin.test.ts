@@ -160,3 +160,41 @@ describe('a policy file', () => {
     assert.match(read.ok ? '' : read.problems.join(), /line 1: a quote.*line 2: field 2.*line 3: .*UTF-8/)
   })
 })
+
+describe('rules for databases', () => {
+  it('grant nothing in another database through key:', async () => {
+    await check(null, ['p, bob, key:*, read', 'p, bob, key@2:a*, read'], {
+      'read key@1:a': false,
+      'read key@2:ab': true,
+      'read key@2:b': false,
+      'read key@2:*': false,
+    })
+  })
+
+  it('cover all databases with key@*, whose wildcard does not reach into the name', async () => {
+    await check(null, ['p, bob, key@*:a, read'], {
+      'read key:a': true,
+      'read key@15:a': true,
+      'read key@1:b:a': false,
+    })
+  })
+
+  it('reject a database that does not exist', () => {
+    for (const object of ['key@0:a', 'key@16:a', 'key@01:a', 'key@1:', 'key@1*'])
+      assert.equal(readPolicy(`p, bob, ${object}, read`, null).ok, false, object)
+  })
+
+  it('keep the exclusions of a custom model in every database, unless a grant names the database', async () => {
+    const model = modelOf('keyMatch(r.obj, p.obj)')
+    await check(model, ['p, bob, *, read, allow', 'p, bob, key:secret*, read, deny'], {
+      'read key@1:open': true,
+      'read key@1:secret': false,
+      'read key@1:*': false,
+    })
+    await check(model, ['p, bob, key@1:*, read, allow', 'p, bob, key@2:x, read, deny'], {
+      'read key@1:secret': true,
+      'read key@1:*': true,
+      'read key:secret': false,
+    })
+  })
+})

@@ -26,6 +26,8 @@ export class Shard {
   readonly machine: StateMachine
   readonly entries: Bytes[] = []
   nowMs = 1_700_000_000_000
+  /** The database of the following calls. */
+  database = 0
 
   constructor(table: CommandTable = commands) {
     this.machine = new StateMachine(this.rows, table)
@@ -33,7 +35,7 @@ export class Shard {
 
   /** Runs a call and returns its reply as plain values. Throws if the call is rejected. */
   call(name: string, ...args: (string | Bytes)[]): Plain {
-    const { command } = parseCall(name, args.map(toBytes))
+    const { command } = this.parse(name, args)
     if (command.access === 'write') {
       const applied = this.applyOperations([this.operation(name, ...args)])
       if (applied.kind === 'refused') throw applied.error
@@ -50,17 +52,23 @@ export class Shard {
   }
 
   read(name: string, args: (string | Bytes)[], wallNowMs: number | null): ReadResult {
-    const { command, args: parsed } = parseCall(name, args.map(toBytes))
-    return this.machine.read(command, parsed, { wallNowMs })
+    const { command, args: parsed } = this.parse(name, args)
+    return this.machine.read(command, parsed, { wallNowMs, database: this.database })
   }
 
   operation(name: string, ...args: (string | Bytes)[]): Operation {
-    const { command, args: parsed } = parseCall(name, args.map(toBytes))
+    const { command, args: parsed } = this.parse(name, args)
     return prepareOperation(command, parsed, { wallMs: this.nowMs, random: new Prng(1) })
   }
 
   applyOperations(operations: readonly Operation[], session: SessionUse | null = null): Applied {
-    return this.apply(encodeEnvelope({ timestampMs: this.nowMs, session, operations }))
+    const { database } = this
+    const envelope = { timestampMs: this.nowMs, session, operations }
+    return this.apply(encodeEnvelope(database === 0 ? envelope : { ...envelope, level: 4, database }))
+  }
+
+  private parse(name: string, args: (string | Bytes)[]) {
+    return parseCall(name, args.map(toBytes), commands, false, this.database)
   }
 
   apply(entry: Bytes): Applied {

@@ -684,7 +684,7 @@ export const mutations: readonly Mutation[] = [
     name: 'expired-without-clock-entry',
     why: 'A read returns keys that have expired by the leader’s clock until a write advances the log clock.',
     file: 'src/commands/machine/machine.ts',
-    find: "return this.keyspace.clockWanted ? { kind: 'clock-wanted' } : result",
+    find: "return keyspace.clockWanted ? { kind: 'clock-wanted' } : result",
     replace: 'return result',
   },
   {

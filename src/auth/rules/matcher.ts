@@ -1,3 +1,5 @@
+import { singleShardDatabases } from '../../api/databases.ts'
+
 /**
  * Gives a custom Casbin matcher two facts that it lacks, by extending each comparison of the requested object with
  * a rule's object. The model's own effect still combines the rules, so a deny rule is never overridden by a second request.
@@ -12,6 +14,9 @@
 /** For each whole kind, a name that only a pattern for all names is likely to match. */
 const arbitraryNames: ReadonlyMap<string, string> = new Map([
   ['key:*', 'key:Zq 0:é/.'],
+  ...singleShardDatabases.flatMap(database =>
+    ['@', '~'].map(mark => [`key${mark}${database}:*`, `key${mark}${database}:Zq 0:é/.`] as const),
+  ),
   ['geo:*', 'geo:Zq 0:é/.'],
   ['stream:*', 'stream:Zq-0._'],
 ])
@@ -24,7 +29,7 @@ export const matcherFunctions = {
   deniesPart(object: string, rule: string, effect: string): boolean {
     if (effect !== 'deny' || !arbitraryNames.has(object)) return false
     // The pattern language is unknown, so only a literal prefix of another kind rules out an overlap.
-    const kind = /^\^?(key:|geo:|stream:|channel:|cluster)[^|]*$/.exec(rule)?.[1]
+    const kind = /^\^?(key:|key@\d+:|geo:|stream:|channel:|cluster)[^|]*$/.exec(rule)?.[1]
     return kind === undefined || object.startsWith(kind)
   },
 
@@ -62,4 +67,15 @@ export function namesExcludedBy(matcher: string, object: string): string[] {
   const kind = object.slice(0, -1)
   const literals = [...matcher.matchAll(/"([^"]*)"|'([^']*)'/g)].map(found => found[1] ?? found[2]!)
   return literals.filter(text => text.startsWith(kind) && text !== kind)
+}
+
+/**
+ * Decides a request with a custom model. A policy may allow everything and then exclude some `key:` names, as in a deny rule.
+ * Such an exclusion must hold in the other databases too, unless the grant names the database. A grant does not name it if it
+ * also matches the made-up object `key~N:NAME`.
+ */
+export function decideAcrossDatabases(object: string, decide: (object: string) => boolean): boolean {
+  if (!decide(object)) return false
+  if (!object.startsWith('key@')) return true
+  return decide(object.replace(/^key@\d+/, 'key')) || !decide(object.replace('@', '~'))
 }

@@ -3,6 +3,7 @@
  * defaults for a command that declares nothing are conservative: for example, a write also needs `read` on its keys,
  * because its reply may reveal stored data.
  */
+
 import type { Command } from '../../commands/command.ts'
 import {
   allGroupStreams,
@@ -13,10 +14,11 @@ import {
   readOnly,
   readWrite,
 } from '../../commands/rights.ts'
+import { usesDatabase } from '../../commands/shared/databases.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
 import { commands } from '../../commands/table.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
-import { type Action, type Need, objectOf } from './rights.ts'
+import { type Action, keyObject, type Need, objectOf } from './rights.ts'
 
 export type GroupNeed = Omit<GroupRights, 'kind'>
 
@@ -27,10 +29,8 @@ export type CommandNeeds =
   | { readonly kind: 'stream'; readonly action: Action; readonly stream: number; readonly isAppend: boolean }
   /** The command runs other commands, each with its own needs. */
   | { readonly kind: 'several'; readonly operations: readonly { command: string; args: readonly Bytes[] }[] }
-  /** The reply lists keys or namespaces, and omits those that the caller may not read. */
-  | { readonly kind: 'names'; readonly of: 'key' | 'geo' }
-
-const allKeys = 'key:*'
+  /** The reply lists keys, namespaces or databases, and omits those that the caller may not read. */
+  | { readonly kind: 'names'; readonly of: 'key' | 'geo' | 'database' }
 
 /** The rights of the commands whose only key is their first argument. */
 const singleKeyRights = new Map(
@@ -51,23 +51,25 @@ export function firstKeyActions(name: string, args: readonly Bytes[]): readonly 
 }
 
 /** Returns null for an unknown command or too few arguments, which `parseCall` rejects with a better error. */
-export function needsOf(name: string, args: readonly Bytes[]): CommandNeeds | null {
+export function needsOf(name: string, args: readonly Bytes[], selected = 0): CommandNeeds | null {
   const command = commands.get(name) ?? commands.get(name.toUpperCase())
   if (command === undefined || command.isInternal === true || args.length < command.arity.min) return null
   if (command.operations !== undefined) return { kind: 'several', operations: command.operations(args) }
+  const database = usesDatabase(command) ? selected : 0
   const { rights } = command
-  if (rights === undefined) return defaultNeeds(command, args)
-  return translate(typeof rights === 'function' ? rights(args) : rights, command, args)
+  if (rights === undefined) return defaultNeeds(command, args, database)
+  return translate(typeof rights === 'function' ? rights(args) : rights, command, args, database)
 }
 
-function defaultNeeds(command: Command, args: readonly Bytes[]): CommandNeeds {
+function defaultNeeds(command: Command, args: readonly Bytes[], database: number): CommandNeeds {
   const { name, access, keys } = command
-  if (name.startsWith('GROUP.')) return translate(allGroupStreams, command, args)
+  if (name.startsWith('GROUP.')) return translate(allGroupStreams, command, args, database)
   if (name.startsWith('STREAM.')) return objects(on(['admin'], 'stream:*'))
   if (name.startsWith('GEO.')) return objects(on([access], objectOf('geo', args[0] ?? emptyBytes)))
   if (keys === 'none') return objects([])
-  if (keys === 'every-shard' || keys === 'shard-by-shard') return objects(on([access], allKeys))
-  return translate(defaultKeyRights(command), command, args)
+  if (keys === 'every-shard' || keys === 'shard-by-shard')
+    return objects(on([access], keyObject(database, '*')))
+  return translate(defaultKeyRights(command), command, args, database)
 }
 
 function defaultKeyRights({ access, keys, across }: Command): KeyRights {
@@ -79,12 +81,15 @@ function defaultKeyRights({ access, keys, across }: Command): KeyRights {
   return keys === 'pair' ? { kind: 'keys', first: ['read', 'write'], others: ['write'] } : readWrite
 }
 
-function translate(rights: Rights, command: Command, args: readonly Bytes[]): CommandNeeds {
+function translate(rights: Rights, command: Command, args: readonly Bytes[], database: number): CommandNeeds {
   switch (rights.kind) {
     case 'keys': {
       const keys = keysOf(command, args)
+      const allKeys = keyObject(database, '*')
       if (keys.length === 0 && command.access === 'write') return objects(on(['read', 'write'], allKeys))
-      const named = keys.flatMap((key, i) => on(i === 0 ? rights.first : rights.others, objectOf('key', key)))
+      const named = keys.flatMap((key, i) =>
+        on(i === 0 ? rights.first : rights.others, keyObject(database, key)),
+      )
       return objects(rights.readsAnyKey === true ? [...named, ...on(['read'], allKeys)] : named)
     }
     case 'group':

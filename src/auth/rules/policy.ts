@@ -104,6 +104,7 @@ function errorInOwnRule(fields: readonly string[]): string | null {
   const isNamed = objectKinds.some(
     kind => kind !== 'cluster' && object.startsWith(`${kind}:`) && object.length > kind.length + 1,
   )
-  if (isNamed || object === '*' || object === 'cluster') return null
-  return `invalid object "${object}": expected key:PATTERN, stream:NAME, geo:NAMESPACE, channel:NAME, cluster or *`
+  if (isNamed || /^key@(?:[1-9]|1[0-5]|\*):./s.test(object) || object === '*' || object === 'cluster')
+    return null
+  return `invalid object "${object}": expected key:PATTERN, key@N:PATTERN (N is 1 to 15, or *), stream:NAME, geo:NAMESPACE, channel:NAME, cluster or *`
 }

@@ -1,3 +1,4 @@
+import { databaseCount } from '../../api/databases.ts'
 import { type Bytes, fromUtf8, toLatin1 } from '../../lib/bytes.ts'
 import { matcherOf } from './pattern.ts'
 
@@ -16,7 +17,7 @@ export interface Need {
 export interface Rights {
   may(action: Action, object: string): boolean
   /** Fast path for `key:…`: a prefix rule matches without building the object name. */
-  mayOnKey(action: Action, key: Bytes): boolean
+  mayOnKey(action: Action, key: Bytes, database?: number): boolean
 }
 
 export const allRights: Rights = { may: () => true, mayOnKey: () => true }
@@ -28,16 +29,36 @@ export function objectOf(kind: Exclude<ObjectKind, 'cluster'>, name: string | By
   return `${kind}:${toLatin1(typeof name === 'string' ? fromUtf8(name) : name)}`
 }
 
-/** `rules` are those of the user and of all the user's roles. `*` alone matches every object. */
-export function rightsFrom(rules: readonly Need[]): Rights {
+/**
+ * A key is `key:NAME` in database 0 and `key@N:NAME` in database N. A `key:` rule therefore never reaches another
+ * database. A string name holds one character per byte.
+ */
+export function keyObject(database: number, name: string | Bytes): string {
+  return `key${database === 0 ? '' : `@${database}`}:${typeof name === 'string' ? name : toLatin1(name)}`
+}
+
+/** Replaces a `key@*:` rule with one for each database. Its `*` must not match a part of a key's name. */
+function expanded(rule: Need): Need[] {
+  const everyDatabase = 'key@*:'
+  if (!rule.object.startsWith(everyDatabase)) return [rule]
+  const pattern = rule.object.slice(everyDatabase.length)
+  return Array.from({ length: databaseCount }, (_, database) => ({
+    ...rule,
+    object: keyObject(database, pattern),
+  }))
+}
+
+/** `written` are the rules of the user and of all the user's roles. `*` alone matches every object. */
+export function rightsFrom(written: readonly Need[]): Rights {
+  const rules = written.flatMap(expanded)
   const matchers = new Map(actions.map(action => [action, [] as ((object: string) => boolean)[]]))
   for (const { action, object } of rules) matchers.get(action)!.push(matcherOf(toLatin1(fromUtf8(object))))
   const may = (action: Action, object: string) =>
     matchers.get(action)?.some(matches => matches(object)) === true
   const prefixes = new Map(actions.map(action => [action, keyPrefixesOf(rules, action)]))
-  const mayOnKey = (action: Action, key: Bytes) => {
-    for (const prefix of prefixes.get(action)!) if (startsWith(key, prefix)) return true
-    return may(action, objectOf('key', key))
+  const mayOnKey = (action: Action, key: Bytes, database = 0) => {
+    if (database === 0) for (const prefix of prefixes.get(action)!) if (startsWith(key, prefix)) return true
+    return may(action, keyObject(database, key))
   }
   return { may, mayOnKey }
 }

@@ -1,5 +1,6 @@
 /** Commands that work on a key of any type. */
 
+import { isDatabase } from '../../api/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { type Bytes, equalBytes, fromLatin1, quote, toLatin1 } from '../../lib/bytes.ts'
 import { type Command, read, write } from '../command.ts'
@@ -9,7 +10,7 @@ import { parseAmount, parseSafeInteger, revisionOf } from '../shared/integer.ts'
 import { rejectNoSuchKey, rejectOptions, rejectSameKey, rejectSyntax } from '../shared/refusals.ts'
 import { count, done } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
-import { parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
+import { checkSort, parseSort, sorted, sortReply, storedOf } from '../shared/sort.ts'
 import { load } from './load.ts'
 import { keys } from './match-keys.ts'
 import { memory } from './memory.ts'
@@ -143,30 +144,33 @@ const copy = write({
   arity: { min: 2, max: Number.POSITIVE_INFINITY },
   keys: 'pair',
   redis: { since: '6.2.0', group: 'generic', flags: 'denyoom', reply: 'integer' },
-  check([source, destination, ...options]) {
-    replaces(options)
+  check([source, destination, ...options], database) {
+    if ((parseCopy(options).database ?? database) !== database)
+      rejectOptions('COPY to another database is not supported')
     if (equalBytes(source!, destination!)) rejectSameKey(source!)
   },
-  // The entry omits DB 0.
+  // The entry omits DB, which is the database of the entry.
   prepare: ([source, destination, ...options]) => [
     ...[source!, destination!],
-    ...(replaces(options) ? [fromLatin1('REPLACE')] : []),
+    ...(parseCopy(options).isReplacing ? [fromLatin1('REPLACE')] : []),
   ],
   run: (keyspace, [source, destination, option]) =>
     count(keyspace.copy(source!, destination!, option !== undefined) ? 1 : 0),
 })
 
 /** Throws SYNTAX, and NOT_INTEGER if the database is not a number. */
-function replaces(options: readonly Bytes[]): boolean {
+function parseCopy(options: readonly Bytes[]): { isReplacing: boolean; database: number | null } {
+  let database: number | null = null
   let isReplacing = false
   for (let i = 0; i < options.length; i++) {
     const name = toLatin1(options[i]!).toUpperCase()
     if (name === 'REPLACE') isReplacing = true
     else if (name === 'DB' && i + 1 < options.length) {
-      if (parseAmount(options[++i]!) !== 0n) rejectOptions('DB index is out of range')
+      database = Number(parseAmount(options[++i]!))
+      if (!isDatabase(database)) rejectOptions('DB index is out of range')
     } else rejectSyntax('the options are REPLACE and DB 0')
   }
-  return isReplacing
+  return { isReplacing, database }
 }
 
 /** Leaves room for as many further revisions within the safe integers. */
@@ -263,7 +267,7 @@ const sort = write({
   },
   since: 3,
   across: 'stored',
-  check: args => void parseSort(args, true),
+  check: (args, database) => checkSort(args, true, database),
   run(keyspace, args) {
     const query = parseSort(args, true)
     const values = sorted(keyspace, args[0]!, query)
@@ -282,7 +286,7 @@ const sortRo = read({
   rights: args => ({ ...readOnly, readsAnyKey: hasWord(args, 1, ['BY', 'GET']) }),
   redis: { since: '7.0.0', group: 'generic', flags: 'movablekeys', reply: 'array' },
   since: 3,
-  check: args => void parseSort(args, false),
+  check: (args, database) => checkSort(args, false, database),
   run: (keyspace, args) => sortReply(sorted(keyspace, args[0]!, parseSort(args, false))),
 })
 

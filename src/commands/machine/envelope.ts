@@ -1,3 +1,4 @@
+import { isDatabase } from '../../api/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { limits } from '../../keyspace/limits.ts'
 import type { SessionUse } from '../../keyspace/sessions.ts'
@@ -14,8 +15,10 @@ import type { Command, PrepareContext } from '../command.ts'
  * ```
  *  version  1 byte, 1
  *  flags    1 byte, bit 0: a session follows; bit 1: the limits of feature level 3 apply;
- *           bit 2: operations are independent; bit 3 (only with bit 1): feature level 4
+ *           bit 2: operations are independent; bit 3 (only with bit 1): feature level 4;
+ *           bit 4 (only with bit 3): a database follows
  *  stamp    varint, ms since 1970
+ * [database 1 byte, 1 to 15]
  * [session  16 bytes, varint sequence, varint acked_below]
  *  count    varint, then that many operations:
  *             varint length, command name in upper case
@@ -35,6 +38,8 @@ export interface Envelope {
   readonly level?: number
   /** A rejected operation does not prevent the others from being applied (server/exec.ts). */
   readonly isIndependent?: boolean
+  /** The database of all operations. Absent: 0. */
+  readonly database?: number
 }
 
 /** A command in the form in which it is applied, after `prepare` has processed its arguments. */
@@ -57,6 +62,7 @@ const flagSession = 1
 const flagLevel3 = 2
 const flagIndependent = 4
 const flagLevel4 = 8
+const flagDatabase = 16
 export const sessionIdBytes = 16
 
 export function encodeEnvelope(envelope: Envelope): Bytes {
@@ -66,12 +72,21 @@ export function encodeEnvelope(envelope: Envelope): Bytes {
 }
 
 export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
-  const { session, operations, level = 1, isIndependent = false } = envelope
+  const { session, operations, level = 1, isIndependent = false, database = 0 } = envelope
   assert(operations.length <= limits.operationsMax, 'too many operations for one entry')
   writer.byte(version)
   const levelFlags = level >= 4 ? flagLevel3 | flagLevel4 : level === 3 ? flagLevel3 : 0
-  writer.byte((session === null ? 0 : flagSession) | levelFlags | (isIndependent ? flagIndependent : 0))
+  writer.byte(
+    (session === null ? 0 : flagSession) |
+      levelFlags |
+      (isIndependent ? flagIndependent : 0) |
+      (database === 0 ? 0 : flagDatabase),
+  )
   writer.varint(envelope.timestampMs)
+  if (database !== 0) {
+    assert(level >= 4, 'a database in an entry below feature level 4')
+    writer.byte(database)
+  }
   if (session !== null) {
     assert(session.id.length === sessionIdBytes, () => `session id of ${session.id.length} bytes`)
     writer.raw(session.id)
@@ -88,7 +103,7 @@ export function writeEnvelope(writer: ByteWriter, envelope: Envelope): void {
 
 /** An upper bound on the encoded size. */
 export function envelopeBytes(envelope: Envelope): number {
-  let bytes = 48
+  let bytes = 49
   for (const { command, args } of envelope.operations) {
     bytes += command.length + 6
     for (const arg of args) bytes += arg.length + 4
@@ -104,6 +119,7 @@ export function sessionlessCommandOf(bytes: Bytes): string | null {
     reader.byte()
     reader.byte()
     reader.varint()
+    if ((bytes[1]! & flagDatabase) !== 0) reader.byte()
     return reader.count() === 0 ? null : reader.name()
   } catch (error) {
     // `decodeEnvelope` reports it when the entry is applied.
@@ -120,9 +136,11 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
     if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
     const flags = reader.byte()
     const isWide = (flags & flagLevel3) !== 0
-    if ((flags & ~(flagSession | flagLevel3 | flagIndependent | (isWide ? flagLevel4 : 0))) !== 0)
+    const level4Flags = isWide && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase : 0
+    if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags)) !== 0)
       throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
     const timestampMs = reader.varint()
+    const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
     const session =
       (flags & flagSession) === 0
         ? null
@@ -137,10 +155,24 @@ export function decodeEnvelope(bytes: Bytes): Envelope {
     }
     reader.end()
     const level = (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
-    return { timestampMs, session, operations, level, isIndependent: (flags & flagIndependent) !== 0 }
+    const envelope = {
+      timestampMs,
+      session,
+      operations,
+      level,
+      isIndependent: (flags & flagIndependent) !== 0,
+    }
+    return database === 0 ? envelope : { ...envelope, database }
   } catch (error) {
     if (error instanceof Malformed)
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
     throw error
   }
+}
+
+/** Reads the number of a database other than 0. Throws Malformed. */
+export function readDatabase(reader: ByteReader): number {
+  const database = reader.byte()
+  if (database === 0 || !isDatabase(database)) throw new Malformed(`database ${database}`)
+  return database
 }

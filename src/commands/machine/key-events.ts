@@ -1,3 +1,4 @@
+import { rowInDatabase } from '../../keyspace/rows/database-rows.ts'
 import type { ChangeKind, EventSource } from '../../keyspace/watch/changes.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command } from '../command.ts'
@@ -54,7 +55,9 @@ export class KeyEvents implements EventSource {
       // The operation wrote the same key again, so only the last change counts.
       if (!isOver && isRepeated) continue
       rows[kept] = row
-      events[kept++] = isOver ? 'expired' : eventsOf(command.events ?? '', args, row, kinds[i] === 'delete')
+      events[kept++] = isOver
+        ? 'expired'
+        : eventsOf(command.events ?? '', args, rowInDatabase(row), kinds[i] === 'delete')
     }
     this.count = this.begun = kept
   }

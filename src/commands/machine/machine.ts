@@ -2,6 +2,7 @@ import { isError, RoundhouseError } from '../../errors.ts'
 import type { MovementRing } from '../../keyspace/geo/movements.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
 import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
+import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import { prefixes, readCount, readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts'
@@ -33,6 +34,12 @@ export type ReadResult =
   | { readonly kind: 'refused'; readonly error: RoundhouseError; readonly revision: number }
   /** The result depends on an expiry between the log clock and the wall clock. Commit a clock entry and read again. */
   | { readonly kind: 'clock-wanted' }
+
+export interface ReadOptions {
+  readonly wallNowMs: number | null
+  readonly nowMs?: number
+  readonly database?: number | undefined
+}
 
 /** Namespaces of the rows that determine when a sweep has work. */
 const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.fence].map(prefix =>
@@ -174,11 +181,12 @@ export class StateMachine {
   }
 
   private applyEnvelope(index: number, revision: number, envelope: Envelope, nowMs: number): Applied {
-    const { operations, session, isIndependent = false, level = 1 } = envelope
+    const { operations, session, isIndependent = false, level = 1, database = 0 } = envelope
+    const keyspace = this.keyspace.inDatabase(database)
     const commands = new Array<Command>(operations.length)
     for (let i = 0; i < commands.length; i++) commands[i] = this.commandOf(operations[i]!.command)
     if (commands.includes(verify)) this.markedIndex = index
-    if (session === null) return this.run(revision, commands, operations, isIndependent)
+    if (session === null) return this.run(keyspace, revision, commands, operations, isIndependent)
     const check = this.keyspace.sessions.check(session, nowMs, level)
     switch (check.kind) {
       case 'refused':
@@ -186,7 +194,7 @@ export class StateMachine {
       case 'repeated':
         return { ...decodeResult(check.result), isDuplicate: true }
       case 'new': {
-        const applied = this.run(revision, commands, operations, isIndependent)
+        const applied = this.run(keyspace, revision, commands, operations, isIndependent)
         // A reply with removed data is its only copy, so store it in full. It is no larger than it was in the keyspace.
         const isTaken = level >= largeLimitsLevel && commands.some(({ takes }) => takes === true)
         const answer = encodeResult(applied, isTaken ? Number.POSITIVE_INFINITY : limits.sessionReplyBytesMax)
@@ -206,6 +214,7 @@ export class StateMachine {
    * Runs the operations atomically: a rejection discards all their writes. Independent operations fail individually.
    */
   private run(
+    keyspace: Keyspace,
     revision: number,
     commands: readonly Command[],
     operations: readonly Operation[],
@@ -223,8 +232,8 @@ export class StateMachine {
             accepted: 'it alone, as a call',
           })
         const reply = isIndependent
-          ? this.runAlone(command, operations[i]!.args)
-          : command.run(this.keyspace, operations[i]!.args)
+          ? this.runAlone(keyspace, command, operations[i]!.args)
+          : command.run(keyspace, operations[i]!.args)
         this.events.applied(command, operations[i]!.args)
         // In a multi-operation entry, an unmet condition aborts the other operations.
         const isUnmet = reply.kind === 'success' && !reply.success && reply.integer === undefined
@@ -252,10 +261,10 @@ export class StateMachine {
    * Runs an independent operation. If it is rejected, only its own writes are rolled back and the error becomes its
    * reply. The rejection of a guard is rethrown.
    */
-  private runAlone(command: Command, args: readonly Bytes[]): Reply {
+  private runAlone(keyspace: Keyspace, command: Command, args: readonly Bytes[]): Reply {
     this.rows.mark()
     try {
-      return command.run(this.keyspace, args)
+      return command.run(keyspace, args)
     } catch (error) {
       if (!isRejection(error) || command.isGuard === true) throw error
       this.rows.discardToMark()
@@ -265,7 +274,10 @@ export class StateMachine {
   }
 
   private noteWrite(row: string, value: Bytes | null): void {
-    const namespace = row.charCodeAt(0)
+    const namespace = namespaceOfRow(row)
+    const database = databaseOfRow(row)
+    // No command writes this row, so it can bypass the overlay.
+    if (database !== 0) markDatabaseUsed(this.base, database)
     if (expiryCodes.includes(namespace)) this.knownExpiry = undefined
     if (row === systemRows.raised) this.raised = readNumber(value!, 0)
     this.changes?.note(row, value, this.base)
@@ -280,17 +292,18 @@ export class StateMachine {
   read(
     command: Command,
     args: readonly Bytes[],
-    { wallNowMs, nowMs = 0 }: { readonly wallNowMs: number | null; readonly nowMs?: number },
+    { wallNowMs, nowMs = 0, database = 0 }: ReadOptions,
   ): ReadResult {
     assert(command.access === 'read', () => `${command.name} run as a read`)
     this.keyspace.beginRead(this.revision, Math.max(this.clockMs, nowMs), wallNowMs)
-    const result = this.answer(command, args)
-    return this.keyspace.clockWanted ? { kind: 'clock-wanted' } : result
+    const keyspace = this.keyspace.inDatabase(database)
+    const result = this.answer(keyspace, command, args)
+    return keyspace.clockWanted ? { kind: 'clock-wanted' } : result
   }
 
-  private answer(command: Command, args: readonly Bytes[]): ReadResult {
+  private answer(keyspace: Keyspace, command: Command, args: readonly Bytes[]): ReadResult {
     try {
-      return { kind: 'reply', reply: command.run(this.keyspace, args), revision: this.revision }
+      return { kind: 'reply', reply: command.run(keyspace, args), revision: this.revision }
     } catch (error) {
       if (!isError(error)) throw error
       return { kind: 'refused', error, revision: this.revision }

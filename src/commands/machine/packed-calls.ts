@@ -2,8 +2,9 @@
  * Forwarded calls and their outcomes as bytes, for messages between nodes that carry many of them. Never stored.
  *
  * ```
- *  call      flags 1 byte (bit 0: a session follows, bit 1: a shard follows, bit 2: a stale read)
- *            [session 16 bytes · varint sequence · varint acked below] [varint shard]
+ *  call      flags 1 byte (bit 0: a session follows, bit 1: a shard follows, bit 2: a stale read,
+ *            bit 3: a database follows, which needs feature level 4)
+ *            [session 16 bytes · varint sequence · varint acked below] [varint shard] [database 1 byte]
  *            sized command · varint count · each argument sized
  *  outcome   0 · varint revision · varint lag ms · reply (reply-codec.ts)
  *            1 · sized code · sized text · sized address of the leader
@@ -15,7 +16,7 @@ import { type ByteReader, Malformed } from '../../lib/byte-reader.ts'
 import type { ByteWriter } from '../../lib/byte-writer.ts'
 import { type Bytes, fromUtf8, toUtf8 } from '../../lib/bytes.ts'
 import type { Reply } from '../command.ts'
-import { sessionIdBytes } from './envelope.ts'
+import { readDatabase, sessionIdBytes } from './envelope.ts'
 import { readReply, writeReply } from './reply-codec.ts'
 
 export interface PackedCall {
@@ -24,6 +25,7 @@ export interface PackedCall {
   readonly session: SessionUse | null
   readonly read: 'linearizable' | 'stale'
   readonly shard: number | null
+  readonly database?: number | undefined
 }
 
 export type Outcome = { readonly reply: Reply; readonly revision: number; readonly lagMs: number } | Error
@@ -31,14 +33,17 @@ export type Outcome = { readonly reply: Reply; readonly revision: number; readon
 const flagSession = 1
 const flagShard = 2
 const flagStale = 4
+const flagDatabase = 8
 /** The same limit as for a gRPC call. */
 const argumentsMax = 100_000
 
-export function writeCall(writer: ByteWriter, { command, args, session, read, shard }: PackedCall): void {
+export function writeCall(writer: ByteWriter, call: PackedCall): void {
+  const { command, args, session, read, shard, database = 0 } = call
   writer.byte(
     (session === null ? 0 : flagSession) |
       (shard === null ? 0 : flagShard) |
-      (read === 'stale' ? flagStale : 0),
+      (read === 'stale' ? flagStale : 0) |
+      (database === 0 ? 0 : flagDatabase),
   )
   if (session !== null) {
     writer.raw(session.id)
@@ -46,6 +51,7 @@ export function writeCall(writer: ByteWriter, { command, args, session, read, sh
     writer.varint(session.ackedBelow)
   }
   if (shard !== null) writer.varint(shard)
+  if (database !== 0) writer.byte(database)
   writer.sizedLatin1(command)
   writer.varint(args.length)
   for (const arg of args) writer.sized(arg)
@@ -57,20 +63,22 @@ export function readCall(
   timeoutMs: number,
 ): PackedCall & { readonly forward: false; readonly hops: 1; readonly timeoutMs: number } {
   const flags = reader.byte()
-  if (flags > (flagSession | flagShard | flagStale)) throw new Malformed(`flags ${flags}`)
+  if (flags > (flagSession | flagShard | flagStale | flagDatabase)) throw new Malformed(`flags ${flags}`)
   const session =
     (flags & flagSession) === 0
       ? null
       : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
   if (session?.sequence === 0) throw new Malformed('sequence 0')
   const shard = (flags & flagShard) === 0 ? null : reader.varint()
+  const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
   const command = reader.name()
   const count = reader.varint()
   if (count > argumentsMax) throw new Malformed(`${count} arguments`)
   const args: Bytes[] = []
   while (args.length < count) args.push(reader.sized())
   const read = (flags & flagStale) === 0 ? 'linearizable' : 'stale'
-  return { command, args, session, read, forward: false, hops: 1, shard, timeoutMs }
+  const call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs } as const
+  return database === 0 ? call : { ...call, database }
 }
 
 /** The message of an unexpected error is not sent to the other node. */

@@ -10,6 +10,7 @@ import { rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
+import { databaseSizes } from './database-sizes.ts'
 import { exec } from './exec.ts'
 import { guard, match, revision, watch } from './guard.ts'
 import { scan } from './scan.ts'
@@ -126,7 +127,7 @@ const keysAtOnce = 2_000
  */
 const flushall = write({
   name: 'FLUSHALL',
-  summary: 'Deletes all keys, but not streams or consumer groups',
+  summary: 'Deletes the keys of all databases, but not streams or consumer groups',
   usage: '[ASYNC | SYNC]',
   events: () => '',
   arity: { min: 0, max: 1 },
@@ -150,10 +151,19 @@ const flushall = write({
     })
     return ask(Array.from({ length: shardCount }, (_, shard) => shard))
   },
-  run: keyspace => count(keyspace.deleteSome(keysAtOnce)),
+  run(keyspace) {
+    const filled = keyspace.everyDatabase().filter(({ keyCount }) => keyCount > 0)
+    filled[0]?.deleteSome(keysAtOnce)
+    return count(filled.reduce((sum, { keyCount }) => sum + keyCount, 0))
+  },
 })
 
-const flushdb: Command = { ...flushall, name: 'FLUSHDB' }
+const flushdb: Command = {
+  ...flushall,
+  name: 'FLUSHDB',
+  summary: 'Deletes the keys of the selected database',
+  run: keyspace => count(keyspace.deleteSome(keysAtOnce)),
+}
 
 function check([option]: readonly Bytes[]): void {
   if (option !== undefined && !/^a?sync$/i.test(toLatin1(option))) rejectSyntax('expected ASYNC or SYNC')
@@ -163,6 +173,7 @@ export const serverCommands = [
   ping,
   echo,
   dbsize,
+  databaseSizes,
   expiring,
   scan,
   randomkey,

@@ -10,7 +10,8 @@ import { parseScore } from './score.ts'
 /**
  * The options of SORT and SORT_RO. Elements are compared as numbers or as strings, either by their own value or by a
  * key derived from each (`BY weight_*`, `BY user_*->age`). The result holds the elements, or the values that the GET
- * patterns select. Derived keys must be in the slot of the sorted key, so a pattern must contain its hash tag.
+ * patterns select. In database 0, derived keys must be in the slot of the sorted key, so a pattern must contain its
+ * hash tag.
  */
 export interface SortQuery {
   readonly by: string | null
@@ -23,7 +24,7 @@ export interface SortQuery {
 }
 
 /** Throws SYNTAX, NOT_INTEGER. */
-export function parseSort([key, ...options]: readonly Bytes[], mayStore: boolean): SortQuery {
+export function parseSort([, ...options]: readonly Bytes[], mayStore: boolean): SortQuery {
   let by: string | null = null
   let isDescending = false
   let isText = false
@@ -39,22 +40,28 @@ export function parseSort([key, ...options]: readonly Bytes[], mayStore: boolean
       limit = { offset: parseIndex(options[++i]!), count: parseIndex(options[++i]!) }
     else if (value === undefined) rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
     else if (option === 'STORE' && mayStore) destination = options[++i]
-    else if (option === 'BY') by = patternOf(key!, options[++i]!, option)
-    else if (option === 'GET') get.push(patternOf(key!, options[++i]!, option))
+    else if (option === 'BY') by = toLatin1(options[++i]!)
+    else if (option === 'GET') get.push(toLatin1(options[++i]!))
     else rejectSyntax(`unexpected argument ${option.slice(0, 32)}`)
   }
   const isSorted = by === null || by.includes('*')
   return { by: isSorted ? by : null, isSorted, isDescending, isText, limit, get, destination }
 }
 
-function patternOf(key: Bytes, pattern: Bytes, option: string): string {
-  const text = toLatin1(pattern)
-  if (!text.includes('*') || text === '#') return text
+/** Throws SYNTAX, NOT_INTEGER. */
+export function checkSort(args: readonly Bytes[], mayStore: boolean, database: number): void {
+  const { by, get } = parseSort(args, mayStore)
+  if (database !== 0) return
+  if (by !== null) checkPattern(args[0]!, by, 'BY')
+  for (const pattern of get) checkPattern(args[0]!, pattern, 'GET')
+}
+
+function checkPattern(key: Bytes, pattern: string, option: string): void {
+  if (!pattern.includes('*')) return
   // A hash tag before the * applies to every key that the pattern produces.
-  const isTagged = /^[^*{]*\{[^}*]+\}/.test(text)
-  if (!isTagged || slotOf(pattern) !== slotOf(key))
+  const isTagged = /^[^*{]*\{[^}*]+\}/.test(pattern)
+  if (!isTagged || slotOf(fromLatin1(pattern)) !== slotOf(key))
     rejectOptions(`${option} option of SORT denied in cluster mode`)
-  return text
 }
 
 /** Returns the values of the result, with undefined where a GET pattern finds nothing. Throws WRONG_TYPE, SYNTAX. */

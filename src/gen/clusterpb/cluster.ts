@@ -58,7 +58,14 @@ export interface CommandRequest {
     | Transfer
     | undefined;
   /** For peers only: the target shard of this part of a multi-shard call. */
-  shard?: number | undefined;
+  shard?:
+    | number
+    | undefined;
+  /**
+   * The database of the keys, from 0 to 15. Check that the cluster is at feature level 4 first, because a node of an
+   * earlier release ignores this field.
+   */
+  database?: number | undefined;
 }
 
 /** Requests bytes of a snapshot from the callee. Each response holds one chunk in `value` and its CRC-32 in `id`. */
@@ -245,6 +252,7 @@ function createBaseCommandRequest(): CommandRequest {
     keyBytes: Buffer.alloc(0),
     transfer: undefined,
     shard: undefined,
+    database: undefined,
   };
 }
 
@@ -297,6 +305,9 @@ export const CommandRequest: MessageFns<CommandRequest> = {
     }
     if (message.shard !== undefined) {
       writer.uint32(200).uint32(message.shard);
+    }
+    if (message.database !== undefined) {
+      writer.uint32(208).uint32(message.database);
     }
     return writer;
   },
@@ -418,6 +429,14 @@ export const CommandRequest: MessageFns<CommandRequest> = {
             message.shard = reader.uint32();
             continue;
           }
+          case 26: {
+            if (tag !== 208) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -452,6 +471,7 @@ export const CommandRequest: MessageFns<CommandRequest> = {
       ? Transfer.fromPartial(object.transfer)
       : undefined;
     message.shard = object.shard ?? undefined;
+    message.database = object.database ?? undefined;
     return message;
   },
 };

@@ -1,4 +1,5 @@
 import type { Bytes } from '../../lib/bytes.ts'
+import { databaseOfRow, namespaceOfRow } from './database-rows.ts'
 import type { RecordStore, RowStore } from './row-store.ts'
 
 /** Most entries write only a few rows, for which a linear search is faster than a Map. */
@@ -25,11 +26,11 @@ export class Overlay implements RowStore {
   /** Buffered operations on the record logs, in order. */
   private readonly recordWrites: ((records: RecordStore) => void)[] = []
   /**
-   * By namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
+   * By database and namespace, a range in which the base has no row. Deleted rows stay in the memtable as tombstones until the next
    * checkpoint; without this, each step of draining a range would skip the tombstones of all earlier steps again.
    * Invariant: every put into a drained namespace goes through `commit`, which shortens the gap that it falls into.
    */
-  private readonly gaps = new Array<{ readonly from: string; to: string } | null>(256).fill(null)
+  private readonly gaps = new Map<number, { readonly from: string; to: string }>()
   /** Reads bypass the buffer, because an entry that writes records never reads any. */
   readonly records: RecordStore
 
@@ -108,17 +109,17 @@ export class Overlay implements RowStore {
 
   /** Must be called when the base was changed other than through `commit`. */
   forgetGaps(): void {
-    this.gaps.fill(null)
+    this.gaps.clear()
   }
 
   private *afterGap(from: string, to: string): Generator<readonly [string, Bytes]> {
-    const namespace = from.charCodeAt(0)
-    const known = this.gaps[namespace]
+    const id = gapIdOf(from)
+    const known = this.gaps.get(id)
     const start = known?.from === from ? known.to : from
     if (start >= to) return
     let isFirst = true
     for (const row of this.base.range(start, to)) {
-      if (isFirst && row[0].charCodeAt(0) === namespace) this.gaps[namespace] = { from, to: row[0] }
+      if (isFirst && gapIdOf(row[0]) === id) this.gaps.set(id, { from, to: row[0] })
       isFirst = false
       yield row
     }
@@ -154,8 +155,8 @@ export class Overlay implements RowStore {
       if (value === null) this.base.delete(key)
       else {
         this.base.put(key, value)
-        const gap = this.gaps[key.charCodeAt(0)]
-        if (gap != null && key >= gap.from && key < gap.to) gap.to = key
+        const gap = this.gaps.get(gapIdOf(key))
+        if (gap !== undefined && key >= gap.from && key < gap.to) gap.to = key
       }
     }
     for (const write of this.recordWrites) write(this.base.records)
@@ -180,5 +181,7 @@ export class Overlay implements RowStore {
     this.count = count
   }
 }
+
+const gapIdOf = (row: string) => databaseOfRow(row) * 256 + namespaceOfRow(row)
 
 const noop = () => {}

@@ -14,9 +14,11 @@ import type { RowStore } from './row-store.ts'
  *  'c' clock                       log clock ms(8) revision(8)
  *  'c' keys | sessions | groups    count(8)
  *  'c' groupGeneration             the highest generation of any deleted consumer group (8)
+ *  'c' databases                   see database-rows.ts
  *  'c' fences                      version of the fences, see geo/fences.ts
  *  'c' raised                      how far revisions are ahead of Raft indexes (8), see keys.ts
  *  'c' streams                     deleted streams, see streams/partitions.ts
+ *  'd' database(1) …               the rows of a database other than 0, see database-rows.ts
  *  'e' due(8) 'f' key              –   the hash's earliest field expiry, or earlier
  *  'e' due(8) 'k' key              –   the key's expiry
  *  'e' due(8) 'o' group            –   see groups/rows.ts
@@ -60,6 +62,7 @@ export const prefixes = {
   thing: 'a',
   cell: 'b',
   clock: 'c',
+  database: 'd',
   due: 'e',
   fence: 'h',
   field: 'f',
@@ -88,6 +91,7 @@ export const systemRows = {
   streams: prefixes.clock + 'streams',
   raised: prefixes.clock + 'raised',
   fences: prefixes.clock + 'fences',
+  databases: prefixes.clock + 'databases',
 } as const
 
 /** The type byte of a header. 6 is reserved for streams. */

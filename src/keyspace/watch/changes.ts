@@ -1,6 +1,7 @@
 import { ByteColumn } from '../../lib/byte-column.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { ValueType } from '../keys.ts'
+import { databasePrefix, databasePrefixLength, namespaceOfRow } from '../rows/database-rows.ts'
 import type { RowStore } from '../rows/row-store.ts'
 import {
   encodeHeader,
@@ -30,6 +31,8 @@ export interface Change {
   readonly number: number
   /** The key as a latin1 string. */
   readonly key: string
+  /** Absent for database 0. */
+  readonly database?: number
   /** `expire` means that the key was removed because it had expired. */
   readonly kind: ChangeKind
   /** The type of the current or removed value. For geo objects it is `thing`, or the event type in an area watch. */
@@ -48,10 +51,11 @@ export interface Change {
 export type ChangeKind = 'set' | 'delete' | 'expire'
 export type ChangedType = ValueType | 'thing' | 'enter' | 'inside' | 'exit'
 
-/** One key or a key prefix, as a latin1 string. */
-export type Target =
+/** One key or a key prefix, as a latin1 string. The default database is 0. */
+export type Target = { readonly database?: number | 'all' } & (
   | { readonly kind: 'key'; readonly key: string }
   | { readonly kind: 'prefix'; readonly prefix: string }
+)
 
 /** Provides the current entry's events for a key, given the key's header row. */
 export interface EventSource {
@@ -184,7 +188,7 @@ export class ChangeRing {
 
   /** Records a row write, or a deletion if `value` is null. `rows` is the state before the entry. */
   note(row: string, value: Bytes | null, rows: RowStore): void {
-    if (row.charCodeAt(0) !== headerCode) return
+    if (namespaceOfRow(row) !== headerCode) return
     const { index, timeMs, isSweep } = this.entry
     if (value !== null) {
       // A sweep rewrites the header of a hash without a new revision. That is a change only if fields expired.
@@ -220,10 +224,19 @@ export class ChangeRing {
 
   /** Appends changes read from another ring, in their order. */
   append(changes: readonly Change[]): void {
-    for (const { index, number, key, kind, type, timeMs, events = '', value } of changes) {
+    for (const { index, number, key, database = 0, kind, type, timeMs, events = '', value } of changes) {
       const header =
         value === null ? null : encodeHeader({ type: 'string', revision: index, expiresAtMs: null, value })
-      this.push(index, number, prefixes.header + key, kind, type, timeMs, events, header)
+      this.push(
+        index,
+        number,
+        databasePrefix(database) + prefixes.header + key,
+        kind,
+        type,
+        timeMs,
+        events,
+        header,
+      )
     }
   }
 
@@ -316,10 +329,11 @@ export class ChangeRing {
   }
 
   /** Visits the latin1 key of each change after an index, in order. */
-  visit(after: number, visitor: (key: string, index: number) => void): void {
+  visit(after: number, visitor: (key: string, index: number, database: number) => void): void {
     for (let at = this.firstAfter(after); at < this.next; at++) {
       const slot = at & this.slots.mask
-      visitor(this.slots.row.text(slot, 1), this.indexAt(at))
+      const database = databaseAt(this.slots.row, slot)
+      visitor(this.slots.row.text(slot, keyOffset(database)), this.indexAt(at), database)
     }
   }
 
@@ -331,10 +345,12 @@ export class ChangeRing {
     const { slots } = this
     const held = slots.header.bytes(slot)
     const what = slots.get(slot, field.what)
+    const database = databaseAt(slots.row, slot)
     return {
       index: slots.get(slot, field.index),
       number: Math.floor(what / 256),
-      key: slots.row.text(slot, 1),
+      key: slots.row.text(slot, keyOffset(database)),
+      ...(database === 0 ? {} : { database }),
       kind: kinds[(what >> 4) & 15]!,
       type: types[what & 15]!,
       timeMs: slots.get(slot, field.timeMs),
@@ -357,6 +373,18 @@ export class ChangeRing {
 }
 
 function fits(rows: ByteColumn, slot: number, target: Target): boolean {
-  if (target.kind === 'prefix') return rows.has(slot, target.prefix, 1)
-  return rows.length(slot) === target.key.length + 1 && rows.has(slot, target.key, 1)
+  const database = databaseAt(rows, slot)
+  if (target.database !== 'all' && (target.database ?? 0) !== database) return false
+  const at = keyOffset(database)
+  if (target.kind === 'prefix') return rows.has(slot, target.prefix, at)
+  return rows.length(slot) === target.key.length + at && rows.has(slot, target.key, at)
+}
+
+function databaseAt(rows: ByteColumn, slot: number): number {
+  return rows.has(slot, prefixes.database, 0) ? rows.bytes(slot)![1]! : 0
+}
+
+/** Returns where the key starts in a header's row key. */
+function keyOffset(database: number): number {
+  return (database === 0 ? 0 : databasePrefixLength) + prefixes.header.length
 }

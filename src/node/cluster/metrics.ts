@@ -8,6 +8,7 @@
 import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
 import type { CommandTable } from '../../commands/machine/machine.ts'
+import { databaseSizes, sizesIn } from '../../commands/server/database-sizes.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
 import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'
@@ -136,9 +137,10 @@ export class MetricsSampler implements MetricsService {
     const dbsize = this.options.commands.get('DBSIZE')!
     const sizes = [...this.options.host.all()].flatMap(replica => {
       const reply = replica.group === metaGroup ? null : replica.peek(dbsize, [])
-      return reply?.kind === 'count'
-        ? [[replica.group, Number(reply.count), replica.state.storedBytes] as const]
-        : []
+      const others = reply === null ? null : replica.peek(databaseSizes, [])
+      if (reply?.kind !== 'count' || others === null) return []
+      const keys = [...sizesIn(others).values()].reduce((sum, count) => sum + count, Number(reply.count))
+      return [[replica.group, keys, replica.state.storedBytes] as const]
     })
     this.cachedSizes = { second: this.second, sizes }
     return sizes

@@ -31,9 +31,9 @@ export function executeOnNode(service: Ports, call: Call): Promise<CallResult> |
 }
 
 /** Parses a blocking pop and validates all of its arguments, so that errors do not wait for an element. */
-export function checkedPop(name: string, args: readonly Bytes[]): BlockingPop {
+export function checkedPop(name: string, args: readonly Bytes[], database = 0): BlockingPop {
   const pop = splitPop(name, args)
-  parseCall(pop.plain.command, pop.plain.args)
+  parseCall(pop.plain.command, pop.plain.args, commands, false, database)
   return pop
 }
 
@@ -61,6 +61,7 @@ export async function firstReady(
 export interface ElementWait {
   readonly type: CollectionType
   readonly keys: readonly Bytes[]
+  readonly database?: number | undefined
   /** 0 waits forever. */
   readonly waitMs: number
   /** The time limit of each read. */
@@ -70,18 +71,21 @@ export interface ElementWait {
 
 /** Waits in turn with the blocking pops and returns the first key that has an element, without removing the element. */
 export function waitForElement(service: Ports, wait: ElementWait): Promise<Bytes | null> {
-  const { type, keys, waitMs, timeoutMs, signal } = wait
-  const find = () => firstReady(keys, lengthReader(service, type, plainCall('', [], timeoutMs)))
+  const { type, keys, database, waitMs, timeoutMs, signal } = wait
+  const find = () =>
+    firstReady(keys, lengthReader(service, type, { ...plainCall('', [], timeoutMs), database }))
   const isReady = async () => (await find()) !== null
-  return service.pops.take({ type, keys, isReady, pop: find, isDeferred: true }, waitMs, signal)
+  return service.pops.take({ type, keys, database, isReady, pop: find, isDeferred: true }, waitMs, signal)
 }
 
 async function blockingPop(service: Ports, name: string, call: Call): Promise<CallResult> {
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
-  const { type, keys, waitMs, plain } = checkedPop(name, call.args)
+  const { database } = call
+  const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
   // The keys may be on several nodes, so the steps are always forwarded.
   const step = {
     ...plainCall('', [], call.timeoutMs),
+    database,
     ...(call.order === undefined ? {} : { order: call.order }),
   }
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
@@ -90,7 +94,7 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
     return result.reply.kind === 'nil' ? null : result
   }
   const signal = call.signal ?? new AbortController().signal
-  const result = await service.pops.take({ type, keys, isReady, pop }, waitMs, signal)
+  const result = await service.pops.take({ type, keys, database, isReady, pop }, waitMs, signal)
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
 }
 

@@ -1,3 +1,4 @@
+import { isDatabase } from '../../api/databases.ts'
 import { hasCode } from '../../errors.ts'
 import type { Change } from '../../keyspace/watch/changes.ts'
 import { type Bytes, emptyBytes, toLatin1 } from '../../lib/bytes.ts'
@@ -7,8 +8,8 @@ import type { Channels } from './channels.ts'
 import type { KeyNotificationService } from './ports.ts'
 
 /**
- * Redis's keyspace notifications: `__keyspace@0__:KEY` reports the events of a key, and `__keyevent@0__:EVENT` the keys of an
- * event. While a client of this node subscribes to such a channel, the node runs one shared watch on all keys. Like any
+ * Redis's keyspace notifications: `__keyspace@N__:KEY` reports the events of a key in database N, and `__keyevent@N__:EVENT` the
+ * keys of an event. While a client of this node subscribes to such a channel, the node runs one shared watch on all keys. Like any
  * message, a notification is delivered at most once: changes that the watch falls too far behind on are lost.
  */
 export interface KeyNotificationsOptions {
@@ -19,10 +20,9 @@ export interface KeyNotificationsOptions {
   readonly onBegin: () => void
 }
 
-const keyspacePrefix = '__keyspace@0__:'
-const keyeventPrefix = '__keyevent@0__:'
+const notificationPrefix = /^__key(space|event)@(0|[1-9]\d?)__:/
 
-const everything = { key: null, prefix: emptyBytes, from: null, isLenient: true } as const
+const everything = { key: null, prefix: emptyBytes, database: 'all', from: null, isLenient: true } as const
 /** The approximate size of one read; a watch returns whole entries. */
 const readBytes = 64 * 1024
 /** How often an idle watch checks whether it still has subscribers. */
@@ -32,9 +32,13 @@ const retryMs = 500
 const settleMs = { max: 2_000, poll: 3 }
 
 /** The key that a notification is about, one character per byte, or null for other messages. */
-export function notifiedKey(channel: string, message: Bytes): string | null {
-  if (channel.startsWith(keyspacePrefix)) return channel.slice(keyspacePrefix.length)
-  return channel.startsWith(keyeventPrefix) ? toLatin1(message) : null
+export function notifiedKey(channel: string, message: Bytes): { database: number; key: string } | null {
+  const found = notificationPrefix.exec(channel)
+  if (found === null || !isDatabase(Number(found[2]))) return null
+  return {
+    database: Number(found[2]),
+    key: found[1] === 'space' ? channel.slice(found[0].length) : toLatin1(message),
+  }
 }
 
 export class KeyNotifications implements KeyNotificationService {
@@ -110,12 +114,12 @@ export class KeyNotifications implements KeyNotificationService {
     this.isRunning = false
   }
 
-  private notify({ key, kind, events = kind === 'expire' ? 'expired' : '' }: Change): void {
+  private notify({ key, database = 0, kind, events = kind === 'expire' ? 'expired' : '' }: Change): void {
     if (events === '') return
     const { channels } = this.options
     for (const event of events.split(' ')) {
-      channels.notify(keyspacePrefix + key, event)
-      channels.notify(keyeventPrefix + event, key)
+      channels.notify(`__keyspace@${database}__:${key}`, event)
+      channels.notify(`__keyevent@${database}__:${event}`, key)
     }
   }
 }

@@ -41,6 +41,8 @@ export interface KeyNotificationService {
 export interface WaitingPop<Result> {
   readonly type: CollectionType
   readonly keys: readonly Bytes[]
+  /** The default is 0. */
+  readonly database?: number | undefined
   /**
    * Whether one of the keys has an element. This read comes first because even an empty pop is a log entry. Rejects if the
    * first existing key has another type.

@@ -51,7 +51,7 @@ export class WaitingPops implements PopService {
   }
 
   async take<Result>(pop: WaitingPop<Result>, waitMs: number, signal: AbortSignal): Promise<Result | null> {
-    const names = pop.keys.map(key => `${pop.type} ${toLatin1(key)}`)
+    const names = pop.keys.map(key => `${pop.database ?? 0} ${pop.type} ${toLatin1(key)}`)
     const isReady = await pop.isReady()
     // An element that is popped for a caller that has gone is lost.
     if (signal.aborted) return null
@@ -74,14 +74,14 @@ export class WaitingPops implements PopService {
       const cancelTimer = waitMs > 0 ? this.options.clock.after(waitMs, end) : () => {}
       signal.addEventListener('abort', end, { once: true })
       this.waiters.add(waiter)
-      const queues = pop.keys.map((key, i) => this.queueOf(names[i]!, key, pop.type))
+      const queues = pop.keys.map((key, i) => this.queueOf(names[i]!, key, pop))
       for (const queue of queues) queue.join(waiter)
     })
   }
 
-  private queueOf(name: string, key: Bytes, type: CollectionType): KeyQueue {
+  private queueOf(name: string, key: Bytes, { type, database = 0 }: WaitingPop<unknown>): KeyQueue {
     const queue =
-      this.queues.get(name) ?? new KeyQueue(this.options, key, type, () => this.queues.delete(name))
+      this.queues.get(name) ?? new KeyQueue(this.options, database, key, type, () => this.queues.delete(name))
     this.queues.set(name, queue)
     return queue
   }
@@ -124,6 +124,7 @@ class Waiter {
 class KeyQueue {
   readonly waiters = new Set<Waiter>()
   private readonly options: WaitingPopsOptions
+  private readonly database: number
   private readonly key: Bytes
   private readonly type: CollectionType
   private readonly onEnd: () => void
@@ -137,8 +138,15 @@ class KeyQueue {
   private isDue = false
   private isRetrying = false
 
-  constructor(options: WaitingPopsOptions, key: Bytes, type: CollectionType, onEnd: () => void) {
+  constructor(
+    options: WaitingPopsOptions,
+    database: number,
+    key: Bytes,
+    type: CollectionType,
+    onEnd: () => void,
+  ) {
     this.options = options
+    this.database = database
     this.key = key
     this.type = type
     this.onEnd = onEnd
@@ -161,7 +169,7 @@ class KeyQueue {
     while (this.isNeeded()) {
       let watch: OpenWatch | null = null
       try {
-        watch = await watches.open({ key: this.key, prefix: null, from: null })
+        watch = await watches.open({ key: this.key, prefix: null, database: this.database, from: null })
         // The watch does not report elements that arrived before it opened.
         await this.serve()
         while (this.isNeeded()) {
@@ -217,7 +225,10 @@ class KeyQueue {
     if (!this.hasWaiters) return 0
     const { execute, timeoutMs, clock } = this.options
     try {
-      const { reply } = await execute(plainCall(lengthCommands[this.type], [this.key], timeoutMs))
+      const { reply } = await execute({
+        ...plainCall(lengthCommands[this.type], [this.key], timeoutMs),
+        database: this.database,
+      })
       return reply.kind === 'count' ? Number(reply.count) - this.claims.length : 0
     } catch (error) {
       if (hasCode(error, 'WRONG_TYPE') || this.isRetrying) return 0

@@ -1,6 +1,8 @@
-import { shardOfSlot, slotCount, slotOf } from '../../api/slot.ts'
+import { shardOfDatabase } from '../../api/databases.ts'
+import { shardOfSlot, slotCount, slotOf, slotsOfShard } from '../../api/slot.ts'
 import type { Command, GatherPart, Plan, Reply } from '../../commands/command.ts'
 import { planAcross } from '../../commands/shared/across.ts'
+import { checkDatabase, usesDatabase } from '../../commands/shared/databases.ts'
 import { argsOfPart, keysOf } from '../../commands/shared/scatter.ts'
 import { type ParsedCall, parseCall } from '../../commands/table.ts'
 import { type ErrorKind, hasCode, RoundhouseError } from '../../errors.ts'
@@ -9,6 +11,7 @@ import { MemoryRows } from '../../keyspace/rows/memory-rows.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { Durations } from '../../lib/durations.ts'
+import { rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
 import { requireJoined } from '../require.ts'
 import { mayResend } from './failed-calls.ts'
@@ -54,7 +57,7 @@ export class Router {
 
   /** Runs a client's call. Rejects with a RoundhouseError or RemoteError. */
   async execute(call: Call): Promise<CallResult> {
-    const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked)
+    const parsed = parseCall(call.command, call.args, this.options.commands, call.isChecked, call.database)
     checkSession(call)
     const bytes = call.args.reduce((sum, arg) => sum + arg.length, 0)
     if (this.inFlight >= callsMax) this.overloaded('calls in flight', callsMax)
@@ -102,6 +105,8 @@ export class Router {
   }
 
   private run({ command, args }: ParsedCall, call: Call): Promise<CallResult> | CallResult {
+    if (call.database !== undefined && call.database !== 0)
+      return this.runInDatabase({ command, args }, call, call.database)
     if (command.keys === 'catalogue') return this.options.catalog(command, args)
     if (command.keys === 'none') return { reply: command.run(empty, args), revision: 0, lagMs: 0 }
     const shardCount = requireJoined(this.options.shardCount())
@@ -146,6 +151,29 @@ export class Router {
       args: argsOfPart(command, args, positions),
     }))
     return this.scatter(command, args, call, parts)
+  }
+
+  /** A database other than 0 has one shard, which runs the whole call. */
+  private runInDatabase(
+    { command, args }: ParsedCall,
+    call: Call,
+    database: number,
+  ): Promise<CallResult> | CallResult {
+    checkDatabase(database)
+    if (!usesDatabase(command))
+      return this.run(parseCall(command.name, args, this.options.commands), {
+        ...call,
+        ...signalOf(call),
+        database: 0,
+      })
+    const shardCount = requireJoined(this.options.shardCount())
+    // A node of an earlier release would ignore the database of a forwarded call and use database 0.
+    rejectEarlyDatabase(this.options.metadata(), database)
+    const shard = shardOfDatabase(database, shardCount)
+    this.slotCalls[slotsOfShard(shard, shardCount).from]!++
+    if (command.plan === undefined || call.shard !== null)
+      return this.shards.run({ shard, command, args }, call)
+    return this.follow(command, inShard(command.plan(args, 1, this.options.random), shard), call)
   }
 
   private async scatter(
@@ -284,6 +312,17 @@ export class Router {
     return new RoundhouseError('OUTCOME_UNKNOWN', {
       why: `${command.name} is not atomic across its ${parts} shards, and one part failed: ${error.message}`,
     })
+  }
+}
+
+/** Sends every step of a plan that was made for a single shard to `shard`. */
+function inShard({ ask, next }: Plan, shard: number): Plan {
+  return {
+    ask: ask.map(part => ({ ...part, shard })),
+    next(replies) {
+      const step = next(replies)
+      return 'ask' in step ? inShard(step, shard) : step
+    },
   }
 }
 

@@ -92,8 +92,8 @@ export class ScanCursors implements ScanCursorService {
     return this.cache.get(id) ?? null
   }
 
-  private shardsOf({ command }: Scan): number {
-    return command === 'SCAN' ? requireJoined(this.options.shardCount()) : 1
+  private shardsOf({ command, database = 0 }: Scan): number {
+    return command === 'SCAN' && database === 0 ? requireJoined(this.options.shardCount()) : 1
   }
 
   private cursorOf(scan: Scan, shard: number, position: string, salt = 0): number {
@@ -130,6 +130,7 @@ export class ScanCursors implements ScanCursorService {
       const { reply } = await execute({
         ...plainCall(scan.command, args, timeoutMsMax),
         shard: isKeys ? shard : null,
+        database: scan.database,
       })
       assert(reply.kind === 'list' && reply.cursor !== undefined, 'a page has a cursor')
       for (const { key: name } of reply.items) {
@@ -146,8 +147,11 @@ export class ScanCursors implements ScanCursorService {
   }
 }
 
+/** The database is a character above 255, which no key contains. */
 function keyOf(scan: Scan): string {
-  return scan.command === 'SCAN' ? '' : toLatin1(scan.key)
+  const { database = 0 } = scan
+  const key = scan.command === 'SCAN' ? '' : toLatin1(scan.key)
+  return database === 0 ? key : String.fromCharCode(256 + database) + key
 }
 
 /** The key is part of the ID, so a cursor of one collection never resolves to a position in another. */

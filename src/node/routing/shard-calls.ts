@@ -1,3 +1,4 @@
+import { databasesLevel } from '../../api/databases.ts'
 import type { Command, Reply } from '../../commands/command.ts'
 import type { Operation } from '../../commands/machine/envelope.ts'
 import type { Outcome } from '../../commands/machine/packed-calls.ts'
@@ -8,7 +9,7 @@ import { type ErrorKind, hasCode, isError, RoundhouseError } from '../../errors.
 import { largeLimitsLevel } from '../../keyspace/limits.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { sleep } from '../../lib/clock.ts'
-import { rejectAbove } from '../../metadata/feature-level.ts'
+import { rejectAbove, rejectEarlyDatabase } from '../../metadata/feature-level.ts'
 import type { ClusterMetadata } from '../../metadata/metadata.ts'
 import type { Settled } from '../../shard/proposal.ts'
 import type { Replica } from '../../shard/replica.ts'
@@ -164,11 +165,11 @@ export class ShardCalls {
    * True if the leader's metadata lags behind the cluster's feature level. Nothing was proposed, and it will catch up
    * soon.
    */
-  private isBehind(error: Error, { command, args }: Part): boolean {
+  private isBehind(error: Error, { command, args, call }: LocatedCall): boolean {
     if (!hasCode(error, 'LEVEL_TOO_LOW')) return false
     const operations = command.operations?.(args) ?? [{ command: command.name, args }]
     const needed = levelOf(neededBy(command, operations), this.options.commands)
-    return this.level >= needed
+    return this.level >= Math.max(needed, (call.database ?? 0) === 0 ? 1 : databasesLevel)
   }
 
   private outOfTime(shard: number, last: Error, waitedMs: number): Error {
@@ -200,7 +201,7 @@ export class ShardCalls {
     const isStale = command.access === 'read' && call.read === 'stale'
     const replica = isStale ? host.readable(shard) : (host.group(shard) ?? null)
     if (isStale && replica !== null) {
-      const { reply, index, lagMs } = replica.readStale(command, args)
+      const { reply, index, lagMs } = replica.readStale(command, args, call.database)
       return { reply, revision: index, lagMs }
     }
     const batch =
@@ -244,10 +245,10 @@ export class ShardCalls {
     args: readonly Bytes[],
   ): Promise<CallResult> {
     const { shard, deadline } = located
-    const { session, read } = located.call
+    const { session, read, database } = located.call
     const timeoutMs = Math.max(1, deadline - this.options.clock.now())
     this.counters.forwarded++
-    const call: Call = { command, args, session, read, forward: false, hops: 1, shard, timeoutMs }
+    const call: Call = { command, args, database, session, read, forward: false, hops: 1, shard, timeoutMs }
     const answer = this.options.peers.execute(leader.address, call)
     if (located.command.access !== 'read' && session === null) return answer
     return this.forwarded.waitFor(answer, shard, leader.node, leader.likeliest)
@@ -260,7 +261,13 @@ export class ShardCalls {
     if (shard >= (this.options.shardCount() ?? 0) || replica?.isLeader !== true)
       throw new RoundhouseError('HOP_LIMIT', { shard })
     const batch = decodeBatch(call).map(each => {
-      const { command, args } = parseCall(each.command, each.args, this.options.commands)
+      const { command, args } = parseCall(
+        each.command,
+        each.args,
+        this.options.commands,
+        false,
+        each.database,
+      )
       return locate({ shard, command, args }, each, this.options)
     })
     if (!batch.every(mayBeBatched))
@@ -302,10 +309,12 @@ export class ShardCalls {
       if (!result.ok) this.countProposal(command, result.error)
       done(result.ok ? resultOf(command, result) : result.error)
     }
-    if (command.access === 'read') replica.enqueueRead({ command, args, deadline, settle })
+    const { database = 0 } = call
+    if (command.access === 'read') replica.enqueueRead({ command, args, database, deadline, settle })
     else {
       const operations = command.operations?.(args) ?? [{ command: command.name, args }]
       try {
+        rejectEarlyDatabase(this.options.metadata(), database)
         rejectAbove(this.options.metadata(), neededBy(command, operations), this.options.commands)
       } catch (error) {
         done(error as Error)
@@ -319,6 +328,7 @@ export class ShardCalls {
         session: call.session,
         level,
         isIndependent,
+        database,
         isWithdrawn,
         deadline,
         settle,

@@ -74,7 +74,14 @@ const bytesOf = ({ args }: LocatedCall) => args.reduce((sum, { length }) => sum 
 export function encodeBatch(batch: readonly LocatedCall[]): Bytes {
   const writer = new ByteWriter()
   for (const { command, args, call, shard } of batch)
-    writeCall(writer, { command: command.name, args, session: call.session, read: call.read, shard })
+    writeCall(writer, {
+      command: command.name,
+      args,
+      database: call.database,
+      session: call.session,
+      read: call.read,
+      shard,
+    })
   return writer.finish()
 }
 

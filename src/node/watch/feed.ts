@@ -30,10 +30,7 @@ export class WatchFeed {
   /** Every subscription that matches a change up to this index has been woken. */
   seen = -1
   private readonly all = new Set<Subscription>()
-  private readonly byKey = new Map<string, Set<Subscription>>()
-  private readonly byPrefix = new Map<string, Set<Subscription>>()
-  /** The distinct lengths of the prefixes. */
-  private lengths: readonly number[] = []
+  private readonly byDatabase = new Map<number | 'all', TargetIndex>()
 
   constructor(shard: number) {
     this.shard = shard
@@ -45,23 +42,14 @@ export class WatchFeed {
 
   add(subscription: Subscription): void {
     this.all.add(subscription)
-    const [map, name] = this.rowOf(subscription)
-    const found = map.get(name)
-    if (found !== undefined) found.add(subscription)
-    else {
-      map.set(name, new Set([subscription]))
-      this.measure()
-    }
+    const { database = 0 } = subscription.target
+    if (!this.byDatabase.has(database)) this.byDatabase.set(database, new TargetIndex())
+    this.byDatabase.get(database)!.add(subscription)
   }
 
   remove(subscription: Subscription): void {
-    if (!this.all.delete(subscription)) return
-    const [map, name] = this.rowOf(subscription)
-    const found = map.get(name)
-    found?.delete(subscription)
-    if (found?.size !== 0) return
-    map.delete(name)
-    this.measure()
+    if (this.all.delete(subscription))
+      this.byDatabase.get(subscription.target.database ?? 0)!.remove(subscription)
   }
 
   placeOf({ isWaiting, place }: Subscription): number {
@@ -82,12 +70,18 @@ export class WatchFeed {
       for (const each of this.all)
         if (each.isWaiting && this.placeOf(each) < ring.start) this.wake(each, this.placeOf(each))
     if (this.all.size > 0)
-      ring.visit(Math.max(before, ring.start), (key, index) => {
-        this.wakeAll(this.byKey.get(key), index)
-        for (const length of this.lengths)
-          if (length <= key.length) this.wakeAll(this.byPrefix.get(key.slice(0, length)), index)
+      ring.visit(Math.max(before, ring.start), (key, index, database) => {
+        this.wakeMatching(this.byDatabase.get(database), key, index)
+        this.wakeMatching(this.byDatabase.get('all'), key, index)
       })
     this.seen = end
+  }
+
+  private wakeMatching(targets: TargetIndex | undefined, key: string, index: number): void {
+    if (targets === undefined) return
+    this.wakeAll(targets.byKey.get(key), index)
+    for (const length of targets.lengths)
+      if (length <= key.length) this.wakeAll(targets.byPrefix.get(key.slice(0, length)), index)
   }
 
   private wakeAll(several: ReadonlySet<Subscription> | undefined, index: number): void {
@@ -99,6 +93,33 @@ export class WatchFeed {
     subscription.isWaiting = false
     subscription.place = place
     subscription.onBehind(subscription)
+  }
+}
+
+/** The subscriptions to one database, by key and by prefix. */
+class TargetIndex {
+  readonly byKey = new Map<string, Set<Subscription>>()
+  readonly byPrefix = new Map<string, Set<Subscription>>()
+  /** The distinct lengths of the prefixes. */
+  lengths: readonly number[] = []
+
+  add(subscription: Subscription): void {
+    const [map, name] = this.rowOf(subscription)
+    const found = map.get(name)
+    if (found !== undefined) found.add(subscription)
+    else {
+      map.set(name, new Set([subscription]))
+      this.measure()
+    }
+  }
+
+  remove(subscription: Subscription): void {
+    const [map, name] = this.rowOf(subscription)
+    const found = map.get(name)
+    found?.delete(subscription)
+    if (found?.size !== 0) return
+    map.delete(name)
+    this.measure()
   }
 
   private rowOf({ target }: Subscription): readonly [map: Map<string, Set<Subscription>>, name: string] {

@@ -6,6 +6,8 @@ import type { Bytes } from '../../lib/bytes.ts'
 export interface WatchOptions {
   readonly key: Bytes | null
   readonly prefix: Bytes | null
+  /** The default is 0. */
+  readonly database?: number | 'all' | undefined
   /**
    * The entry to start after, by shard, or for a key a revision from a reply. With null, the watch starts after every write
    * that was acknowledged before the call.

@@ -1,3 +1,5 @@
+import { shardOfDatabase } from '../../api/databases.ts'
+import { checkDatabase } from '../../commands/shared/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
 import { ChangeRing, changeLimits, type Target } from '../../keyspace/watch/changes.ts'
 import { emptyBytes } from '../../lib/bytes.ts'
@@ -68,7 +70,7 @@ export const watchLimits = {
   lenientMs: 1_000,
 } as const
 
-const everything: Target = { kind: 'prefix', prefix: '' }
+const everything: Target = { kind: 'prefix', prefix: '', database: 'all' }
 
 interface Mirror {
   readonly ring: ChangeRing
@@ -112,15 +114,25 @@ export class Watches implements WatchService, WatchOwner {
 
   // --- Opening ------------------------------------------------------------------------------------------------------
 
-  async open({ key, prefix, from, isSpread, isLenient, signal }: WatchOptions): Promise<OpenWatch> {
+  async open(options: WatchOptions): Promise<OpenWatch> {
+    const { key, prefix, database = 0, from, isSpread, isLenient, signal } = options
     if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})
     const shardCount = requireJoined(this.options.shardCount())
-    const target = targetOf(key, prefix)
-    const shards = shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
+    const target: Target = { ...targetOf(key, prefix), ...(database === 0 ? {} : { database }) }
+    const isOneShard = database !== 0 && database !== 'all'
+    if (isOneShard) checkDatabase(database)
+    const shards = isOneShard
+      ? [shardOfDatabase(database, shardCount)]
+      : database === 'all'
+        ? shardsOf(null, emptyBytes, shardCount)
+        : shardsOf(key, isSpread === true ? emptyBytes : prefix, shardCount)
     const given = from === null ? null : placesFrom(from, shards, shardCount)
     this.reserve(shards.length)
     this.opening++
     try {
+      // This read fails below feature level 4, where another node could respond with the changes of database 0.
+      if (isOneShard)
+        await this.options.router.execute({ ...plainCall('DBSIZE', [], this.options.timeoutMsMax), database })
       const places =
         given === null ? await this.placesNow(shards, signal, isLenient) : await this.checked(given, signal)
       if (this.isStopped) throw new RoundhouseError('SHUTTING_DOWN', {})

@@ -1,7 +1,7 @@
 /** The blocking pops for Redis clients: command metadata, reply shapes and blocking of the connection. */
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
-import { parseCall } from '../../commands/table.ts'
+import { commands, parseCall } from '../../commands/table.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { firstReady, splitPop } from '../../node/pubsub/commands.ts'
 import { lengthCommands } from '../../node/pubsub/waiting-pops.ts'
@@ -40,10 +40,10 @@ const run =
   (name: string): Run =>
   (conversation, args) => {
     const { type, keys, waitMs, plain } = splitPop(name, args)
-    const { dispatcher } = conversation
+    const { dispatcher, database } = conversation
     // Invalid arguments are reported now, not when an element arrives.
     dispatcher.find(plain.command, plain.args)
-    parseCall(plain.command, plain.args)
+    parseCall(plain.command, plain.args, commands, false, database)
     const lengthOf = async (key: Bytes) => {
       const length = await dispatcher.execute(conversation, lengthCommands[type], [key])
       return length.kind === 'integer' ? Number(length.value) : 0
@@ -55,7 +55,7 @@ const run =
     }
     return conversation.block(async signal => {
       const taken = await conversation.principal.service.pops.take(
-        { type, keys, isReady, pop },
+        { type, keys, database, isReady, pop },
         waitMs,
         signal,
       )

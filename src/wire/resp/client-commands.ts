@@ -145,7 +145,7 @@ function lineOf(conversation: Conversation): string {
     name: clientName,
     age: Math.floor((conversation.dispatcher.options.clock.now() - conversation.sinceMs) / 1_000),
     flags: conversation.isBlocked ? 'b' : isSubscribed ? 'P' : transaction !== null ? 'x' : 'N',
-    db: 0,
+    db: conversation.database,
     user: conversation.user,
     resp: version,
     'lib-name': library.name,
@@ -207,12 +207,6 @@ export const clientCommands: readonly OwnCommand[] = [
     const [user, password] =
       args.length === 1 ? [Buffer.from('default'), args[0]!] : (args as [Buffer, Buffer])
     return logIn(conversation, user, password).then(() => ok)
-  }),
-  plain(of('select 2 0 0 0 loading stale fast', 'Selects a database; only 0 exists'), (_, [index]) => {
-    const text = toLatin1(index!)
-    if (!/^-?\d+$/.test(text)) throw new RespError('ERR value is not an integer or out of range')
-    if (Number(text) !== 0) throw new RespError('ERR DB index is out of range')
-    return ok
   }),
   {
     info: of(`quit -1 0 0 0 ${flags}`, 'Closes the connection'),

@@ -2,6 +2,7 @@
  * CONFIG. GET reports the settings that clients check. SET changes nothing, and accepts only current or irrelevant
  * values.
  */
+import { databaseCount } from '../../api/databases.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Glob } from '../../commands/shared/glob.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
@@ -30,7 +31,7 @@ const settings: Readonly<Record<string, string>> = {
   appendfsync: 'always',
   maxmemory: '0',
   'maxmemory-policy': 'noeviction',
-  databases: '1',
+  databases: String(databaseCount),
   timeout: '0',
   'notify-keyspace-events': 'AKE',
 }

@@ -55,6 +55,8 @@ export class Conversation implements PipelineProtocol<Request> {
   principal: Principal
   version: RespVersion = 2
   clientName = ''
+  /** The selected database. SELECT waits for earlier commands, so it is constant while a command runs. */
+  database = 0
   /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
   transaction: Transaction | null = null
@@ -102,6 +104,7 @@ export class Conversation implements PipelineProtocol<Request> {
     this.principal = this.connection.credentials.connected()
     this.version = 2
     this.clientName = ''
+    this.database = 0
     this.replies = 'on'
     this.transaction = null
     this.watched = new Map()

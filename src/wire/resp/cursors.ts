@@ -14,13 +14,13 @@ export function isScan(name: string): name is Scan['command'] {
   return name === 'SCAN' || name === 'HSCAN' || name === 'SSCAN' || name === 'ZSCAN'
 }
 
-function scanOf(command: Scan['command'], args: readonly Bytes[]): Scan {
-  return command === 'SCAN' ? { command } : { command, key: args[0]! }
+function scanOf(command: Scan['command'], args: readonly Bytes[], database: number): Scan {
+  return command === 'SCAN' ? { command, database } : { command, database, key: args[0]! }
 }
 
 /** Returns the arguments with the position in place of the cursor. The caller must have checked the argument count. */
 export async function withPosition(
-  { principal, signal }: Conversation,
+  { principal, signal, database }: Conversation,
   name: Scan['command'],
   args: readonly Bytes[],
 ): Promise<readonly Bytes[]> {
@@ -29,7 +29,7 @@ export async function withPosition(
   // The command itself rejects anything else that is not a position.
   if (cursor.length > 20 || !/^\d+$/.test(toLatin1(cursor))) return args
   const position = await principal.service.scanCursors.decode(
-    scanOf(name, args),
+    scanOf(name, args, database),
     Number(toLatin1(cursor)),
     signal,
   )
@@ -48,7 +48,10 @@ export function withCursor(
   if (next?.kind !== 'bulk') return page
   const isOfOwnShards = name === 'SCAN' && conversation.mode === 'cluster'
   const position = isOfOwnShards ? skipOtherShards(conversation, next.value) : next.value
-  const cursor = conversation.principal.service.scanCursors.encode(scanOf(name, args), position)
+  const cursor = conversation.principal.service.scanCursors.encode(
+    scanOf(name, args, conversation.database),
+    position,
+  )
   return array([text(String(cursor)), items!])
 }
 

@@ -16,6 +16,7 @@ import { clusterCommands, hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
 import type { Conversation, RedisRequest } from './conversation.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
+import { databaseCommands } from './databases.ts'
 import { neverQueued } from './lanes.ts'
 import { checkArity, type OwnCommand, ownKeysOf, type RespReply } from './own-command.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
@@ -44,7 +45,7 @@ export class Dispatcher {
     this.options = options
     this.map = new ClusterMap(options.node, options.clock)
     const all = [
-      ...[clientCommands, serverCommands, clusterCommands, waitCommands],
+      ...[clientCommands, serverCommands, clusterCommands, waitCommands, databaseCommands],
       ...[transactionCommands, blockingCommands, pubsubCommands],
     ]
     this.own = new Map(all.flat().map(command => [command.info.name.toUpperCase(), command]))
@@ -109,6 +110,7 @@ export class Dispatcher {
       const { reply } = await conversation.principal.service.execute({
         command: name,
         args,
+        database: conversation.database,
         session: sequence && {
           id: sequence.id,
           sequence: sequence.sequence,

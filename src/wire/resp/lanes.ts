@@ -27,7 +27,7 @@ export const neverQueued: ReadonlySet<string> = new Set([
 ])
 
 const fixedLanes: ReadonlyMap<string, Lane> = new Map([
-  ...['MULTI', 'DISCARD', 'UNWATCH', 'SELECT'].map(name => [name, localLane] as const),
+  ...['MULTI', 'DISCARD', 'UNWATCH'].map(name => [name, localLane] as const),
   ...['PUBLISH', 'SPUBLISH'].map(name => [name, publishLane] as const),
   // Their cursor may have to be looked up at another node before they reach their shard.
   ...['HSCAN', 'SSCAN', 'ZSCAN'].map(name => [name, exclusiveLane] as const),

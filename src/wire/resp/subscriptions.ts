@@ -62,9 +62,10 @@ export class Subscriptions {
   }
 
   /** A cluster client subscribes on every node, so each node reports only the keys that it leads. */
-  private isHere(key: string | null): boolean {
+  private isHere(about: ReturnType<typeof notifiedKey>): boolean {
     const { mode, dispatcher } = this.conversation
-    return key === null || mode === 'standalone' || dispatcher.map.isOwn(slotOf(fromLatin1(key)))
+    if (about === null || mode === 'standalone') return true
+    return about.database === 0 && dispatcher.map.isOwn(slotOf(fromLatin1(about.key)))
   }
 
   private readonly receiveSharded = (channel: string, message: Bytes) =>

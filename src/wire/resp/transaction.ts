@@ -10,12 +10,13 @@ import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { exec, rejectionIn } from '../../commands/server/exec.ts'
 import { guard, revision, watch } from '../../commands/server/guard.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
-import { parseCall } from '../../commands/table.ts'
+import { parseCall, commands as table } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
 import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
 import { plainPopOf } from './blocking-commands.ts'
 import type { Conversation } from './conversation.ts'
 import { isScan, withCursor, withPosition } from './cursors.ts'
+import { selectable } from './databases.ts'
 import { checkArity, type OwnCommand } from './own-command.ts'
 import { RespError } from './values.ts'
 
@@ -34,7 +35,8 @@ interface Single {
   readonly run: () => RedisValue | Promise<RedisValue>
 }
 
-type Queued = Keyed | Single
+/** `database` is the one that is selected when the command runs. */
+type Queued = (Keyed | Single) & { readonly database: number }
 
 const queued: RedisValue = { kind: 'status', text: 'QUEUED' }
 const changed: RedisValue = { kind: 'null-array' }
@@ -43,14 +45,22 @@ export class Transaction {
   private readonly conversation: Conversation
   private readonly commands: Queued[] = []
   private isBroken = false
+  /** The database that the queued commands leave selected. */
+  private database: number
 
   constructor(conversation: Conversation) {
     this.conversation = conversation
+    this.database = conversation.database
   }
 
   /** Throws if the command is invalid, which also makes EXEC fail. */
   queue(name: string, args: readonly Buffer[], own: OwnCommand | undefined): RedisValue {
-    this.checked(() => this.commands.push(this.queuedOf(name, args, own)))
+    this.checked(() => this.commands.push({ ...this.queuedOf(name, args, own), database: this.database }))
+    try {
+      if (name === 'SELECT') this.database = selectable(this.conversation, args[0]!)
+    } catch {
+      // The command reports its error when it runs, and selects nothing.
+    }
     return queued
   }
 
@@ -76,7 +86,7 @@ export class Transaction {
     }
   }
 
-  private queuedOf(name: string, args: readonly Buffer[], own: OwnCommand | undefined): Queued {
+  private queuedOf(name: string, args: readonly Buffer[], own: OwnCommand | undefined): Keyed | Single {
     const { conversation } = this
     const { dispatcher } = conversation
     const pop = plainPopOf(name.toLowerCase(), args)
@@ -97,9 +107,41 @@ export class Transaction {
     return { kind: 'single', isFlush, run: () => dispatcher.execute(conversation, name, args) }
   }
 
+  /** `watched` is a result of `revisionsOf`. */
   async exec(watched: ReadonlyMap<string, number>): Promise<RedisValue> {
     if (this.isBroken) throw new RespError('EXECABORT Transaction discarded because of previous errors.')
-    const { commands } = this
+    const { conversation } = this
+    const selected = conversation.database
+    const [database = selected, other] = new Set([
+      ...this.commands.filter(({ kind }) => kind === 'keyed').map(each => each.database),
+      ...[...watched.keys()].map(name => name.charCodeAt(0)),
+    ])
+    if (other !== undefined)
+      throw new RespError(
+        `ERR the transaction has keys in databases ${database} and ${other}: use one database per transaction`,
+      )
+    const tokens = new Map([...watched].map(([name, token]) => [name.slice(1), token]))
+    if (
+      database === selected &&
+      this.commands.every(each => each.database === selected) &&
+      this.database === selected
+    )
+      return this.execIn(database, tokens)
+    // This changes the connection's database while it runs, so it has the connection to itself (`isOneEntry`).
+    try {
+      const reply = await this.execIn(database, tokens)
+      conversation.database = reply === changed ? selected : this.database
+      return reply
+    } catch (error) {
+      conversation.database = selected
+      throw error
+    }
+  }
+
+  /** `database` is that of the keyed commands and the watched keys. */
+  private async execIn(database: number, watched: ReadonlyMap<string, number>): Promise<RedisValue> {
+    const { commands, conversation } = this
+    conversation.database = database
     const answers = new Map<Queued, RedisValue>()
     const firstKeyed = commands.findIndex(({ kind }) => kind === 'keyed')
     const isAhead = (command: Queued, i: number) =>
@@ -109,7 +151,10 @@ export class Transaction {
       throw new RespError('ERR FLUSHALL is supported only at the start or end of a transaction')
 
     const run = async (command: Queued) => {
-      if (command.kind === 'single') answers.set(command, await this.orError(async () => command.run()))
+      if (command.kind !== 'single') return
+      conversation.database = command.database
+      answers.set(command, await this.orError(async () => command.run()))
+      conversation.database = database
     }
     const flushes = commands.filter(isAhead)
     // A leading FLUSHALL must not run in an aborted transaction, and must not abort its own transaction.
@@ -127,7 +172,7 @@ export class Transaction {
   ): Promise<boolean> {
     const { conversation } = this
     const { dispatcher } = conversation
-    const sound: Keyed[] = []
+    const sound: (Keyed & Queued)[] = []
     const scans = new Map<Keyed, Keyed>()
     for (const command of this.commands) {
       if (command.kind !== 'keyed') continue
@@ -139,7 +184,7 @@ export class Transaction {
             args: await withPosition(conversation, name, args),
             answer: page => withCursor(conversation, name, args, page),
           })
-        parseCall(name, (scans.get(command) ?? command).args)
+        parseCall(name, (scans.get(command) ?? command).args, table, false, command.database)
         sound.push(command)
       } catch (error) {
         // As in Redis, the error affects only this command. Keys in different slots fail the whole transaction.
@@ -197,13 +242,24 @@ export class Transaction {
   }
 }
 
-/** Returns the token that WATCH records for each key (commands/server/guard.ts). */
+/**
+ * Returns the token that WATCH records for each key (commands/server/guard.ts). A key's name starts with one character for
+ * its database.
+ */
 export async function revisionsOf(
   conversation: Conversation,
   keys: readonly Bytes[],
 ): Promise<ReadonlyMap<string, number>> {
   return new Map(
-    await Promise.all(keys.map(async key => [toLatin1(key), await tokenOf(conversation, key)] as const)),
+    await Promise.all(
+      keys.map(
+        async key =>
+          [
+            String.fromCharCode(conversation.database) + toLatin1(key),
+            await tokenOf(conversation, key),
+          ] as const,
+      ),
+    ),
   )
 }
 

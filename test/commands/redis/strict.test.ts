@@ -16,7 +16,7 @@ const told: Readonly<Record<string, readonly (readonly [call: string, answer: un
     ['INCRBYFLOAT k inf', '-ERR increment would produce NaN or Infinity'],
     ['HINCRBYFLOAT k f -inf', '-ERR value is NaN or Infinity'],
   ],
-  'COPY supports only one database': [
+  'COPY validates its database': [
     ['SET k v', 'OK'],
     ['COPY k {k}2 DB 0', 1],
     ['COPY k {k}2 DB 0', 0],

@@ -55,7 +55,7 @@ describe('a Redis client on the node’s port', () => {
 
   it('gets Redis’s error texts', async () => {
     await answers(
-      'HSET h f v\r\nGET h\r\nGET\r\nSELECT 1',
+      'HSET h f v\r\nGET h\r\nGET\r\nSELECT 16',
       [
         ':0',
         '-WRONGTYPE Operation against a key holding the wrong kind of value',

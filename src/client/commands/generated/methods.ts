@@ -55,9 +55,9 @@ export const generatedMethods = {
   randomkey: method('RANDOMKEY', 'value', () => []),
   /** Returns the revision of the last change to a key, or 0 if the key is missing. */
   keyRevision: method('KEY.REVISION', 'integer', (key: Input) => [key]),
-  /** Deletes all keys, but not streams or consumer groups. */
+  /** Deletes the keys of all databases, but not streams or consumer groups. */
   flushall: method('FLUSHALL', 'done', (...options: [options?: types.FlushallOptions]) => [...wordsOf(options, flushallOptions, 'FLUSHALL')]),
-  /** Deletes all keys, but not streams or consumer groups. */
+  /** Deletes the keys of the selected database. */
   flushdb: method('FLUSHDB', 'done', (...options: [options?: types.FlushdbOptions]) => [...wordsOf(options, flushdbOptions, 'FLUSHDB')]),
   /** Deletes keys of any type and returns how many existed. */
   del: method('DEL', 'integer', (...keys: Input[]) => [...keys]),

@@ -1,0 +1,83 @@
+/**
+ * The rows of the databases other than 0. Each has the same rows as database 0 (rows.ts) behind a prefix of its own:
+ *
+ * ```
+ *  'd' database(1) row key
+ *  'c' databases              a bit for each database that was ever written in this shard (8)
+ * ```
+ * No row of database 0 starts with 'd', so keys of different databases cannot collide, whatever their bytes.
+ */
+import type { Bytes } from '../../lib/bytes.ts'
+import type { RecordStore, RowStore } from './row-store.ts'
+import { prefixes, readCount, systemRows, writeCount } from './rows.ts'
+
+const databaseCode = prefixes.database.charCodeAt(0)
+export const databasePrefixLength = 2
+
+/** Returns the prefix of a database's row keys, which is empty for database 0. */
+export function databasePrefix(database: number): string {
+  return database === 0 ? '' : prefixes.database + String.fromCharCode(database)
+}
+
+export function databaseOfRow(row: string): number {
+  return row.charCodeAt(0) === databaseCode ? row.charCodeAt(1) : 0
+}
+
+/** Returns the row key without the prefix of its database. */
+export function rowInDatabase(row: string): string {
+  return row.charCodeAt(0) === databaseCode ? row.slice(databasePrefixLength) : row
+}
+
+/** Returns the character code of the row's namespace within its database. */
+export function namespaceOfRow(row: string): number {
+  const first = row.charCodeAt(0)
+  return first === databaseCode ? row.charCodeAt(databasePrefixLength) : first
+}
+
+/** Returns the databases other than 0 that may have rows in this shard. The list never shrinks. */
+export function usedDatabases(rows: RowStore): number[] {
+  const bits = readCount(rows, systemRows.databases)
+  const used: number[] = []
+  for (let database = 1; bits >> database !== 0; database++)
+    if ((bits & (1 << database)) !== 0) used.push(database)
+  return used
+}
+
+export function markDatabaseUsed(rows: RowStore, database: number): void {
+  const bits = readCount(rows, systemRows.databases)
+  if ((bits & (1 << database)) === 0) writeCount(rows, systemRows.databases, bits | (1 << database))
+}
+
+/** One database's view of a shard's rows. */
+export class DatabaseRows implements RowStore {
+  private readonly base: RowStore
+  private readonly prefix: string
+
+  constructor(base: RowStore, database: number) {
+    this.base = base
+    this.prefix = databasePrefix(database)
+  }
+
+  /** Record logs belong to the shard. No command that runs in a database uses them. */
+  get records(): RecordStore {
+    return this.base.records
+  }
+
+  get(key: string, isGlance = false): Bytes | undefined {
+    return this.base.get(this.prefix + key, isGlance)
+  }
+
+  put(key: string, value: Bytes): void {
+    this.base.put(this.prefix + key, value)
+  }
+
+  delete(key: string): void {
+    this.base.delete(this.prefix + key)
+  }
+
+  *range(from: string, to: string, isDraining = false): Iterable<readonly [key: string, value: Bytes]> {
+    const { prefix } = this
+    for (const [key, value] of this.base.range(prefix + from, prefix + to, isDraining))
+      yield [key.slice(prefix.length), value]
+  }
+}

@@ -1,0 +1,77 @@
+/** The numbered databases on the Redis ports. */
+import { databasesLevel, isDatabase } from '../../api/databases.ts'
+import { databaseSizes, sizesIn } from '../../commands/server/database-sizes.ts'
+import { expiring } from '../../commands/server/server.ts'
+import { integerBytes, parseSafeInteger } from '../../commands/shared/integer.ts'
+import { hasCode } from '../../errors.ts'
+import { limits } from '../../keyspace/limits.ts'
+import type { Bytes } from '../../lib/bytes.ts'
+import { plainCall, type Service } from '../../node/ports.ts'
+import type { Conversation } from './conversation.ts'
+import { describe, type OwnCommand, plain } from './own-command.ts'
+import { ok, RespError } from './values.ts'
+
+export const databaseCommands: readonly OwnCommand[] = [
+  plain(
+    describe('select 2 0 0 0 loading stale fast', 'connection', 'Selects a database from 0 to 15'),
+    (conversation, [index]) => {
+      conversation.database = selectable(conversation, index!)
+      return ok
+    },
+  ),
+  plain(
+    describe('swapdb 3 0 0 0 write fast', 'server', 'Fails, because databases are in different shards'),
+    () => {
+      throw new RespError(
+        'ERR SWAPDB is not supported, because databases are in different shards: point clients at the other database instead',
+      )
+    },
+  ),
+]
+
+/** Returns the database that SELECT would switch to. Throws Redis's errors. */
+export function selectable({ mode, dispatcher }: Conversation, index: Bytes): number {
+  const database = parseSafeInteger(index)
+  if (database === undefined) throw new RespError('ERR value is not an integer or out of range')
+  if (database === 0) return 0
+  if (mode === 'cluster') throw new RespError('ERR SELECT is not allowed in cluster mode')
+  if (!isDatabase(database)) throw new RespError('ERR DB index is out of range')
+  // Clients do not repeat a failed SELECT, so it succeeds if the level is about to rise.
+  const { level, nodes } = dispatcher.options.node.status()
+  if (level < databasesLevel && nodes.some(node => node.state !== 'left' && node.level < databasesLevel))
+    throw new RespError(
+      `ERR DB index is out of range: databases 1 to 15 need feature level ${databasesLevel}; upgrade all nodes`,
+    )
+  return database
+}
+
+export interface KeyCounts {
+  readonly database: number
+  readonly keys: number
+  /** The number of keys with an expiry, or null if there are too many to count. */
+  readonly expires: number | null
+}
+
+/** Counts the keys of the databases 1 to 15 that are not empty and that the caller may read. */
+export async function keyCountsByDatabase(service: Service, timeoutMs: number): Promise<KeyCounts[]> {
+  const sizes = await service.execute(plainCall(databaseSizes.name, [], timeoutMs)).catch(error => {
+    // A node of an earlier release is a member, so only database 0 exists.
+    if (hasCode(error, 'UNKNOWN_COMMAND')) return null
+    throw error
+  })
+  if (sizes === null) return []
+  const filled = [...sizesIn(sizes.reply)].filter(([, keys]) => keys > 0)
+  return Promise.all(
+    filled.map(async ([database, keys]) => {
+      const rows = keys <= limits.rowsVisitedMax ? limits.rowsVisitedMax : expiryRowsOfLargeMax
+      const { reply } = await service.execute({
+        ...plainCall(expiring.name, [integerBytes(rows)], timeoutMs),
+        database,
+      })
+      return { database, keys, expires: reply.kind === 'count' ? Number(reply.count) : null }
+    }),
+  )
+}
+
+/** Expiring keys are counted one by one. In a large database, only this many rows are read. */
+const expiryRowsOfLargeMax = 100

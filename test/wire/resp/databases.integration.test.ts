@@ -1,0 +1,168 @@
+import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { after, before, beforeEach, describe, it } from 'node:test'
+import { Redis } from 'ioredis'
+import { lineFor } from '../../../src/cli/server/user-add.ts'
+import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { RedisConnection } from '../../commands/redis/real-redis.ts'
+import { until } from '../grpc/harness.ts'
+
+const password = 'correct horse'
+const policy = `
+p, anonymous, *, read
+p, anonymous, *, write
+p, anonymous, *, admin
+p, anonymous, *, consume
+p, zero, key:*, read
+p, zero, key:*, write
+p, zero, channel:*, read
+p, zero, geo:*, read
+p, zero, stream:*, consume
+p, zero, cluster, admin
+p, one, key@1:a*, read
+`
+
+describe('databases on two nodes', () => {
+  const home = mkdtempSync(join(tmpdir(), 'roundhouse-databases-'))
+  const opened: RedisConnection[] = []
+  let cluster: Cluster
+  const portOf = (node: number) => Number(cluster.addresses[node]!.split(':')[1])
+  /** Returns a function that sends commands, separated by semicolons, as one pipeline. */
+  const open = async (node = 0) => {
+    const connection = await RedisConnection.open(portOf(node))
+    opened.push(connection)
+    return (lines: string) => Promise.all(lines.split('; ').map(line => connection.call(line.split(' '))))
+  }
+  let first: Awaited<ReturnType<typeof open>>
+  let second: typeof first
+
+  before(async () => {
+    const hash = lineFor('', password)
+    const files = {
+      users_file: `zero${hash}\none${hash}`,
+      acl_policy_file: policy,
+      peer_secret_file: 'a secret that only nodes know',
+    }
+    for (const [name, text] of Object.entries(files)) writeFileSync(join(home, name), text)
+    const settings = Object.fromEntries(Object.keys(files).map(name => [name, join(home, name)]))
+    cluster = await startCluster({ nodes: 2, shardCount: 4, settings })
+  })
+  beforeEach(async () => {
+    ;[first, second] = [await open(0), await open(1)]
+    assert.deepEqual(await first('FLUSHALL'), ['OK'])
+  })
+  after(async () => {
+    for (const connection of opened) connection.close()
+    await cluster.stop()
+    rmSync(home, { recursive: true, force: true })
+  })
+  const logIn = async (user: string) => {
+    const connection = await RedisConnection.open(portOf(0))
+    opened.push(connection)
+    assert.equal(await connection.call(['AUTH', user, password]), 'OK')
+    return (line: string) => connection.call(line.split(' '))
+  }
+
+  it('switches databases within a pipeline, at every node', async () => {
+    for (const send of [first, second]) {
+      await send('SET a 0; SELECT 1; INCR a; INCR a; SELECT 5; RPUSH a x; RPOPLPUSH a b')
+      assert.match(String(await send('CLIENT INFO')), / db=5 /)
+    }
+    assert.deepEqual(
+      await first('MGET a b; KEYS *; RANDOMKEY; SELECT 1; GET a; DBSIZE; FLUSHDB; DBSIZE; RESET; GET a'),
+      [[null, null], ['b'], 'b', 'OK', '4', 1, 'OK', 0, 'RESET', '0'],
+    )
+    assert.deepEqual(await second('FLUSHALL; DBSIZE; CONFIG GET databases; SELECT 16'), [
+      'OK',
+      0,
+      ['databases', '16'],
+      '-ERR DB index is out of range',
+    ])
+  })
+
+  it('runs a transaction on keys of any slots, with SELECT inside it', async () => {
+    for (const [i, send] of [first, second].entries()) {
+      const replies = await send('MULTI; DBSIZE; SELECT 2; INCR a; SELECT 99; INCR b; DBSIZE; EXEC; GET a')
+      assert.deepEqual(replies.slice(-2), [
+        [0, 'OK', i + 1, '-ERR DB index is out of range', i + 1, 2],
+        `${i + 1}`,
+      ])
+    }
+  })
+
+  it('watches a key in its own database only', async () => {
+    const attempt = async (change: string) => {
+      await first('SELECT 1; WATCH a')
+      await second(change)
+      return (await first('MULTI; SET b 1; EXEC')).at(-1)
+    }
+    assert.deepEqual(await attempt('SELECT 5; SET a 1; SELECT 0; SET a 1'), ['OK'])
+    assert.equal(await attempt('SELECT 1; SET a 1; DEL a'), null)
+  })
+
+  it('continues a scan at another node', async () => {
+    const names = Array.from({ length: 50 }, (_, i) => `k${i}`).sort()
+    await first(`SET other 1; SELECT 3; MSET ${names.map(name => `${name} 1`).join(' ')}`)
+    await second('SELECT 3')
+    const seen: string[] = []
+    for (let cursor = '0', page = 0; page === 0 || cursor !== '0'; page++) {
+      const [[next, keys]] = (await [first, second][page % 2]!(`SCAN ${cursor} COUNT 7`)) as [
+        [string, string[]],
+      ]
+      seen.push(...keys)
+      cursor = next
+    }
+    assert.deepEqual(seen, names)
+  })
+
+  it('wakes a blocked pop only for its own database', async () => {
+    const waiting = [first, second].map(send => send('SELECT 1; BLPOP none jobs 20'))
+    const sends = [await open(0), await open(1)]
+    for (const send of sends)
+      await until('the pop waits', async () => /flags=b/.test(String(await send('CLIENT LIST'))))
+    await sends[0]!('RPUSH jobs zero; SELECT 5; RPUSH jobs five; SELECT 1; RPUSH jobs one one')
+    for (const replies of await Promise.all(waiting)) assert.deepEqual(replies[1], ['jobs', 'one'])
+  })
+
+  it('sends notifications on the channels of the database, to those who may read it', async () => {
+    const listeners = [{}, { username: 'zero', password }].map(
+      (login, i) => new Redis({ host: '127.0.0.1', port: portOf(i), ...login }),
+    )
+    const heard = listeners.map(() => [] as string[])
+    try {
+      for (const [i, listener] of listeners.entries()) {
+        listener.on('pmessage', (_, channel, message) => heard[i]!.push(`${channel} ${message}`))
+        await listener.psubscribe('__keyevent@*')
+      }
+      await first('SELECT 1; SET a 1 PX 1; SELECT 2; SADD b 1')
+      await until('the events arrive', () => heard[0]!.length === 4)
+      assert.deepEqual(heard[0]!.sort(), [
+        '__keyevent@1__:expire a',
+        '__keyevent@1__:expired a',
+        '__keyevent@1__:set a',
+        '__keyevent@2__:sadd b',
+      ])
+      await first('SELECT 0; SET c 1')
+      await until('the last event arrives', () => heard[1]!.length > 0)
+      assert.deepEqual(heard[1], ['__keyevent@0__:set c'])
+    } finally {
+      for (const listener of listeners) listener.disconnect()
+    }
+  })
+
+  it('applies access rules per database', async () => {
+    await first('SET a 0; SELECT 1; MSET a 1 b 1')
+    const [zero, one] = [await logIn('zero'), await logIn('one')]
+    assert.match(String(await zero('FLUSHALL')), /^-NOPERM.*key@1:\*/)
+    assert.equal(await zero('GET a'), '0')
+    for (const send of [zero, one]) await send('SELECT 1')
+    for (const line of ['GET a', 'MGET a b', 'SET a 2', 'DBSIZE', 'FLUSHDB', 'BLPOP a 1', 'WATCH a'])
+      assert.match(String(await zero(line)), /^-NOPERM/, line)
+    assert.deepEqual([await one('GET a'), await one('KEYS *'), await zero('KEYS *')], ['1', ['a'], []])
+    await first('FLUSHDB')
+    assert.equal(await zero('FLUSHALL'), 'OK')
+    assert.deepEqual(await second('DBSIZE'), [0])
+  })
+})
