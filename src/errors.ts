@@ -67,6 +67,14 @@ const definitions = {
     f => `ERR resulting score is not a number (NaN): the score of ${f.what}`,
   ),
   NO_SUCH_KEY: define<{ key: string }>('precondition', f => `ERR no such key: ${f.key}`),
+  /** `words` is Redis's text in these two. */
+  STREAM_KEY_STATE: define<{ words: string }>('precondition', f => `ERR ${f.words}`),
+  NO_STREAM_KEY_GROUP: define<{ words: string }>('precondition', f => `NOGROUP ${f.words}`),
+  STREAM_KEY_GROUP_EXISTS: define<object>(
+    'precondition',
+    () => 'BUSYGROUP Consumer Group name already exists',
+  ),
+  STREAM_KEY_DELETED: define<object>('precondition', () => 'UNBLOCKED the stream key no longer exists'),
   SAME_KEY: define<{ key: string }>(
     'invalid',
     f => `ERR source and destination objects are the same: ${f.key}`,

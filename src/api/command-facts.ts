@@ -1,4 +1,5 @@
 /** What both a node and the client know about a command: where its keys are, and the type of its result. */
+import { splitRead } from './redis-streams/read-arguments.ts'
 
 /** Which arguments of a command are keys. That decides where the command runs. */
 export type KeyPositions =
@@ -19,6 +20,8 @@ export type KeyPositions =
   | 'destination-counted'
   /** The first, and the destination that an option may name (`Command.destination`). */
   | 'stored'
+  /** The first half of the arguments after STREAMS. The second half has an ID for each. */
+  | 'streams'
   /** It has no key and runs once on each shard. */
   | 'every-shard'
   /** It has no key and runs on the shards that `Command.plan` selects. */
@@ -49,6 +52,10 @@ export function keysAmong<Arg extends Uint8Array>(
       return args.slice(1, 1 + countIn(args[0]))
     case 'destination-counted':
       return [...args.slice(0, 1), ...args.slice(2, 2 + countIn(args[1]))]
+    case 'streams': {
+      const split = splitRead(args)
+      return typeof split === 'string' ? [] : split.keys
+    }
     case 'none':
     case 'every-shard':
     case 'shard-by-shard':
@@ -95,3 +102,11 @@ export type ResultKind =
   | 'positions'
   | 'locations'
   | 'matches'
+  | 'streamEntries'
+  | 'streamReads'
+  | 'streamInfo'
+  | 'streamGroups'
+  | 'streamConsumers'
+  | 'pendingSummary'
+  | 'pendingEntries'
+  | 'claimedEntries'

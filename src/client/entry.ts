@@ -17,6 +17,7 @@ export type {
   CommonSubsequence,
   Coordinates,
   GeoMember,
+  NestedValue,
   Page,
   ScoredMember,
   Value,
@@ -65,6 +66,25 @@ export type {
   SubscribeOptions,
 } from './pubsub/methods.ts'
 export type { ChannelMessage, Subscription } from './pubsub/subscription.ts'
+export type {
+  XaddOptions,
+  XgroupCreateOptions,
+  XpendingOptions,
+  XrangeOptions,
+  XreadgroupOptions,
+  XreadOptions,
+  XtrimOptions,
+} from './redis-streams/methods.ts'
+export type {
+  ClaimedEntries,
+  PendingEntry,
+  PendingSummary,
+  StreamKeyConsumer,
+  StreamKeyEntries,
+  StreamKeyEntry,
+  StreamKeyGroup,
+  StreamKeyInfo,
+} from './redis-streams/replies.ts'
 export type { ConsumeOptions, Consumer, Positions } from './streams/consumer.ts'
 export type { Produced } from './streams/producer.ts'
 export type {

@@ -14,6 +14,7 @@ import { keyCommands } from './keys/keys.ts'
 import { listCommands } from './lists/lists.ts'
 import type { Operation } from './machine/envelope.ts'
 import type { CommandTable } from './machine/machine.ts'
+import { redisStreamCommands } from './redis-streams/redis-streams.ts'
 import { serverCommands } from './server/server.ts'
 import { setCommands } from './sets/sets.ts'
 import { usesDatabase } from './shared/databases.ts'
@@ -33,6 +34,7 @@ export const commands: CommandTable = new Map(
     ...listCommands,
     ...setCommands,
     ...sortedSetCommands,
+    ...redisStreamCommands,
     ...bitmapCommands,
     ...hyperLogLogCommands,
     ...geoSetCommands,

@@ -40,7 +40,7 @@ type HeaderOf<Type extends ValueType> = Extract<Header, { type: Type }>
  * is live by the log clock. When the two disagree, the read sets `clockWanted`, and its caller commits a clock entry
  * and retries.
  *
- * Invariants: the key count, a key's due rows and its header change together. A collection has at least one element.
+ * Invariants: the key count, a key's due rows and its header change together. Only a stream can be empty.
  */
 export class Keys {
   readonly rows: RowStore
@@ -67,8 +67,8 @@ export class Keys {
   private isEntry = false
   private entryRandom: Random | null = null
   private readRandom: Random | null = null
-  /** Called with the header row of each key that the current entry writes, deletes or expires. */
-  onKey: (row: string, became: 'set' | 'delete' | 'expire') => void = () => {}
+  /** Called with the header row of each key that the current entry writes, deletes or expires. `events` replaces the command's notifications. */
+  onKey: (row: string, became: 'set' | 'delete' | 'expire', events?: string) => void = () => {}
   private lastName = ''
   private lastRow: string = prefixes.header
   /**
@@ -196,7 +196,13 @@ export class Keys {
     return header
   }
 
-  store(name: string, header: Header, expiresAtMs = header.expiresAtMs, revision = this.revision): void {
+  store(
+    name: string,
+    header: Header,
+    expiresAtMs = header.expiresAtMs,
+    revision = this.revision,
+    events?: string,
+  ): void {
     if (header.expiresAtMs !== expiresAtMs) {
       if (header.expiresAtMs !== null) this.rows.delete(dueKey(header.expiresAtMs, 'key', name))
       if (expiresAtMs !== null) this.rows.put(dueKey(expiresAtMs, 'key', name), emptyRow)
@@ -205,7 +211,7 @@ export class Keys {
     header.revision = revision
     const row = this.rowOf(name)
     this.rows.put(row, encodeHeader(header, this.arena))
-    if (revision === this.revision) this.onKey(row, 'set')
+    if (revision === this.revision) this.onKey(row, 'set', events)
   }
 
   /** O(1) for a collection of any size: its elements become garbage. */
@@ -214,7 +220,8 @@ export class Keys {
     if (header.type !== 'string') {
       const garbage = prefixes.garbage + header.generation
       // A list that is empty now may still have rows left by a trim. Mark its whole generation as garbage.
-      if (sizeOf(header) > 0 || this.rows.get(garbage) !== undefined) this.rows.put(garbage, emptyRow)
+      if (header.type === 'stream' || sizeOf(header) > 0 || this.rows.get(garbage) !== undefined)
+        this.rows.put(garbage, emptyRow)
     }
     writeCount(this.rows, systemRows.keys, this.count - 1)
   }
@@ -232,7 +239,7 @@ export class Keys {
     if (header.expiresAtMs !== null) this.rows.put(dueKey(header.expiresAtMs, 'key', to), emptyRow)
     if (header.type === 'hash' && header.fieldsDueMs !== 0)
       this.rows.put(dueKey(header.fieldsDueMs, 'fields', to), emptyRow)
-    if (header.type === 'list') {
+    if (header.type === 'list' || header.type === 'stream') {
       const garbage = prefixes.garbage + header.generation
       if (this.rows.get(garbage) !== undefined) this.rows.put(garbage, fromLatin1(to))
     }
@@ -268,13 +275,18 @@ export class Keys {
     for (const row of this.rows.range(from, to)) {
       found.push(row)
       bytes += row[0].length + row[1].length
-      if (found.length > this.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
-        throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: 'copy of a large key',
-          accepted: `at most ${this.limits.rowsVisitedMax} elements and ${limits.movedBytesMax} bytes`,
-        })
+      this.checkCopySize(found.length, bytes)
     }
     return found
+  }
+
+  /** Throws INVALID_ARGUMENT if this is more than one command may move. */
+  checkCopySize(elements: number, bytes: number): void {
+    if (elements > this.limits.rowsVisitedMax || bytes > limits.movedBytesMax)
+      throw new RoundhouseError('INVALID_ARGUMENT', {
+        what: 'copy of a large key',
+        accepted: `at most ${this.limits.rowsVisitedMax} elements and ${limits.movedBytesMax} bytes`,
+      })
   }
 
   isExpired(expiresAtMs: number | null): boolean {
@@ -313,6 +325,8 @@ export function sizeOf(header: Header): number {
     case 'set':
     case 'zset':
       return header.members
+    case 'stream':
+      return header.length
   }
 }
 

@@ -5,6 +5,7 @@ import { GeoObjects } from './geo/objects.ts'
 import { Groups } from './groups/groups.ts'
 import { Keys, type ValueType } from './keys.ts'
 import type { ApplyLimits } from './limits.ts'
+import { copyStream } from './redis-streams/items.ts'
 import { DatabaseRows, databasePrefix, usedDatabases } from './rows/database-rows.ts'
 import type { RowStore } from './rows/row-store.ts'
 import { decodeHeader, endOf, type Header, prefixes, type StringHeader } from './rows/rows.ts'
@@ -101,7 +102,7 @@ export class Keyspace {
   private open(database: number): Keyspace {
     const other = new Keyspace(new DatabaseRows(this.rows, database), database, this)
     const prefix = databasePrefix(database)
-    other.keys.onKey = (row, became) => this.keys.onKey(prefix + row, became)
+    other.keys.onKey = (row, became, events) => this.keys.onKey(prefix + row, became, events)
     other.turn = -1
     this.others.set(database, other)
     return other
@@ -235,6 +236,8 @@ export class Keyspace {
         return this.sets.copy(header)
       case 'zset':
         return this.sortedSets.copy(header)
+      case 'stream':
+        return copyStream(this.keys, header, name)
     }
   }
 

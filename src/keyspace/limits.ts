@@ -39,6 +39,12 @@ export const limits = {
   sweepBytesMax: 8 * 1024 * 1024,
   /** Total size of the records in one read. The first record may exceed it. */
   recordReadBytesMax: 4 * 1024 * 1024,
+  /** One entry of a stream key, as `entryBytes` counts it. It leaves space for the rest of a reply or a KEY.LOAD. */
+  streamEntryBytesMax: 7 * 1024 * 1024,
+  /** The name of a stream key's group or consumer. */
+  streamNameBytesMax: 512,
+  /** The entries that one XREAD, XREADGROUP or XAUTOCLAIM returns from a shard. */
+  streamPageMax: 10_000,
   /** Sessions per shard below feature level 4. From then on the next two limits apply. */
   sessionsMax: 10_000,
   sessionsPerOriginMax: 100_000,

@@ -5,12 +5,23 @@ import type { GeoObjects } from './geo/objects.ts'
 import type { Groups } from './groups/groups.ts'
 import type { Keys } from './keys.ts'
 import { limits } from './limits.ts'
-import { dueRange, endOf, numberKey, parseDueKey, prefixes, readNumberKey } from './rows/rows.ts'
+import { Stream } from './redis-streams/stream.ts'
+import { dueRange, endOf, type Header, numberKey, parseDueKey, prefixes, readNumberKey } from './rows/rows.ts'
 import type { SessionTable } from './sessions.ts'
 import type { Hashes } from './types/hashes.ts'
 
+/** The namespaces whose rows belong to a generation. */
+const elementPrefixes = [
+  prefixes.field,
+  prefixes.fieldDue,
+  prefixes.element,
+  prefixes.node,
+  prefixes.streamEntry,
+  prefixes.streamGroup,
+]
+
 /**
- * Removes unreachable rows: expired keys, fields and sessions, and the elements of deleted collections and trimmed lists.
+ * Removes unreachable rows: expired keys, fields and sessions, and the elements of deleted collections and trimmed lists and streams.
  * Readers see no difference, except in the key count. A sweep also removes silent members from consumer groups.
  *
  * A sweep is a log entry, limited by rows and by bytes read. `shard/sweep-scheduler.ts` decides its time and size.
@@ -102,7 +113,10 @@ export class Sweeper {
       let garbage: readonly [row: string, value: Uint8Array] | undefined
       for (garbage of rows.range(prefixes.garbage, endOf(prefixes.garbage), true)) break
       if (garbage === undefined) return swept
-      for (const [from, to] of this.garbageRanges(garbage[0].slice(1), toLatin1(garbage[1]))) {
+      const name = toLatin1(garbage[1])
+      const trimmed = name === '' ? undefined : this.keys.load(name)
+      if (trimmed?.type === 'stream') swept += new Stream(this.keys, name, trimmed).sweep(rowsMax - swept)
+      for (const [from, to] of this.garbageRanges(garbage[0].slice(1), trimmed, name !== '')) {
         const gone: string[] = []
         if (isSpent()) break
         for (const [row, value] of rows.range(from, to, true)) {
@@ -120,11 +134,15 @@ export class Sweeper {
     return swept
   }
 
-  /** Returns the ranges to delete for a garbage row: the whole generation, or the trimmed ends of the named list. */
-  private garbageRanges(generation: string, name: string): (readonly [from: string, to: string])[] {
+  /** Returns the ranges to delete for a garbage row: the whole generation, or the trimmed ends of a list. */
+  private garbageRanges(
+    generation: string,
+    header: Header | undefined,
+    isTrim: boolean,
+  ): (readonly [from: string, to: string])[] {
     const all = (prefix: string) => [prefix + generation, endOf(prefix + generation)] as const
-    if (name === '') return [prefixes.field, prefixes.fieldDue, prefixes.element, prefixes.node].map(all)
-    const header = this.keys.load(name)
+    if (!isTrim) return elementPrefixes.map(all)
+    if (header?.type === 'stream') return []
     assert(
       header?.type === 'list' && header.generation === generation,
       'a trim marker refers to a missing list',

@@ -541,6 +541,61 @@ describe("the client's commands", () => {
     assert.equal(await client.dbsize(), 0)
   })
 
+  it('work on stream keys and their consumer groups', async () => {
+    const entry = (n: number) => ({ id: `${n}-0`, fields: { n: `${n}` } })
+    assert.equal(await client.xadd('x', '*', { n: 0 }, { noMkStream: true }), null)
+    await client.xgroupCreate('x', 'g', '$', { mkStream: true })
+    for (let n = 1; n <= 6; n++) assert.equal(await client.xadd('x', `${n}`, { n }, { maxLen: 5 }), `${n}-0`)
+    assert.deepEqual(
+      [await client.xtrim('x', { minId: '3' }), await client.xdel('x', '6'), await client.xlen('x')],
+      [1, 1, 3],
+    )
+    await client.xsetid('x', '9')
+    assert.deepEqual(await client.xrange('x', '-', '+', { count: 1 }), [entry(3)])
+    assert.deepEqual(await client.xrevrange('x', '+', '(3'), [entry(5), entry(4)])
+    assert.deepEqual(await client.xread({ x: '4', missing: '0' }), [{ key: 'x', entries: [entry(5)] }])
+    assert.deepEqual(await client.xread({ x: '$' }, { block: 20 }), [])
+    assert.deepEqual(await client.xreadgroup('g', 'a', { x: '>' }, { count: 2 }), [
+      { key: 'x', entries: [entry(3), entry(4)] },
+    ])
+    assert.deepEqual(await client.xpending('x', 'g'), {
+      pending: 2,
+      firstId: '3-0',
+      lastId: '4-0',
+      consumers: [{ name: 'a', pending: 2 }],
+    })
+    assert.deepEqual(await client.xclaim('x', 'g', 'b', 0, '3'), [entry(3)])
+    const [pending] = await client.xpendingRange('x', 'g', '-', '+', 9, { consumer: 'b', idle: 0 })
+    assert.deepEqual({ ...pending, idleMs: 0 }, { id: '3-0', consumer: 'b', idleMs: 0, deliveries: 2 })
+    assert.deepEqual(await client.xautoclaim('x', 'g', 'b', 0, '0', { count: 1 }), {
+      nextId: '4-0',
+      entries: [entry(3)],
+      deletedIds: [],
+    })
+    assert.deepEqual(
+      [await client.xack('x', 'g', '3'), await client.xgroupDelconsumer('x', 'g', 'a')],
+      [1, 1],
+    )
+    assert.deepEqual(
+      (await client.xinfoConsumers('x', 'g')).map(({ name, pending }) => [name, pending]),
+      [['b', 0]],
+    )
+    await client.xgroupSetid('x', 'g', '$')
+    assert.deepEqual(await client.xinfoGroups('x'), [
+      { name: 'g', consumers: 1, pending: 0, lastDeliveredId: '9-0', lag: 0 },
+    ])
+    assert.equal(await client.xgroupDestroy('x', 'g'), true)
+    assert.deepEqual(await client.xinfoStream('x'), {
+      length: 3,
+      lastGeneratedId: '9-0',
+      maxDeletedId: '6-0',
+      entriesAdded: 6,
+      groups: 0,
+      firstEntry: entry(3),
+      lastEntry: entry(5),
+    })
+  })
+
   it('were all called in this file', () => {
     assert.deepEqual(
       Object.keys(commands).filter(name => !called.has(name)),

@@ -582,7 +582,7 @@ class Run {
     for (const [, bytes] of this.shard.rows.range(prefixes.header, prefixes.header + end)) {
       keys++
       const header = decodeHeader(bytes)
-      if (header.type === 'string') continue
+      if (header.type === 'string' || header.type === 'stream') continue
       const fields = count(prefixes.field + header.generation)
       if (header.type === 'hash') {
         assert.equal(header.fields, fields)

@@ -24,7 +24,7 @@ describe('the command table', () => {
     for (const { name, keys, gather } of commands.values()) {
       if (keys === 'every-shard') assert.ok(gather !== undefined, name)
       if (gather !== undefined)
-        assert.ok(['all', 'alternate', 'behind-first', 'every-shard'].includes(keys), name)
+        assert.ok(['all', 'alternate', 'behind-first', 'streams', 'every-shard'].includes(keys), name)
     }
   })
 })

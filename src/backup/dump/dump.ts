@@ -1,7 +1,10 @@
 import { jsonOf } from '../../api/json/bytes.ts'
 import { recordJson } from '../../api/json/record.ts'
 import { shapeWords } from '../../keyspace/geo/fences.ts'
+import { Keys } from '../../keyspace/keys.ts'
 import { Keyspace } from '../../keyspace/keyspace.ts'
+import { itemsOf } from '../../keyspace/redis-streams/items.ts'
+import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import { nameOf } from '../../keyspace/rows/element-names.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
 import {
@@ -148,6 +151,11 @@ function* elementsOf(
   header: Exclude<Header, { type: 'string' }>,
   nowMs: number,
 ): Generator<readonly [Element, number]> {
+  if (header.type === 'stream') {
+    for (const item of itemsOf(new Stream(new Keys(rows), '', header)))
+      yield [item.map(jsonOf), item.reduce((sum, { length }) => sum + length + 4, 0)]
+    return
+  }
   if (header.type === 'list') {
     const prefix = prefixes.element + header.generation
     // Rows outside the head and tail were trimmed and are waiting for the sweeper.

@@ -2,6 +2,8 @@ import { bytesOfJson, type JsonBytes } from '../../api/json/bytes.ts'
 import { keepJsonText, type OnIgnoredField } from '../../api/json/fields.ts'
 import { recordFields } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
+import { parseItem } from '../../keyspace/redis-streams/items.ts'
+import { Malformed } from '../../lib/byte-reader.ts'
 
 /**
  * The lines of a backup, one JSON object each. `export` prints the same lines, and `import` reads them. Bytes are a string
@@ -9,14 +11,15 @@ import { RoundhouseError } from '../../errors.ts'
  */
 export type Line = KeyLine | GeoObjectLine | StreamLine | PartitionLine | RecordLine | GroupLine | FenceLine
 
-export type Element = JsonBytes | readonly [JsonBytes, JsonBytes] | readonly [JsonBytes, JsonBytes, number]
+export type Element = JsonBytes | readonly JsonBytes[] | readonly [JsonBytes, JsonBytes, number]
 
 export interface KeyLine {
   readonly key: JsonBytes
-  readonly type: 'string' | 'hash' | 'list' | 'set' | 'zset'
+  readonly type: 'string' | 'hash' | 'list' | 'set' | 'zset' | 'stream'
   /**
    * A string's bytes, the elements of a list or set, the [member, score] pairs of a sorted set, or the [field, value]
-   * pairs of a hash. A hash field that expires is [field, value, ms since 1970].
+   * pairs of a hash. A hash field that expires is [field, value, ms since 1970]. A stream key has a list
+   * of items (keyspace/redis-streams/items.ts).
    */
   readonly value: JsonBytes | readonly Element[]
   /** In ms since 1970. Absent if the key does not expire. */
@@ -121,12 +124,24 @@ function isOffset(each: unknown): boolean {
   return isName(stream) && isCount(partition) && isCount(offset)
 }
 
+function isStreamItem(each: unknown): boolean {
+  if (!Array.isArray(each) || !each.every(isBytes)) return false
+  try {
+    parseItem(each.map(part => bytesOfJson(part)!))
+    return true
+  } catch (error) {
+    if (error instanceof Malformed) return false
+    throw error
+  }
+}
+
 const keyForms: ReadonlyMap<unknown, Forms> = new Map([
   ['string', keyWith(bytes, [each => each === undefined, 'no such field for a string'])],
   ['hash', keyWith(listOf(isField, '["field", "value"] pairs'))],
   ['list', keyWith(listOf(isBytes, 'strings'))],
   ['set', keyWith(listOf(isBytes, 'strings'))],
   ['zset', keyWith(listOf(isPair, '["member", "score"] pairs of strings'))],
+  ['stream', keyWith(listOf(isStreamItem, 'items such as ["entry", "1-0", "field", "value"]'))],
 ])
 
 const forms = {

@@ -1,9 +1,13 @@
 import { largeLimits, limits } from '../../keyspace/limits.ts'
+import { parseItem } from '../../keyspace/redis-streams/items.ts'
 import type { LoadedType } from '../../keyspace/types/whole-value.ts'
+import { Malformed } from '../../lib/byte-reader.ts'
 import { type Bytes, emptyBytes } from '../../lib/bytes.ts'
+import { pack } from '../../lib/packed.ts'
 import type { KeyPart } from '../restore/key-writer.ts'
 import type { RedisCommand, RedisConnection } from './connection.ts'
 import { ErrorReply, type RedisReply } from './replies.ts'
+import { StreamChanged, streamItemsOf } from './stream-reader.ts'
 
 /** Receives the keys that were read. */
 export interface KeySink {
@@ -12,7 +16,7 @@ export interface KeySink {
   add(part: KeyPart): Promise<void>
   /** Discards the parts of the current key. */
   abandon(): Promise<void>
-  /** Reports a key that cannot be imported. `why` completes "keys …", as in "of type stream". */
+  /** Reports a key that cannot be imported. `why` completes "keys …", as in "with an empty name". */
   leaveOut(key: Buffer, why: string): void
 }
 
@@ -43,7 +47,8 @@ const tooLong = `with more than ${valueBytesMax / 1024 / 1024} MiB in one value`
 
 interface TypeFacts {
   readonly size: string
-  readonly whole: (name: Buffer) => RedisCommand
+  /** Null if no single command returns the whole key. */
+  readonly whole: ((name: Buffer) => RedisCommand) | null
   /** Null if the type has no scan command. */
   readonly scan: string | null
   /** The number of reply items per element. */
@@ -56,6 +61,7 @@ const types: Readonly<Record<LoadedType, TypeFacts>> = {
   set: { size: 'SCARD', whole: name => ['SMEMBERS', name], scan: 'SSCAN', step: 1 },
   hash: { size: 'HLEN', whole: name => ['HGETALL', name], scan: 'HSCAN', step: 2 },
   zset: { size: 'ZCARD', whole: name => ['ZRANGE', name, '0', '-1', 'WITHSCORES'], scan: 'ZSCAN', step: 2 },
+  stream: { size: 'XLEN', whole: null, scan: null, step: 1 },
 }
 const isKnown = (type: string): type is LoadedType => Object.hasOwn(types, type)
 
@@ -110,7 +116,7 @@ export class RedisReader {
     for (const [i, each] of found.entries()) {
       const size = sizes[i]
       if (typeof size !== 'number') changed.push(each.name)
-      else if (each.type !== 'string' && size > wholeElementsMax) long.push(each)
+      else if (each.type === 'stream' || (each.type !== 'string' && size > wholeElementsMax)) long.push(each)
       else if (each.type === 'string' && size > valueBytesMax) this.sink.leaveOut(each.name, tooLong)
       else {
         const expected = each.type === 'string' ? size : size * elementBytes
@@ -133,7 +139,7 @@ export class RedisReader {
     const changed: Buffer[] = []
     // The expiry is read last, so a key that is deleted between the two commands is skipped.
     const replies = await this.ask(
-      found.flatMap(({ name, type }) => [types[type].whole(name), this.expiryCommand(name)]),
+      found.flatMap(({ name, type }) => [types[type].whole!(name), this.expiryCommand(name)]),
     )
     const fieldExpiries = await this.fieldExpiries(
       found,
@@ -170,7 +176,18 @@ export class RedisReader {
       await this.sink.add({ key: name, type, elements, bytes, expiresAtMs, isFirst, isLast })
       isFirst = false
     }
-    for await (const page of type === 'list' ? this.listPagesOf(name) : this.scanPagesOf(found)) {
+    const pages =
+      type === 'list'
+        ? this.listPagesOf(name)
+        : type === 'stream'
+          ? this.streamPagesOf(name)
+          : this.scanPagesOf(found)
+    for await (const page of pages) {
+      if (page === 'over-limit') {
+        await this.sink.abandon()
+        this.sink.leaveOut(name, 'with a stream entry, group name or consumer name that exceeds its limit')
+        return true
+      }
       if (page === 'read-whole' || page === 'unstable') {
         await this.sink.abandon()
         if (page === 'read-whole') return (await this.readShort([found])).length === 0
@@ -195,6 +212,19 @@ export class RedisReader {
     if (held === null || expiresAtMs === undefined) await this.sink.abandon()
     else await put(held, expiresAtMs, true)
     return true
+  }
+
+  /** Yields packed items, or null if the key or one of its groups has been deleted. */
+  private async *streamPagesOf(name: Buffer): AsyncGenerator<Buffer[] | null | 'over-limit'> {
+    try {
+      for await (const items of streamItemsOf(this.connection, name)) {
+        for (const item of items) parseItem(item)
+        yield items.map(item => Buffer.from(pack(item).bytes))
+      }
+    } catch (error) {
+      if (!(error instanceof StreamChanged || error instanceof Malformed)) throw error
+      yield error instanceof Malformed ? 'over-limit' : null
+    }
   }
 
   /** Yields null if the key has changed its type. A scan returns every element that exists throughout. */

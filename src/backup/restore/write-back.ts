@@ -3,6 +3,7 @@ import type { OnIgnoredField } from '../../api/json/fields.ts'
 import { type GivenRecord, NoRecord, recordForm, recordOf } from '../../api/json/record.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { pack } from '../../lib/packed.ts'
 import {
   type Element,
   type FenceLine,
@@ -163,7 +164,7 @@ export class WriteBack {
     if (key === null) return
     const elements = line.type === 'string' ? [line.value as JsonBytes] : (line.value as readonly Element[])
     const part = {
-      ...{ key, type: line.type, elements: elements.flatMap(argumentsOf[line.type]) },
+      ...{ key, type: line.type, elements: elements.flatMap<Bytes>(argumentsOf[line.type]) },
       ...{ expiresAtMs: line.expires_at_ms ?? null, bytes, isFirst, isLast: line.more !== true },
     }
     await this.keys.add(part, number)
@@ -324,6 +325,7 @@ const argumentsOf = {
   list: one,
   set: one,
   zset: (element: Element) => pair(element).reverse(),
+  stream: (element: Element) => [pack((element as readonly JsonBytes[]).map(bytesOf)).bytes],
 } as const
 
 function bytesOf(given: JsonBytes): Buffer {

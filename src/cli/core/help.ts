@@ -125,6 +125,7 @@ const keysText: Readonly<Record<Command['keys'], string>> = {
   'destination-counted':
     'It takes a destination key, the number of source keys, and the source keys, all in the same slot',
   stored: 'The first argument is the key. The STORE destination must be in the same slot',
+  streams: 'The keys follow STREAMS, and are followed by one ID for each',
   'every-shard': 'It runs on every shard',
   'shard-by-shard': 'It visits the shards one at a time',
   catalogue: 'It changes the cluster metadata',

@@ -3,6 +3,7 @@ import type { ResultKind } from '../../api/command-facts.ts'
 import { convertNested } from '../../api/nested.ts'
 import type { CommandResponse, KeyValue, Nested } from '../../gen/clusterpb/cluster.ts'
 import { CallError } from '../core/call-error.ts'
+import { type StreamReplyTypes, streamReaders } from '../redis-streams/replies.ts'
 
 /** Converts bytes to the caller's data type. */
 export type Decode<Data> = (bytes: Buffer) => Data
@@ -45,7 +46,7 @@ export interface CommonSubsequence {
 }
 
 /** The type of each kind of result. null stands for a key, field, element or member that does not exist. */
-export interface ReplyTypes<Data> {
+export interface ReplyTypes<Data> extends StreamReplyTypes<Data> {
   value: Data | null
   data: Data
   text: string
@@ -94,7 +95,7 @@ class Reader<Data> {
   private readonly command: string
   private readonly access: 'read' | 'write'
   private readonly response: CommandResponse
-  private readonly decode: Decode<Data>
+  readonly decode: Decode<Data>
 
   constructor(command: string, access: 'read' | 'write', response: CommandResponse, decode: Decode<Data>) {
     this.command = command
@@ -150,6 +151,13 @@ class Reader<Data> {
     return response?.$case === 'list' ? response.value.list : this.unexpected(response?.$case)
   }
 
+  /** A nil reply has no items. */
+  nestedItems(): Nested[] {
+    const { response } = this.response
+    if (response === undefined) return []
+    return response.$case === 'nested' ? response.value.items : this.unexpected(response.$case)
+  }
+
   itemKey({ key, keyBytes }: KeyValue): Data {
     return this.decode(keyBytes.length > 0 || key === undefined ? keyBytes : Buffer.from(key, 'utf8'))
   }
@@ -198,6 +206,7 @@ const numbersIn = (text: unknown, separator: string | RegExp = ' ') =>
   String(text).split(separator).map(Number)
 
 const readers: { [Kind in ResultKind]: <Data>(reply: Reader<Data>) => ReplyTypes<Data>[Kind] } = {
+  ...streamReaders,
   value: reply => reply.value(),
   data: reply => reply.value()!,
   text: reply => reply.bytes()?.toString('utf8') ?? '',

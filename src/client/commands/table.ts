@@ -4,6 +4,7 @@
  */
 import type { Input } from '../core/input.ts'
 import { type AnyCase, any, flag, oneOf, optionsOf, wordsOf } from '../core/options.ts'
+import { redisStreamMethods } from '../redis-streams/methods.ts'
 import { type Fields, type Limit, limit, pairs } from './arguments.ts'
 import { generatedMethods } from './generated/methods.ts'
 import type { ExpireOptions } from './generated/options.ts'
@@ -71,6 +72,8 @@ const zaddOptions = { nx: flag, xx: flag, gt: flag, lt: flag, ch: flag }
 const searchOptions = { asc: flag, desc: flag, count: any(), any: flag }
 
 const customMethods = {
+  ...redisStreamMethods,
+
   /** Returns the encoding that Redis 7.0 would use for a key. */
   objectEncoding: method('OBJECT', 'maybeText', (key: Input) => ['ENCODING', key]),
 

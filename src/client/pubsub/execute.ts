@@ -5,22 +5,20 @@
  * losing the wait cannot lose an element, and a retried pop returns the element that its first attempt removed. The signal
  * does not apply to the pop: once it is sent, the caller gets its result.
  */
-import {
-  type BlockingPop,
-  isBlockingPop,
-  type PlainPop,
-  parseBlockingPop,
-} from '../../api/pubsub/blocking-pops.ts'
+import { isBlockingPop, type PlainPop, parseBlockingPop } from '../../api/pubsub/blocking-pops.ts'
+import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { CommandResponse } from '../../gen/clusterpb/cluster.ts'
-import { PubSubClient, WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
+import { WaitForElementRequest_Type } from '../../gen/roundhouse/v1/pubsub.ts'
 import { aborted, type CallSpec, type EngineReply, refused } from '../core/call.ts'
 import type { Engine } from '../core/engine.ts'
 import type { Deadline } from '../core/pending-call.ts'
-import { Follow } from './follow.ts'
+import { blockingRead } from '../redis-streams/blocking-read.ts'
 import { publish } from './publisher.ts'
+import { waitForElement } from './wait.ts'
 
 export function executeCommand(engine: Engine, spec: CallSpec): Promise<EngineReply> {
   if (isBlockingPop(spec.command)) return blockingPop(engine, spec.command, spec.args, spec)
+  if (isBlockingRead(spec.command, spec.args)) return blockingRead(engine, spec)
   return spec.command === 'PUBLISH' ? publishCommand(engine, spec) : engine.execute(spec)
 }
 
@@ -55,38 +53,12 @@ export async function blockingPop(
   // A single key is popped without waiting first, which saves a round trip on a busy queue. Several keys are never popped
   // together: they may be in different shards, and a retry could then choose another key than the first attempt did.
   let reply = pop.keys.length <= 1 ? await send(pop.plain, pop.keys as readonly Buffer[]) : null
+  const type = pop.type === 'list' ? WaitForElementRequest_Type.LIST : WaitForElementRequest_Type.SORTED_SET
   while (reply?.response.response === undefined) {
-    const key = await waitForElement(engine, name, pop, endMs, deadline)
+    const key = await waitForElement(engine, name, { type, keys: pop.keys as Buffer[] }, endMs, deadline)
     if (key === null) break
     reply = await send(pop.plainFor(key), [key])
     if (performance.now() >= endMs) break
   }
   return reply ?? { response: CommandResponse.fromPartial({}), address: '' }
-}
-
-/** Resolves with a key that has an element, or with null at `endMs`. */
-async function waitForElement(
-  engine: Engine,
-  name: string,
-  { type, keys }: BlockingPop,
-  endMs: number,
-  { timeoutMs, signal }: Deadline,
-): Promise<Buffer | null> {
-  const request = () => ({
-    type: type === 'list' ? WaitForElementRequest_Type.LIST : WaitForElementRequest_Type.SORTED_SET,
-    keys: keys as Buffer[],
-    waitMs: endMs === Number.POSITIVE_INFINITY ? 0 : Math.max(1, Math.ceil(endMs - performance.now())),
-  })
-  const follow = new Follow({
-    engine,
-    name,
-    key: keys[0] as Buffer,
-    timeoutMs,
-    signal,
-    retryUntilMs: endMs + timeoutMs,
-    open: link => link.open(PubSubClient, each => each.waitForElement, request()),
-  })
-  for await (const { result } of follow.responses())
-    if (result !== undefined) return result.$case === 'readyKey' ? result.value : null
-  throw refused(name, 'CLOSED', 'the client is closed')
 }

@@ -75,7 +75,7 @@ const exists = read({
 
 const type = read({
   name: 'TYPE',
-  summary: 'Returns the type of a key: string, hash, list, set, zset or none',
+  summary: 'Returns the type of a key: string, hash, list, set, zset, stream or none',
   usage: 'key',
   redis: { since: '1.0.0', group: 'generic', flags: 'fast', reply: 'status' },
   run: (keyspace, [key]) => ({ kind: 'value', value: fromLatin1(keyspace.type(key!) ?? 'none') }),

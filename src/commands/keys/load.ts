@@ -1,8 +1,12 @@
 import { RoundhouseError } from '../../errors.ts'
 import type { Keyspace } from '../../keyspace/keyspace.ts'
+import { addItems, parseItem } from '../../keyspace/redis-streams/items.ts'
+import { Stream } from '../../keyspace/redis-streams/stream.ts'
+import { typeBytes } from '../../keyspace/rows/rows.ts'
 import { decodeWhole, type WholeValue } from '../../keyspace/types/whole-value.ts'
 import { Malformed } from '../../lib/byte-reader.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import { unpack } from '../../lib/packed.ts'
 import { write } from '../command.ts'
 import { readScore } from '../shared/score.ts'
 import { amountOf } from '../shared/stream-arguments.ts'
@@ -18,6 +22,7 @@ export const load = write({
   events: 'restore',
   keys: 'alternate',
   since: 3,
+  sinceOf: args => (args.some((arg, i) => i % 2 === 1 && arg[0] === typeBytes.stream) ? 4 : 3),
   isPacked: true,
   check(args) {
     for (let i = 1; i < args.length; i += 2) {
@@ -59,7 +64,11 @@ function loadKey(
   if (type === 'list') keyspace.lists.push(key, elements, 'tail')
   else if (type === 'set') keyspace.sets.add(key, elements)
   else if (type === 'hash') putFields(keyspace, key, elements)
-  else
+  else if (type === 'stream') {
+    const stream = Stream.findOrCreate(keyspace.keys, key)
+    addItems(stream, elements.map(unpack))
+    stream.save('restore')
+  } else
     keyspace.sortedSets.put(
       key,
       pairsOf(elements).map(([score, member]) => [readScore(score), member]),
@@ -93,7 +102,9 @@ function pairsOf(elements: readonly Bytes[]): [Bytes, Bytes][] {
 /** Throws INVALID_ARGUMENT. */
 function wholeOf(value: Bytes): WholeValue {
   try {
-    return decodeWhole(value)
+    const whole = decodeWhole(value)
+    if (whole.type === 'stream') for (const element of whole.elements) parseItem(unpack(element))
+    return whole
   } catch (error) {
     if (!(error instanceof Malformed)) throw error
     throw new RoundhouseError('INVALID_ARGUMENT', {

@@ -1,5 +1,7 @@
 import type { Keyspace } from '../../keyspace/keyspace.ts'
 import { limits } from '../../keyspace/limits.ts'
+import { idBytes } from '../../keyspace/redis-streams/ids.ts'
+import { Stream } from '../../keyspace/redis-streams/stream.ts'
 import { type ScannedType, scanElements } from '../../keyspace/scan.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { read } from '../command.ts'
@@ -57,6 +59,14 @@ function bytesHeld(keyspace: Keyspace, key: Bytes, samples: number): number {
       return scaled(sample(keyspace, key, type, samples), keyspace.sets.count(key))
     case 'zset':
       return scaled(sample(keyspace, key, type, samples), keyspace.sortedSets.count(key))
+    case 'stream': {
+      const stream = Stream.find(keyspace.keys, key)!
+      const { length } = stream.header
+      const sizes = Array.from(stream.entries(0, Math.min(samples, length)), ({ fields }) =>
+        fields.reduce((sum, field) => sum + field.length, idBytes),
+      )
+      return scaled(sizes, length)
+    }
     default:
       return keyspace.getString(key)!.length
   }

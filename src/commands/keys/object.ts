@@ -63,6 +63,8 @@ function encodingOf(keyspace: Keyspace, key: Bytes): string {
     }
     case 'list':
       return 'quicklist'
+    case 'stream':
+      return 'stream'
     default: {
       const value = keyspace.getString(key)!
       if (parseInt64(value) !== undefined) return 'int'

@@ -16,7 +16,8 @@ export class KeyEvents implements EventSource {
   /** Header row keys, in the order in which they were written or deleted. */
   private rows: string[] = []
   private kinds: ChangeKind[] = []
-  private events: string[] = []
+  /** Until its operation is applied, a change has the events that the command chose, or undefined. */
+  private events: (string | undefined)[] = []
   private count = 0
   /** Index of the current operation's first change. */
   private begun = 0
@@ -32,7 +33,8 @@ export class KeyEvents implements EventSource {
     this.byRow = null
   }
 
-  note(row: string, kind: ChangeKind): void {
+  note(row: string, kind: ChangeKind, events?: string): void {
+    this.events[this.count] = events
     this.rows[this.count] = row
     this.kinds[this.count++] = kind
   }
@@ -57,7 +59,7 @@ export class KeyEvents implements EventSource {
       rows[kept] = row
       events[kept++] = isOver
         ? 'expired'
-        : eventsOf(command.events ?? '', args, rowInDatabase(row), kinds[i] === 'delete')
+        : (events[i] ?? eventsOf(command.events ?? '', args, rowInDatabase(row), kinds[i] === 'delete'))
     }
     this.count = this.begun = kept
   }
@@ -78,7 +80,7 @@ export class KeyEvents implements EventSource {
     for (let i = 0; i < this.count; i++) {
       const row = this.rows[i]!
       const before = byRow.get(row)
-      byRow.set(row, before === undefined ? this.events[i]! : `${before} ${this.events[i]!}`)
+      byRow.set(row, before === undefined ? this.events[i]! : `${before} ${this.events[i]!}`.trim())
     }
     return byRow
   }

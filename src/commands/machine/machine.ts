@@ -90,7 +90,8 @@ export class StateMachine {
     this.movements = movements
     this.keyspace = new Keyspace(this.rows)
     this.table = table
-    if (changes !== null) this.keyspace.keys.onKey = (row, kind) => this.events.note(row, kind)
+    if (changes !== null)
+      this.keyspace.keys.onKey = (row, kind, events) => this.events.note(row, kind, events)
     this.reload()
   }
 

@@ -74,6 +74,7 @@ const positions: Readonly<Record<Command['keys'], readonly [first: number, last:
   counted: [0, 0, 0],
   'destination-counted': [1, 1, 1],
   stored: [1, 1, 1],
+  streams: [0, 0, 0],
   'every-shard': [0, 0, 0],
   'shard-by-shard': [0, 0, 0],
   catalogue: [0, 0, 0],
@@ -86,7 +87,7 @@ export function redisInfo(command: Command): RedisCommandInfo | undefined {
   const { min, max } = redis.arity ?? command.arity
   const [firstKey, lastKey, keyStep] = positions[keys]
   const own = redis.flags?.split(' ') ?? []
-  const isMovable = ['counted', 'destination-counted', 'stored'].includes(keys)
+  const isMovable = ['counted', 'destination-counted', 'stored', 'streams'].includes(keys)
   // A command that touches no data is neither a read nor a write.
   const kind = keys === 'none' ? [] : [access === 'read' ? 'readonly' : 'write']
   return {

@@ -75,7 +75,7 @@ function countOf(text: Bytes): number {
 /** As in Redis, an unknown type matches no key. */
 function typeOf(text: Bytes): ValueType | 'none' {
   const name = toLatin1(text).toLowerCase()
-  const types: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset']
+  const types: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset', 'stream']
   return types.find(type => type === name) ?? 'none'
 }
 

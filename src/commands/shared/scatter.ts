@@ -1,4 +1,5 @@
 import { keysAmong } from '../../api/command-facts.ts'
+import { type ReadArguments, splitRead } from '../../api/redis-streams/read-arguments.ts'
 import { assert } from '../../lib/assert.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Command, GatherPart, ListItem, Reply } from '../command.ts'
@@ -20,6 +21,10 @@ export function keysOf(command: Command, args: readonly Bytes[]): readonly Bytes
 export function argsOfPart(command: Command, args: readonly Bytes[], positions: readonly number[]): Bytes[] {
   if (command.keys === 'all') return positions.map(position => args[position]!)
   if (command.keys === 'behind-first') return [args[0]!, ...positions.map(position => args[1 + position]!)]
+  if (command.keys === 'streams') {
+    const { head, keys, ids } = splitRead(args) as ReadArguments<Bytes>
+    return [...head, ...[keys, ids].flatMap(all => positions.map(position => all[position]!))]
+  }
   assert(command.keys === 'alternate', `${command.name} can't be taken apart`)
   return positions.flatMap(position => [args[2 * position]!, args[2 * position + 1]!])
 }

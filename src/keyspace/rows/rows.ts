@@ -1,6 +1,6 @@
 import type { Arena } from '../../lib/arena.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
-import { type Bytes, tailOf } from '../../lib/bytes.ts'
+import { type Bytes, latin1Of, tailOf, writeLatin1 } from '../../lib/bytes.ts'
 import type { RowStore } from './row-store.ts'
 
 /**
@@ -31,6 +31,8 @@ import type { RowStore } from './row-store.ts'
  *                                  consumer group: a committed offset
  *  'g' generation(12)              –   a deleted collection: sweep all of its rows
  *                                  key: a trimmed list: sweep only the rows outside head … tail
+ *                                  key: a trimmed stream: sweep only its hidden entries
+ *  'g' generation(12) part(8)      –   a deleted part of a stream
  *  'h' …                           fences, see fences.ts
  *  'k' key                         header: type(1) flags(1) revision(8) [expiry ms(8)], then by type
  *                                    string: the value
@@ -38,6 +40,8 @@ import type { RowStore } from './row-store.ts'
  *                                    list:   generation(12) head(8) tail(8)
  *                                    set:    generation(12) members(4)
  *                                    zset:   generation(12) members(4) root(8) next node(8)
+ *                                    stream: generation(12) part of the entries(8) root(8) next node(8) next part(8)
+ *                                            length(8) trimmed(8) groups(8) added(8) last ID(16) max deleted ID(16)
  *  'l' generation(12) position(8)  an element of a list
  *  'm' …                           cluster metadata, in the meta shard
  *  'n' generation(12) node(8)      a node of a sorted set's tree, see counted-tree.ts
@@ -47,6 +51,7 @@ import type { RowStore } from './row-store.ts'
  *  's' …                           sessions, see sessions.ts
  *  'w' key                         a watched key that is missing, see absences.ts
  *  'x' generation(12) due(8) field –   a field's own expiry, in order within its hash
+ *  'y' 'z' …                       the entries and groups of a stream key, see redis-streams/stream.ts
  * ```
  *
  * A *generation* identifies one incarnation of a collection: the revision that created it and a counter within that
@@ -77,6 +82,8 @@ export const prefixes = {
   receipt: 'r',
   session: 's',
   fieldDue: 'x',
+  streamEntry: 'y',
+  streamGroup: 'z',
 } as const
 
 export const systemRows = {
@@ -94,7 +101,7 @@ export const systemRows = {
   databases: prefixes.clock + 'databases',
 } as const
 
-/** The type byte of a header. 6 is reserved for streams. */
+/** The type byte of a header. */
 export const typeBytes = { string: 1, hash: 2, list: 3, set: 4, zset: 5, stream: 6 } as const
 
 export const emptyRow: Bytes = new Uint8Array(0)
@@ -186,7 +193,7 @@ export function endOf(prefix: string): string {
 
 // --- Headers ----------------------------------------------------------------------------------------------------------
 
-export type Header = StringHeader | HashHeader | ListHeader | SetHeader | SortedSetHeader
+export type Header = StringHeader | HashHeader | ListHeader | SetHeader | SortedSetHeader | StreamHeader
 
 interface CommonHeader {
   /** Revision of the entry that last changed the key. */
@@ -236,11 +243,28 @@ export interface SortedSetHeader extends CollectionHeader {
   nextNode: number
 }
 
+/** Unlike other collections, a stream can be empty. */
+export interface StreamHeader extends CollectionHeader {
+  readonly type: 'stream'
+  /** The tree of the entries' IDs. Its generation is that of the stream followed by a part number. */
+  entries: { readonly generation: string; root: number; nextNode: number }
+  nextPart: number
+  length: number
+  /** The number of trimmed entries that are still in the tree. */
+  trimmed: number
+  groups: number
+  /** The number of entries ever added. */
+  entriesAdded: number
+  /** The last ID generated and the highest ID that XDEL has deleted (redis-streams/ids.ts). */
+  lastId: string
+  maxDeletedId: string
+}
+
 const flagExpires = 1
 const fixedBytes = 10
 const generationBytes = 12
 /** Size of the header fields after the generation. */
-const bodyBytes = { hash: 4 + 4 + 8, list: 8 + 8, set: 4, zset: 4 + 8 + 8 } as const
+const bodyBytes = { hash: 4 + 4 + 8, list: 8 + 8, set: 4, zset: 4 + 8 + 8, stream: 8 * 8 + 16 + 16 } as const
 
 /** Allocates from `arena` if one is given. */
 export function encodeHeader(header: Header, arena: Arena | null = null): Bytes {
@@ -275,6 +299,30 @@ export function encodeHeader(header: Header, arena: Arena | null = null): Bytes 
       writeNumber(bytes, at + 4, header.root)
       writeNumber(bytes, at + 12, header.nextNode)
       return bytes
+    case 'stream': {
+      const { entries, nextPart, trimmed, groups, entriesAdded } = header
+      writeLatin1(entries.generation.slice(generationBytes), bytes, at)
+      const numbers = [entries.root, entries.nextNode, nextPart, header.length, trimmed, groups, entriesAdded]
+      for (const [i, number] of numbers.entries()) writeNumber(bytes, at + 8 + 8 * i, number)
+      writeLatin1(header.lastId + header.maxDeletedId, bytes, at + 64)
+      return bytes
+    }
+  }
+}
+
+function decodeStream(common: CollectionHeader, bytes: Bytes, at: number): StreamHeader {
+  const number = (i: number) => readNumber(bytes, at + 8 * i)
+  return {
+    type: 'stream',
+    ...common,
+    entries: { generation: common.generation + numberKey(number(0)), root: number(1), nextNode: number(2) },
+    nextPart: number(3),
+    length: number(4),
+    trimmed: number(5),
+    groups: number(6),
+    entriesAdded: number(7),
+    lastId: latin1Of(bytes, at + 64, at + 80),
+    maxDeletedId: latin1Of(bytes, at + 80, at + 96),
   }
 }
 
@@ -307,6 +355,7 @@ export function decodeHeader(bytes: Bytes, hasValue = true): Header {
     return { type: 'list', ...common, head: readNumber(bytes, at), tail: readNumber(bytes, at + 8) }
   if (type === typeBytes.set && length === bodyBytes.set)
     return { type: 'set', ...common, members: readUint32(bytes, at) }
+  if (type === typeBytes.stream && length === bodyBytes.stream) return decodeStream(common, bytes, at)
   assert(
     type === typeBytes.zset && length === bodyBytes.zset,
     () => `header of type ${type} with ${bytes.length} bytes`,

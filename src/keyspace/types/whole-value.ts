@@ -19,17 +19,17 @@ export interface WholeValue {
   readonly expiresAtMs: number | null
   /**
    * A string has its value, a sorted set (score, member) pairs, and a hash (field, value, expiry) triples. The expiry
-   * is in ms as text, or empty.
+   * is in ms as text, or empty. A stream has packed items (redis-streams/items.ts).
    */
   readonly elements: readonly Bytes[]
 }
 
 export type LoadedType = (typeof loadedTypes)[number]
 
-const loadedTypes = ['string', 'hash', 'list', 'set', 'zset'] as const
+const loadedTypes = ['string', 'hash', 'list', 'set', 'zset', 'stream'] as const
 const loadModes = ['new', 'replace', 'more'] as const
 /** Number of `elements` that make up one element of each type. */
-const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2 } as const
+const parts = { string: 1, hash: 3, list: 1, set: 1, zset: 2, stream: 1 } as const
 
 export function encodeWhole({ type, how, expiresAtMs, elements }: WholeValue): Bytes {
   const { bytes: packed } = pack(elements)

@@ -1,5 +1,5 @@
 /**
- * The commands that a node runs itself instead of routing them to a shard: blocking pops, PUBLISH and SPUBLISH. They are
+ * The commands that a node runs itself instead of routing them to a shard: blocking pops and reads, PUBLISH and SPUBLISH. They are
  * built from the ports of the service that they are given, so the caller's rights apply to every step.
  */
 import {
@@ -8,10 +8,12 @@ import {
   isBlockingPop,
   parseBlockingPop,
 } from '../../api/pubsub/blocking-pops.ts'
+import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { commands, parseCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import { type Call, type CallResult, plainCall, type Service } from '../ports.ts'
+import { startRead } from '../redis-streams/blocking-read.ts'
 import { lengthCommands } from './waiting-pops.ts'
 
 type Ports = Pick<Service, 'execute' | 'channels' | 'pops'>
@@ -20,8 +22,9 @@ const subscribeCommands = /^[PS]?SUBSCRIBE$/
 
 /** Runs the call if it is one of these commands, and returns null otherwise. */
 export function executeOnNode(service: Ports, call: Call): Promise<CallResult> | null {
-  if (call.hops > 0 || commands.has(call.command)) return null
+  if (call.hops > 0 || (commands.has(call.command) && call.command[0] !== 'X')) return null
   const name = call.command.toUpperCase()
+  if (isBlockingRead(name, call.args)) return blockingRead(service, name, call)
   if (isBlockingPop(name)) return blockingPop(service, name, call)
   if (name === 'PUBLISH' || name === 'SPUBLISH') return publish(service, name, call)
   if (!subscribeCommands.test(name)) return null
@@ -82,12 +85,7 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
   rejectSession(name, call, 'wait with PubSub.WaitForElement, then send the plain pop with a session')
   const { database } = call
   const { type, keys, waitMs, plain } = checkedPop(name, call.args, database)
-  // The keys may be on several nodes, so the steps are always forwarded.
-  const step = {
-    ...plainCall('', [], call.timeoutMs),
-    database,
-    ...(call.order === undefined ? {} : { order: call.order }),
-  }
+  const step = stepOf(call)
   const isReady = async () => (await firstReady(keys, lengthReader(service, type, step))) !== null
   const pop = async () => {
     const result = await service.execute({ ...step, ...plain })
@@ -96,6 +94,33 @@ async function blockingPop(service: Ports, name: string, call: Call): Promise<Ca
   const signal = call.signal ?? new AbortController().signal
   const result = await service.pops.take({ type, keys, database, isReady, pop }, waitMs, signal)
   return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
+}
+
+async function blockingRead(service: Ports, name: string, call: Call): Promise<CallResult> {
+  if (name === 'XREADGROUP')
+    rejectSession(
+      name,
+      call,
+      'wait with PubSub.WaitForElement, then send it without BLOCK and with a session',
+    )
+  parseCall(name, call.args)
+  const step = stepOf(call)
+  const signal = call.signal ?? new AbortController().signal
+  const started = await startRead(name, call.args, (command, args) =>
+    service.execute({ ...step, command, args }),
+  )
+  if (started.kind === 'done') return started.result
+  const result = await service.pops.take({ ...started.pop, database: call.database }, started.waitMs, signal)
+  return result ?? { reply: { kind: 'nil' }, revision: 0, lagMs: 0 }
+}
+
+/** The keys may be on several nodes, so the steps of a call are always forwarded. */
+function stepOf(call: Call): Call {
+  return {
+    ...plainCall('', [], call.timeoutMs),
+    database: call.database,
+    ...(call.order === undefined ? {} : { order: call.order }),
+  }
 }
 
 function lengthReader(service: Ports, type: CollectionType, step: Call): (key: Bytes) => Promise<number> {

@@ -1,6 +1,7 @@
 /** Channels and blocking pops, as the protocols see them. Channel names and patterns are strings of one character per byte. */
 import type { CollectionType } from '../../api/pubsub/blocking-pops.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { StreamReader } from '../redis-streams/tail.ts'
 
 /** `sharded` is the separate namespace of Redis's SSUBSCRIBE. */
 export type ChannelKind = 'channel' | 'pattern' | 'sharded'
@@ -39,8 +40,10 @@ export interface KeyNotificationService {
 
 /** A pop that waits. Both functions run with the caller's rights. */
 export interface WaitingPop<Result> {
-  readonly type: CollectionType
+  readonly type: CollectionType | 'stream'
   readonly keys: readonly Bytes[]
+  /** Present for the type `stream`. */
+  readonly reader?: StreamReader
   /** The default is 0. */
   readonly database?: number | undefined
   /**

@@ -1,5 +1,5 @@
 /**
- * The clients that wait on this node for an element of a list or sorted set. Waiting is not replicated. Each key has a queue
+ * The clients that wait on this node for an element of a list, sorted set or stream. Waiting is not replicated. Each key has a queue
  * of waiters and one watch. When the key changes, the queue counts the elements and lets that many waiters run an ordinary
  * pop, oldest first. Queues on different nodes are independent, so between nodes the fastest pop wins.
  */
@@ -8,6 +8,7 @@ import { hasCode, RoundhouseError } from '../../errors.ts'
 import { type Bytes, toLatin1 } from '../../lib/bytes.ts'
 import { type Clock, sleep } from '../../lib/clock.ts'
 import { type Call, type CallResult, plainCall } from '../ports.ts'
+import { readersToWake, tailCall, tailIn } from '../redis-streams/tail.ts'
 import type { OpenWatch, WatchService } from '../watch/ports.ts'
 import type { PopService, WaitingPop } from './ports.ts'
 
@@ -51,7 +52,9 @@ export class WaitingPops implements PopService {
   }
 
   async take<Result>(pop: WaitingPop<Result>, waitMs: number, signal: AbortSignal): Promise<Result | null> {
-    const names = pop.keys.map(key => `${pop.database ?? 0} ${pop.type} ${toLatin1(key)}`)
+    const group = pop.reader?.group ?? null
+    const kind = group === null ? pop.type : `group ${group.length} ${toLatin1(group)}`
+    const names = pop.keys.map(key => `${pop.database ?? 0} ${kind} ${toLatin1(key)}`)
     const isReady = await pop.isReady()
     // An element that is popped for a caller that has gone is lost.
     if (signal.aborted) return null
@@ -79,9 +82,9 @@ export class WaitingPops implements PopService {
     })
   }
 
-  private queueOf(name: string, key: Bytes, { type, database = 0 }: WaitingPop<unknown>): KeyQueue {
+  private queueOf(name: string, key: Bytes, pop: WaitingPop<unknown>): KeyQueue {
     const queue =
-      this.queues.get(name) ?? new KeyQueue(this.options, database, key, type, () => this.queues.delete(name))
+      this.queues.get(name) ?? new KeyQueue(this.options, key, pop, () => this.queues.delete(name))
     this.queues.set(name, queue)
     return queue
   }
@@ -126,7 +129,9 @@ class KeyQueue {
   private readonly options: WaitingPopsOptions
   private readonly database: number
   private readonly key: Bytes
-  private readonly type: CollectionType
+  private readonly type: WaitingPop<unknown>['type']
+  /** Each consumer group of a stream has a queue of its own. */
+  private readonly group: Bytes | null
   private readonly onEnd: () => void
   /**
    * One timer for each element that a woken client is about to pop, oldest first. Claims only keep one element from waking
@@ -138,17 +143,12 @@ class KeyQueue {
   private isDue = false
   private isRetrying = false
 
-  constructor(
-    options: WaitingPopsOptions,
-    database: number,
-    key: Bytes,
-    type: CollectionType,
-    onEnd: () => void,
-  ) {
+  constructor(options: WaitingPopsOptions, key: Bytes, pop: WaitingPop<unknown>, onEnd: () => void) {
     this.options = options
-    this.database = database
+    this.database = pop.database ?? 0
     this.key = key
-    this.type = type
+    this.type = pop.type
+    this.group = pop.reader?.group ?? null
     this.onEnd = onEnd
     void this.run()
   }
@@ -203,8 +203,8 @@ class KeyQueue {
     this.isServing = true
     while (this.isDue) {
       this.isDue = false
-      for (let left = await this.available(); left > 0 && this.hasWaiters; left = await this.available())
-        await Promise.all([...this.waiters].slice(0, left).map(waiter => this.wake(waiter)))
+      for (let ready = await this.ready(); ready.length > 0; ready = await this.ready())
+        await Promise.all(ready.filter(waiter => this.waiters.has(waiter)).map(waiter => this.wake(waiter)))
     }
     this.isServing = false
   }
@@ -220,25 +220,28 @@ class KeyQueue {
     return waiter.tryPop()
   }
 
-  /** The number of unclaimed elements. A key of another type counts as empty. */
-  private async available(): Promise<number> {
-    if (!this.hasWaiters) return 0
+  /** Returns the waiters for which there are unclaimed elements. A key of another type counts as empty. */
+  private async ready(): Promise<Waiter[]> {
+    if (!this.hasWaiters) return []
+    const { key, type, waiters, claims } = this
     const { execute, timeoutMs, clock } = this.options
+    const [command, args] = type === 'stream' ? tailCall(key, this.group) : [lengthCommands[type], [key]]
     try {
-      const { reply } = await execute({
-        ...plainCall(lengthCommands[this.type], [this.key], timeoutMs),
-        database: this.database,
-      })
-      return reply.kind === 'count' ? Number(reply.count) - this.claims.length : 0
+      const { reply } = await execute({ ...plainCall(command, args, timeoutMs), database: this.database })
+      if (type === 'stream') return readersToWake(key, tailIn(reply), waiters, claims.length)
+      const available = reply.kind === 'count' ? Number(reply.count) - claims.length : 0
+      return available > 0 ? [...waiters].slice(0, available) : []
     } catch (error) {
-      if (hasCode(error, 'WRONG_TYPE') || this.isRetrying) return 0
+      if (hasCode(error, 'WRONG_TYPE') || hasCode(error, 'NO_STREAM_KEY_GROUP'))
+        return type === 'stream' ? readersToWake(key, null, waiters, 0) : []
+      if (this.isRetrying) return []
       // The shard has no leader, or the node is stopping.
       this.isRetrying = true
       clock.after(retryMs, () => {
         this.isRetrying = false
         void this.serve()
       })
-      return 0
+      return []
     }
   }
 }

@@ -5,6 +5,7 @@
 
 import { setMaxListeners } from 'node:events'
 import { isBlockingPop } from '../../api/pubsub/blocking-pops.ts'
+import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { type Caller, requireIdentity, requireNode } from '../../auth/caller.ts'
 import type { Principal } from '../../auth/principal.ts'
 import { RoundhouseError } from '../../errors.ts'
@@ -131,7 +132,8 @@ export class ClusterNodeHandlers {
       })
     }
     // A waiting pop reserves no memory for its response, or a few of them would block the push that they wait for.
-    if (isBlockingPop(message.command.toUpperCase())) run()
+    const name = message.command.toUpperCase()
+    if (isBlockingPop(name) || (name[0] === 'X' && isBlockingRead(name, argumentsOf(message)))) run()
     else
       memory.admit(this.timeoutMs(arrival.deadlineMs), run, rejection =>
         fail(answer, memory, rejection, onUnexpected),
@@ -254,6 +256,10 @@ function arrivalOf(call: Unary<CommandRequest>): UnaryArrival<CommandRequest> {
     },
     onCancelled: run => void call.once('cancelled', run),
   }
+}
+
+function argumentsOf({ key, args }: CommandRequest): readonly Buffer[] {
+  return key === '' ? args : [Buffer.from(key), ...args]
 }
 
 /** Only a node may send a hop count or name the shard of a call. */

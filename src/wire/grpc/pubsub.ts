@@ -15,6 +15,7 @@ import {
 import { encodeMessage } from '../../net/grpc/proto-io.ts'
 import { isExpected, statusOf } from '../../net/grpc/status.ts'
 import { waitForElement } from '../../node/pubsub/commands.ts'
+import { waitForEntry } from '../../node/redis-streams/wait-for-entry.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { Subscription } from '../shared/subscription.ts'
 import type { Call, Handlers } from './call.ts'
@@ -104,7 +105,7 @@ export class PubSubHandlers {
   }
 
   private readonly waitForElement: Serve<WaitForElementRequest> = async (
-    { type, keys, waitMs },
+    { type, keys, waitMs, afterIds, group, count },
     call,
     signal,
   ) => {
@@ -121,13 +122,14 @@ export class PubSubHandlers {
       })
     signal.addEventListener('abort', () => cancelKeepAlive(), { once: true })
     keepAlive()
-    const key = await waitForElement(call.principal.service, {
-      type: type === WaitForElementRequest_Type.SORTED_SET ? 'zset' : 'list',
-      keys,
-      waitMs,
-      timeoutMs: messageTimeoutMs,
-      signal,
-    })
+    const { service } = call.principal
+    const wait = { keys, waitMs, timeoutMs: messageTimeoutMs, signal }
+    const key = await (type === WaitForElementRequest_Type.STREAM
+      ? waitForEntry(service, { ...wait, afterIds, group, count })
+      : waitForElement(service, {
+          ...wait,
+          type: type === WaitForElementRequest_Type.SORTED_SET ? 'zset' : 'list',
+        }))
     const result: WaitForElementResponse['result'] =
       key === null ? { $case: 'timedOut', value: true } : { $case: 'readyKey', value: key as Buffer }
     call.write(encodeMessage(WaitForElementResponse, { result }))

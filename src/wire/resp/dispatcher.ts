@@ -20,6 +20,7 @@ import { databaseCommands } from './databases.ts'
 import { neverQueued } from './lanes.ts'
 import { checkArity, type OwnCommand, ownKeysOf, type RespReply } from './own-command.ts'
 import { pubsubCommands } from './pubsub-commands.ts'
+import { runStreamForm } from './redis-streams.ts'
 import { serverCommands } from './server-commands.ts'
 import { transactionCommands } from './transaction-commands.ts'
 import { RespError } from './values.ts'
@@ -78,7 +79,7 @@ export class Dispatcher {
       return own.run(conversation, args)
     }
     if (isListening && name === 'PING') return pongOf(args)
-    return this.execute(conversation, written, args)
+    return runStreamForm(conversation, name, args) ?? this.execute(conversation, written, args)
   }
 
   /** `name` is the command as the client wrote it. */

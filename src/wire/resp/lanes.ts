@@ -3,6 +3,7 @@
  * shard (node/routing/call-order.ts), but only if they reach all of their shards in one step. Every other command waits
  * for its predecessors and blocks its successors.
  */
+import { isBlockingRead } from '../../api/redis-streams/read-arguments.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command } from '../../commands/command.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
@@ -46,7 +47,7 @@ export function laneOf(
   }
   const fixed = fixedLanes.get(name)
   if (fixed !== undefined) return fixed
-  if (isOwn) return exclusiveLane
+  if (isOwn || isBlockingRead(name, args)) return exclusiveLane
   const command = commands.get(name)
   if (command === undefined || command.keys === 'none') return localLane
   if (!reachesShardsAtOnce(command, args)) return exclusiveLane

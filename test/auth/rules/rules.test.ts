@@ -112,6 +112,8 @@ describe('the rights that a command needs', () => {
     for (const { name, isInternal, arity, operations, keys } of commands.values()) {
       if (isInternal === true || operations !== undefined || keys === 'stored') continue
       const args = Array.from({ length: Math.max(arity.min, 1) }, () => fromLatin1('1'))
+      if (keys === 'streams')
+        args.splice(0, args.length, ...'NOACK NOACK NOACK STREAMS k 0'.split(' ').map(fromLatin1))
       const found = needsOf(name, args)
       assert.ok(found !== null, name)
       if (keys !== 'none' && found.kind === 'objects') assert.ok(found.needs.length > 0, name)

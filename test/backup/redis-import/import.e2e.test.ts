@@ -130,6 +130,47 @@ describe('an import from Redis', () => {
   )
 
   it(
+    'copies streams with their groups, consumers and pending entries',
+    withRedis(async () => {
+      await all([
+        ['XGROUP', 'CREATE', 'empty', 'g', '$', 'MKSTREAM'],
+        ...long.map((each, i) => ['XADD', 'events', `${i + 1}-1`, 'n', each, 'n', '\xff'.repeat(400)]),
+        ['XGROUP', 'CREATE', 'events', 'g\xff', '0'],
+        ['XREADGROUP', 'GROUP', 'g\xff', 'a', 'COUNT', '30', 'STREAMS', 'events', '>'],
+        ['XCLAIM', 'events', 'g\xff', 'b', '0', '2-1', 'IDLE', '900000', 'RETRYCOUNT', '7'],
+        ['XGROUP', 'CREATECONSUMER', 'events', 'g\xff', 'idle'],
+        ['XDEL', 'events', '3-1', `${long.length}-1`],
+      ])
+      assert.equal(await run(), 'imported: 2 keys\n')
+      for (const call of [
+        ['XRANGE', 'events', '-', '+'],
+        ['XINFO', 'GROUPS', 'events'],
+        ['XINFO', 'GROUPS', 'empty'],
+        ['XPENDING', 'events', 'g\xff'],
+      ])
+        assert.deepEqual(await target.call(call), await source.call(call))
+      const idle = (await target.call([
+        'XPENDING',
+        'events',
+        'g\xff',
+        'IDLE',
+        '800000',
+        '-',
+        '+',
+        '9',
+      ])) as unknown[][]
+      assert.deepEqual(
+        idle.map(([id, consumer, , deliveries]) => [id, consumer, deliveries]),
+        [['2-1', 'b', 7]],
+      )
+      assert.match(
+        String(await target.call(['XADD', 'events', `${long.length}-1`, 'a', '1'])),
+        /equal or smaller/,
+      )
+    }),
+  )
+
+  it(
     'keeps existing keys, and replaces them on request',
     withRedis(async () => {
       await all([
@@ -151,8 +192,7 @@ describe('an import from Redis', () => {
     'reports keys that cannot be stored and keys in other databases',
     withRedis(async () => {
       await all([
-        ['XADD', 'events', '*', 'a', '1'],
-        ['XADD', 'events2', '*', 'a', '1'],
+        ['XGROUP', 'CREATE', 'events', 'g'.repeat(513), '$', 'MKSTREAM'],
         ['SET', '', 'nameless'],
         ['SET', 'n'.repeat(1_025), 'long name'],
         ['SET', 'too large', 'x'.repeat(8 * 1024 * 1024 + 1)],
@@ -165,7 +205,7 @@ describe('an import from Redis', () => {
       const { exit, out, err } = await attempt([url()])
       assert.equal(exit, 1)
       assert.equal(out, 'imported: 1 key\n')
-      assert.match(err, /^not imported: 2 keys of type stream, such as "events2?"$/m)
+      assert.match(err, /^not imported: 1 key with a stream entry, group name .*, such as "events"$/m)
       assert.match(err, /^not imported: 1 key with an empty name, such as ""$/m)
       assert.match(err, /^not imported: 1 key with a name over 1024 bytes, such as "nnn/m)
       assert.match(err, /^not imported: 2 keys with more than 8 MiB in one value, such as "too /m)
@@ -175,7 +215,7 @@ describe('an import from Redis', () => {
         [other.exit, JSON.parse(other.out)],
         [
           0,
-          { ...{ keys: 1, kept: 0, expired: 0, left_out: [] }, other_databases: [{ database: 0, keys: 7 }] },
+          { ...{ keys: 1, kept: 0, expired: 0, left_out: [] }, other_databases: [{ database: 0, keys: 6 }] },
         ],
       )
       assert.equal(await target.call(['GET', 'elsewhere']), '1')

@@ -124,6 +124,23 @@ SET e 1                                      e set
 DEL d                                        d del
 RPUSH d 1                                    d rpush
 SET d 1                                      d set
+XADD xs 1 f v                                xs xadd
+XADD xs MAXLEN 5 2 f v                       xs xadd
+XADD xs MAXLEN 2 3 f v                       xs xadd, xs xtrim
+XGROUP CREATE xs g 0                         xs xgroup-create
+XREADGROUP GROUP g c STREAMS xs >            xs xgroup-createconsumer
+XREADGROUP GROUP g c STREAMS xs 0
+XCLAIM xs g d 0 2                            xs xgroup-createconsumer
+XAUTOCLAIM xs g c 0 0
+XACK xs g 2
+XGROUP CREATECONSUMER xs g e                 xs xgroup-createconsumer
+XGROUP DELCONSUMER xs g e                    xs xgroup-delconsumer
+XGROUP SETID xs g 0                          xs xgroup-setid
+XGROUP DESTROY xs g                          xs xgroup-destroy
+XDEL xs 3                                    xs xdel
+XTRIM xs MAXLEN 1
+XTRIM xs MAXLEN 0                            xs xtrim
+XSETID xs 9                                  xs xsetid
 FLUSHALL
 `
 

@@ -152,6 +152,19 @@ ttl 2 1 1 1 fast readonly
 type 2 1 1 1 fast readonly
 unlink -2 1 -1 1 fast write
 wait 3 0 0 0 noscript
+xack -4 1 1 1 fast write
+xadd -5 1 1 1 denyoom fast write
+xautoclaim -6 1 1 1 fast write
+xclaim -6 1 1 1 fast write
+xdel -3 1 1 1 fast write
+xlen 2 1 1 1 fast readonly
+xpending -3 1 1 1 readonly
+xrange -4 1 1 1 readonly
+xread -4 0 0 0 blocking movablekeys readonly
+xreadgroup -7 0 0 0 blocking movablekeys write
+xrevrange -4 1 1 1 readonly
+xsetid -3 1 1 1 denyoom fast write
+xtrim -4 1 1 1 write
 zadd -4 1 1 1 denyoom fast write
 zcard 2 1 1 1 fast readonly
 zcount 4 1 1 1 fast readonly
@@ -187,7 +200,7 @@ zunionstore -4 1 1 1 denyoom movablekeys write
 `
 
 /** Redis treats these as container commands and reports the keys per subcommand. */
-const families = ['OBJECT', 'MEMORY']
+const families = ['OBJECT', 'MEMORY', 'XGROUP', 'XINFO']
 
 describe('the output of COMMAND', () => {
   const lines = new Map(

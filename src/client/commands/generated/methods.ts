@@ -39,6 +39,7 @@ const zinterOptions = { weights: list, aggregate: oneOf('SUM', 'MIN', 'MAX') }
 const zunionstoreOptions = { weights: list, aggregate: oneOf('SUM', 'MIN', 'MAX') }
 const zinterstoreOptions = { weights: list, aggregate: oneOf('SUM', 'MIN', 'MAX') }
 const zintercardOptions = { limit: any() }
+const xsetidOptions = { entriesadded: any(), maxdeletedid: any() }
 const georadiusOptions = { count: any(), any: flag, asc: flag, desc: flag }
 const georadiusbymemberOptions = { count: any(), any: flag, asc: flag, desc: flag }
 const georadiusRoOptions = { count: any(), any: flag, asc: flag, desc: flag }
@@ -65,7 +66,7 @@ export const generatedMethods = {
   delex: method('DELEX', 'boolean', (key: Input, ...options: [options?: types.DelexOptions]) => [key, ...wordsOf(options, delexOptions, 'DELEX')]),
   /** Returns how many of the keys exist; a key named twice counts twice. */
   exists: method('EXISTS', 'integer', (...keys: Input[]) => [...keys]),
-  /** Returns the type of a key: string, hash, list, set, zset or none. */
+  /** Returns the type of a key: string, hash, list, set, zset, stream or none. */
   type: method('TYPE', 'text', (key: Input) => [key]),
   /** Sets the time to live of a key in seconds. */
   expire: method('EXPIRE', 'boolean', (key: Input, seconds: Duration, ...options: [options?: types.ExpireOptions]) => [key, converted(amount(1_000), seconds), ...wordsOf(options, expireOptions, 'EXPIRE')]),
@@ -343,6 +344,14 @@ export const generatedMethods = {
   zdiffstore: method('ZDIFFSTORE', 'integer', (destination: Input, keys: readonly Input[]) => [destination, ...counted('ZDIFFSTORE', keys)]),
   /** Returns the size of the intersection of sorted sets, counting up to LIMIT. */
   zintercard: method('ZINTERCARD', 'integer', (keys: readonly Input[], ...options: [options?: types.ZintercardOptions]) => [...counted('ZINTERCARD', keys), ...wordsOf(options, zintercardOptions, 'ZINTERCARD')]),
+  /** Returns the number of entries in a stream key. */
+  xlen: method('XLEN', 'integer', (key: Input) => [key]),
+  /** Deletes entries from a stream key; returns how many existed. */
+  xdel: method('XDEL', 'integer', (key: Input, ...ids: Input[]) => [key, ...ids]),
+  /** Sets the last generated ID of a stream key. */
+  xsetid: method('XSETID', 'done', (key: Input, id: Input, ...options: [options?: types.XsetidOptions]) => [key, id, ...wordsOf(options, xsetidOptions, 'XSETID')]),
+  /** Acknowledges entries that a group has delivered; returns how many were pending. */
+  xack: method('XACK', 'integer', (key: Input, group: Input, ...ids: Input[]) => [key, group, ...ids]),
   /** Sets a bit, padding the string with zeros if needed, and returns the previous bit. */
   setbit: method('SETBIT', 'integer', (key: Input, offset: number, bit: 0 | 1) => [key, offset, bit]),
   /** Returns a bit of a string, or 0 past its end. */

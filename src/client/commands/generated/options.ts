@@ -333,6 +333,14 @@ export interface ZintercardOptions {
   readonly LIMIT?: number | undefined
 }
 
+/** `XSETID key id [ENTRIESADDED count] [MAXDELETEDID id]` */
+export interface XsetidOptions {
+  readonly entriesadded?: number | undefined
+  readonly ENTRIESADDED?: number | undefined
+  readonly maxdeletedid?: Input | undefined
+  readonly MAXDELETEDID?: Input | undefined
+}
+
 /** `GEORADIUS key longitude latitude radius M | KM | FT | MI [WITHCOORD] [WITHDIST] [WITHHASH] [COUNT count [ANY]] [ASC | DESC] [STORE key | STOREDIST key]` */
 export interface GeoradiusOptions {
   readonly count?: number | undefined

@@ -55,15 +55,29 @@ export interface WaitForElementRequest {
   keys: Buffer[];
   /** 0 waits until the call is canceled. */
   waitMs: number;
+  /** For XREAD: one ID per key. The key is ready when it has an entry with a higher ID. */
+  afterIds: string[];
+  /** For XREADGROUP: a key is ready when it has entries that this group has not delivered, or when it is gone. */
+  group?:
+    | Buffer
+    | undefined;
+  /** With `group`: the most entries that the caller will read, or 0 for all. */
+  count: number;
 }
 
-export const WaitForElementRequest_Type = { LIST: 0, SORTED_SET: 1 } as const;
+export const WaitForElementRequest_Type = {
+  LIST: 0,
+  SORTED_SET: 1,
+  /** STREAM - A stream key. It needs either `after_ids` or `group`. */
+  STREAM: 2,
+} as const;
 
 export type WaitForElementRequest_Type = typeof WaitForElementRequest_Type[keyof typeof WaitForElementRequest_Type];
 
 export namespace WaitForElementRequest_Type {
   export type LIST = typeof WaitForElementRequest_Type.LIST;
   export type SORTED_SET = typeof WaitForElementRequest_Type.SORTED_SET;
+  export type STREAM = typeof WaitForElementRequest_Type.STREAM;
 }
 
 export interface WaitForElementResponse {
@@ -413,7 +427,7 @@ export const ChannelMessage: MessageFns<ChannelMessage> = {
 };
 
 function createBaseWaitForElementRequest(): WaitForElementRequest {
-  return { type: 0, keys: [], waitMs: 0 };
+  return { type: 0, keys: [], waitMs: 0, afterIds: [], group: undefined, count: 0 };
 }
 
 export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
@@ -426,6 +440,15 @@ export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
     }
     if (message.waitMs !== 0) {
       writer.uint32(24).uint32(message.waitMs);
+    }
+    for (const v of message.afterIds) {
+      writer.uint32(34).string(v!);
+    }
+    if (message.group !== undefined) {
+      writer.uint32(42).bytes(message.group);
+    }
+    if (message.count !== 0) {
+      writer.uint32(48).uint32(message.count);
     }
     return writer;
   },
@@ -467,6 +490,30 @@ export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
             message.waitMs = reader.uint32();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.afterIds.push(reader.string());
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.group = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -487,6 +534,9 @@ export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
     message.type = object.type ?? 0;
     message.keys = object.keys?.map((e) => e) || [];
     message.waitMs = object.waitMs ?? 0;
+    message.afterIds = object.afterIds?.map((e) => e) || [];
+    message.group = object.group ?? undefined;
+    message.count = object.count ?? 0;
     return message;
   },
 };
