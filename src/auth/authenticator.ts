@@ -28,6 +28,8 @@ export interface Credentials {
   readonly rejection: RoundhouseError | null
   /** Whether callers can log in with a password. */
   readonly hasUsers: boolean
+  /** The names in the users file. Absent without users and rules. The caller must check the right to list them. */
+  userNames?(): readonly string[]
   /** The principal by the connection alone. */
   connected(): Principal
   /** The principal of one HTTP or gRPC request, by its headers. Throws or rejects with UNAUTHENTICATED or OVERLOADED. */
@@ -124,6 +126,10 @@ class UserCredentials implements Credentials {
     this.principalOf = principalOf
     this.origin = origin
     this.certificate = certificate
+  }
+
+  userNames(): readonly string[] {
+    return [...(this.access.files.users?.keys() ?? [])]
   }
 
   connected(): Principal {

@@ -22,6 +22,7 @@ import type {
   WatchService,
 } from '../node/watch/ports.ts'
 import { flushPermitted, usedDatabasesOf } from './databases.ts'
+import { guardedTracking } from './guarded-tracking.ts'
 import { type CommandNeeds, firstKeyActions, needsOf } from './rules/needs.ts'
 import { type Action, keyObject, objectOf, type Rights } from './rules/rights.ts'
 
@@ -178,6 +179,7 @@ export function guardedService(service: Service, guard: Guard): Service {
     geoWatches: guardedGeoWatches(service.geoWatches, authorize),
     channels: guardedChannels(service.channels, authorize, guard),
     keyNotifications: service.keyNotifications,
+    tracking: guardedTracking(service.tracking, guard),
     // A waiter reads and pops through its own guarded calls.
     pops: service.pops,
     scanCursors: {

@@ -2,10 +2,12 @@
  * The caller of a request. Every request of every protocol carries one, and a protocol reaches the node only through
  * `service`. A protocol that ignores authentication therefore gets a node that rejects its calls.
  */
+import { databaseCount } from '../api/databases.ts'
 import { RoundhouseError } from '../errors.ts'
 import type { PeerService, Service } from '../node/ports.ts'
 import { type Caller, requireAdmin, requireNode } from './caller.ts'
 import { type Guard, guardedService, noPeerService } from './guarded-service.ts'
+import { keyObject } from './rules/rights.ts'
 
 /**
  * What a request requires before its handler runs. Rights on keys, streams and channels are checked by `service`.
@@ -17,11 +19,21 @@ import { type Guard, guardedService, noPeerService } from './guarded-service.ts'
  * | `client`  | any certificate   | a known user        |
  * | `monitor` | any certificate   | `read` on cluster   |
  * | `operate` | any certificate   | `admin` on cluster  |
+ * | `inspect` | any certificate   | `read` on all data  |
  * | `status`  | admin certificate | `read` on cluster   |
  * | `admin`   | admin certificate | `admin` on cluster  |
  * | `node`    | node certificate  | a node's proof      |
  */
-export type Need = 'anyone' | 'health' | 'client' | 'monitor' | 'operate' | 'status' | 'admin' | 'node'
+export type Need =
+  | 'anyone'
+  | 'health'
+  | 'client'
+  | 'monitor'
+  | 'operate'
+  | 'inspect'
+  | 'status'
+  | 'admin'
+  | 'node'
 
 export interface Principal {
   /** The user's name; null if the caller has not identified itself. */
@@ -88,6 +100,12 @@ export function rejectedPrincipal({ service }: NodePorts, error: RoundhouseError
   }
 }
 
+const allData = [
+  'geo:*',
+  'channel:*',
+  ...Array.from({ length: databaseCount }, (_, database) => keyObject(database, '*')),
+]
+
 /** How error messages name a caller that has not identified itself. */
 export const anonymous = 'a caller without a name'
 
@@ -97,6 +115,7 @@ export function guardedPrincipal(node: Service, guard: Guard, user: string | nul
     if (need === 'anyone' || need === 'health') return true
     if (need === 'node') return false
     const rights = guard.rights()
+    if (need === 'inspect') return allData.every(object => rights.may('read', object))
     if (need === 'client' || rights.may('admin', 'cluster')) return true
     return clusterActionOf(need) === 'read' && rights.may('read', 'cluster')
   }

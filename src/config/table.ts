@@ -203,6 +203,13 @@ export const table = {
     'How long a command may take before it fails.',
     { isSafeByDefault: true },
   ),
+  slowlogThresholdMs: setting(
+    'slowlog_threshold',
+    duration('1ms', '1h', 'no slow log'),
+    100,
+    'A Redis command that takes this long is recorded for SLOWLOG. 0 disables the slow log.',
+    { isSafeByDefault: true },
+  ),
   cleanupIntervalMs: setting(
     'cleanup_interval',
     duration('100ms', '1h'),

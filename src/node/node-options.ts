@@ -89,6 +89,7 @@ export type MemoryBudgets = Readonly<
     | 'memtablesBytes'
     | 'changesBytes'
     | 'scanCursorsBytes'
+    | 'trackingBytes'
     | 'callsBytes'
     | 'publishedBytes'
     | 'uncommittedBytes',

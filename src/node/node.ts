@@ -53,6 +53,7 @@ import { ScanCursors } from './routing/scan-cursors.ts'
 import { batchCommand } from './routing/write-batch.ts'
 import { SessionPressure } from './session-pressure.ts'
 import { Streams } from './streams/streams.ts'
+import { Tracking } from './tracking/tracking.ts'
 import { geoChanges } from './watch/watched-changes.ts'
 import { Watches } from './watch/watches.ts'
 
@@ -83,6 +84,7 @@ export class Node implements Service, PeerService {
   readonly channels: Channels
   readonly pops: WaitingPops
   readonly keyNotifications: KeyNotifications
+  readonly tracking: Tracking
   private readonly promptExpiry: PromptExpiry
   readonly copies: ShardCopies
   readonly metrics: MetricsSampler
@@ -279,9 +281,15 @@ export class Node implements Service, PeerService {
       ...{ watches: this.watches, channels: this.channels, clock },
       onBegin: () => this.promptExpiry.start(),
     })
+    this.tracking = new Tracking({
+      watches: this.watches,
+      clock,
+      bytesMax: memory?.trackingBytes,
+      onBegin: () => this.promptExpiry.start(),
+    })
     this.promptExpiry = new PromptExpiry({
       ...{ clock, peers, others },
-      hasListeners: () => this.keyNotifications.areWanted,
+      hasListeners: () => this.keyNotifications.areWanted || this.tracking.isWanted,
       sweep: () => host.sweep(),
     })
     this.metrics = new MetricsSampler({
@@ -491,6 +499,7 @@ export class Node implements Service, PeerService {
       stream_batches: this.streams.counters.batches,
       stream_records: this.streams.counters.records,
       stream_reads: this.streams.counters.reads,
+      ...this.tracking.stats(),
       blocked_pops: this.pops.size,
       stream_waiting: this.streams.waiting,
       watches: this.watches.size + this.movements.size,

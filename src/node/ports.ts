@@ -8,6 +8,7 @@ import type { StreamRecord } from '../metadata/metadata.ts'
 import type { Outbox, PeerMessage, ReplicaState, RowsDigest, SnapshotManifest } from '../shard/ports.ts'
 import type { ChannelService, KeyNotificationService, PopService } from './pubsub/ports.ts'
 import type { CallOrder } from './routing/call-order.ts'
+import type { TrackingService } from './tracking/ports.ts'
 import type { GeoWatchService, WatchService } from './watch/ports.ts'
 
 /** A node's interfaces: `Service` for client protocols, `PeerService` for other nodes, and `Peers` for calling them. */
@@ -111,6 +112,7 @@ export interface Service {
   readonly geoWatches: GeoWatchService
   readonly channels: ChannelService
   readonly keyNotifications: KeyNotificationService
+  readonly tracking: TrackingService
   readonly pops: PopService
   readonly scanCursors: ScanCursorService
   readonly replication: ReplicationService

@@ -23,6 +23,8 @@ export interface MemoryPlan {
   /** The recent changes of keys, which watches resume from. Those of geo objects get the same amount. */
   readonly changesBytes: number
   readonly scanCursorsBytes: number
+  /** The keys that Redis clients cache (CLIENT TRACKING). */
+  readonly trackingBytes: number
   /** The arguments of the calls in flight. Beyond it, connections are slowed down. */
   readonly busyCallsBytes: number
   /** Hard limits. Beyond them, calls are rejected, messages to a node are dropped, or a connection is closed. */
@@ -45,6 +47,7 @@ export function planMemory(limitBytes: number): MemoryPlan {
     journalCacheBytes: share(32, 64),
     changesBytes: share(32, 64),
     scanCursorsBytes: share(128, 8),
+    trackingBytes: share(32, 64),
     busyCallsBytes: share(64),
     callsBytes: share(4, 256),
     uncommittedBytes: share(8, 256),

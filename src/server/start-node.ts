@@ -329,6 +329,7 @@ async function bind(
     isKeyed: name =>
       ['first', 'all', 'alternate', 'pair'].includes(commands.get(name.toUpperCase())?.keys ?? ''),
     messageTimeoutMs: settings.messageTimeoutMs,
+    slowlogThresholdMs: settings.slowlogThresholdMs,
     clock: systemClock,
     openFilesMax: openFiles,
     limits: { connectionBytesMax: plan.connectionBytes, allBytesMax: plan.allConnectionsBytes },

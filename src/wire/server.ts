@@ -56,7 +56,7 @@ export function createServer(given: ServerOptions): Server {
   const http = httpService(options, service, connections)
   const http1 = new Http1Wire(http, options.messageTimeoutMs)
   const http2 = new Http2Requests(http, options.messageTimeoutMs)
-  const redis = new Dispatcher(options)
+  const redis = new Dispatcher(options, connections)
   const wires: readonly Wire[] = [new Http2Wire([grpc, http2]), http1, new RespWire(redis, 'standalone')]
   /** These need ports of their own, because their first bytes do not distinguish them from the others. */
   const apart: readonly Wire[] = [

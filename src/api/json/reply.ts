@@ -3,8 +3,20 @@ import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import { convertNested, type NestedForm } from '../nested.ts'
 import { jsonOf } from './bytes.ts'
 
-/** Returns `{type, reply, revision, …}`. `type` lets a program distinguish the kinds of reply. */
+/**
+ * Returns `{type, reply, revision, …}`, which `jsonText` can print. `type` lets a program distinguish the kinds of reply.
+ * `lag_ms` is present if a stale read may have lagged.
+ */
 export function replyJson(response: CommandResponse): Record<string, unknown> {
+  return { ...resultJson(response), ...(response.lagMs > 0 ? { lag_ms: response.lagMs } : {}) }
+}
+
+/** An integer stays a bigint if a number would round it. */
+function exactInteger(value: bigint): number | bigint {
+  return Number.isSafeInteger(Number(value)) ? Number(value) : value
+}
+
+function resultJson(response: CommandResponse): Record<string, unknown> {
   const reply = response.response
   const revision = Number(response.revision)
   switch (reply?.$case) {
@@ -20,7 +32,7 @@ export function replyJson(response: CommandResponse): Record<string, unknown> {
         revision,
       }
     case 'count':
-      return { type: 'count', reply: Number(reply.value), revision }
+      return { type: 'count', reply: exactInteger(reply.value), revision }
     case 'list':
       return {
         type: 'list',
@@ -44,7 +56,7 @@ const nestedJson: NestedForm<unknown> = {
   bytes: jsonOf,
   status: jsonOf,
   error: text => ({ error: jsonOf(text) }),
-  integer: Number,
+  integer: exactInteger,
   array: items => items,
   pairs: pairs => pairs.map(([key, value]) => ({ key, value })),
 }

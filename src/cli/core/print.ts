@@ -2,6 +2,7 @@
 
 import { utf8Of } from '../../api/json/bytes.ts'
 import { keyOf } from '../../api/json/reply.ts'
+import { jsonText } from '../../api/json/text.ts'
 import { convertNested, type NestedForm } from '../../api/nested.ts'
 import type { CommandResponse, KeyValue } from '../../gen/clusterpb/cluster.ts'
 import type { Input, Output, Shell } from './shell.ts'
@@ -127,7 +128,7 @@ function listText(items: readonly KeyValue[]): string {
 }
 
 export function printJson(output: Output, value: unknown): void {
-  output.write(`${JSON.stringify(value)}\n`)
+  output.write(`${jsonText(value)}\n`)
 }
 
 export const isJson = ({ options }: Pick<Input, 'options'>) => options.output === 'json'

@@ -31,7 +31,8 @@ export function commandRoute(run: Run): Route {
       if (name === undefined) throw invalidArgument('command')
       const result = await run(request, Buffer.from(name).toString(), args, read)
       // Convert through the gRPC message, so that both protocols return the same result.
-      return json(replyJson(CommandResponse.decode(encodeResponse(result, 0n))))
+      const reply = replyJson(CommandResponse.decode(encodeResponse(result, 0n)))
+      return json(read === 'stale' ? { lag_ms: 0, ...reply } : reply)
     },
   }
 }

@@ -1,4 +1,5 @@
 /** The request and response types that routes use, independent of the HTTP version. */
+import { jsonText } from '../../api/json/text.ts'
 import type { Principal } from '../../auth/principal.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Connection } from '../shared/connections.ts'
@@ -42,7 +43,7 @@ export function json(
   status = 200,
   headers: Readonly<Record<string, string>> = {},
 ): HttpResponse {
-  const body = Buffer.from(`${JSON.stringify(value)}\n`)
+  const body = Buffer.from(`${jsonText(value)}\n`)
   return { status, headers: { 'content-type': 'application/json', ...headers }, body }
 }
 

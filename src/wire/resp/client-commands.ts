@@ -4,6 +4,7 @@ import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
 import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
+import { redirectId, trackingSubcommands } from './tracking-commands.ts'
 import { array, integer, ok, RespError, redisVersion, text } from './values.ts'
 
 const noPassword =
@@ -64,7 +65,9 @@ async function logIn(conversation: Conversation, user: Buffer, password: Buffer)
     const principal = await credentials.login(toUtf8(user), toUtf8(password))
     // The subscriptions were authorized for the previous user.
     conversation.subscriptions.clear()
+    const isOtherUser = principal.key !== conversation.principal.key
     conversation.principal = principal
+    if (isOtherUser) conversation.tracking?.changeUser()
   } catch (error) {
     throw isError(error, 'UNAUTHENTICATED') ? new RespError(wrongPassword) : error
   }
@@ -78,8 +81,9 @@ function nameOf(bytes: Buffer): string {
 }
 
 const client: Run<RedisValue> = (conversation, [first, ...args]) => {
-  const { principal, dispatcher, library } = conversation
-  switch (toLatin1(first!).toUpperCase()) {
+  const { principal, library } = conversation
+  const subcommand = toLatin1(first!).toUpperCase()
+  switch (subcommand) {
     case 'ID':
       return integer(conversation.id)
     case 'GETNAME':
@@ -99,7 +103,11 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
       return text(`${lineOf(conversation)}\n`)
     case 'LIST':
       principal.authorize('monitor', 'list clients')
-      return text([...dispatcher.conversations.values()].map(each => `${lineOf(each)}\n`).join(''))
+      return text(
+        listed(conversation, args.map(toLatin1))
+          .map(each => `${lineOf(each)}\n`)
+          .join(''),
+      )
     case 'KILL':
       principal.authorize('operate', 'end connections')
       return kill(conversation, args.map(toLatin1))
@@ -116,7 +124,27 @@ const client: Run<RedisValue> = (conversation, [first, ...args]) => {
     case 'NO-TOUCH':
       return ok
   }
-  return unknownSubcommand('CLIENT', first)
+  return trackingSubcommands.get(subcommand)?.(conversation, args) ?? unknownSubcommand('CLIENT', first)
+}
+
+const typeOf = ({ subscriptions }: Conversation): string => (subscriptions.isEmpty ? 'normal' : 'pubsub')
+
+const secondsSince = ({ dispatcher }: Conversation, ms: number): number =>
+  Math.floor((dispatcher.options.clock.now() - ms) / 1_000)
+
+/** `[TYPE type | ID id [id …]]` */
+function listed({ dispatcher }: Conversation, [filter, ...values]: readonly string[]): Conversation[] {
+  const all = [...dispatcher.conversations.values()]
+  if (filter === undefined) return all
+  if (filter.toUpperCase() === 'TYPE' && values.length === 1) {
+    const type = values[0]!.toLowerCase()
+    if (!clientTypes.includes(type)) throw new RespError(`ERR Unknown client type '${values[0]}'`)
+    return all.filter(each => typeOf(each) === type)
+  }
+  if (filter.toUpperCase() !== 'ID' || values.length === 0) throw new RespError('ERR syntax error')
+  if (values.some(id => !/^\d+$/.test(id))) throw new RespError('ERR Invalid client ID')
+  const ids = new Set(values.map(Number))
+  return all.filter(({ id }) => ids.has(id))
 }
 
 function unblock(
@@ -137,16 +165,30 @@ function unblock(
 
 function lineOf(conversation: Conversation): string {
   const { connection, id, clientName, library, version, subscriptions, transaction } = conversation
-  const isSubscribed = !subscriptions.isEmpty
+  const flags = [
+    subscriptions.isEmpty ? '' : 'P',
+    transaction === null ? '' : 'x',
+    conversation.isBlocked ? 'b' : '',
+    conversation.tracking === null ? '' : 't',
+  ]
   const facts = {
     id,
     addr: connection.from,
     laddr: `${connection.socket.localAddress}:${connection.socket.localPort}`,
     name: clientName,
-    age: Math.floor((conversation.dispatcher.options.clock.now() - conversation.sinceMs) / 1_000),
-    flags: conversation.isBlocked ? 'b' : isSubscribed ? 'P' : transaction !== null ? 'x' : 'N',
+    age: secondsSince(conversation, conversation.sinceMs),
+    idle: secondsSince(conversation, conversation.lastCommandMs),
+    flags: flags.join('') || 'N',
     db: conversation.database,
+    sub: subscriptions.names('channel').length,
+    psub: subscriptions.names('pattern').length,
+    ssub: subscriptions.count('sharded'),
+    watch: conversation.watched.size,
+    omem: conversation.pipeline.bufferedBytes,
+    'tot-mem': connection.bytes,
+    cmd: conversation.lastCommand.toLowerCase(),
     user: conversation.user,
+    redir: redirectId(conversation),
     resp: version,
     'lib-name': library.name,
     'lib-ver': library.version,
@@ -156,7 +198,7 @@ function lineOf(conversation: Conversation): string {
     .join(' ')
 }
 
-const killFilters = ['ID', 'ADDR', 'LADDR', 'SKIPME', 'TYPE', 'USER']
+const killFilters = ['ID', 'ADDR', 'LADDR', 'SKIPME', 'TYPE', 'USER', 'MAXAGE']
 const clientTypes = ['normal', 'pubsub', 'master', 'replica', 'slave']
 
 /** `KILL address`, or a list of filters that must all match. */
@@ -178,6 +220,8 @@ function kill(conversation: Conversation, args: readonly string[]): RedisValue {
       throw new RespError('ERR client-id should be greater than 0')
     if (name === 'TYPE' && !clientTypes.includes(value.toLowerCase()))
       throw new RespError(`ERR Unknown client type '${value}'`)
+    if (name === 'MAXAGE' && !/^0*[1-9]\d*$/.test(value))
+      throw new RespError('ERR maxage should be greater than 0')
     if (name === 'SKIPME' && !['yes', 'no'].includes(value.toLowerCase()))
       throw new RespError('ERR syntax error')
     filters.set(name, ['TYPE', 'SKIPME'].includes(name) ? value.toLowerCase() : value)
@@ -187,9 +231,10 @@ function kill(conversation: Conversation, args: readonly string[]): RedisValue {
     const { socket, from } = each.connection
     const isSpared = each === conversation && filters.get('SKIPME') !== 'no'
     const isLocal = fits('LADDR', `${socket.localAddress}:${socket.localPort}`)
-    const isOfType = fits('TYPE', each.subscriptions.isEmpty ? 'normal' : 'pubsub')
+    const isOfType = fits('TYPE', typeOf(each))
+    const isOld = secondsSince(each, each.sinceMs) >= Number(filters.get('MAXAGE') ?? 0)
     const isNamed = fits('ID', String(each.id)) && fits('ADDR', from) && fits('USER', each.user)
-    return !isSpared && isLocal && isOfType && isNamed
+    return !isSpared && isLocal && isOfType && isNamed && isOld
   })
   for (const each of found) each.end()
   return integer(found.length)
@@ -222,5 +267,8 @@ export const clientCommands: readonly OwnCommand[] = [
       return { kind: 'status', text: 'RESET' }
     },
   },
-  plain(of('client -2 0 0 0', 'Names, lists and closes connections'), client),
+  plain(
+    of('client -2 0 0 0', 'Names, lists and closes connections, and controls client-side caching'),
+    client,
+  ),
 ]

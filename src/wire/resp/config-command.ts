@@ -1,12 +1,16 @@
 /**
- * CONFIG. GET reports the settings that clients check. SET changes nothing, and accepts only current or irrelevant
- * values.
+ * CONFIG. GET reports the settings that clients check. SET changes only this node's slow log. For other settings
+ * it accepts current or irrelevant values.
  */
 import { databaseCount } from '../../api/databases.ts'
 import type { RedisValue } from '../../commands/redis/reply.ts'
 import { Glob } from '../../commands/shared/glob.ts'
-import { toLatin1 } from '../../lib/bytes.ts'
+import { parseSafeInteger } from '../../commands/shared/integer.ts'
+import { fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { Conversation } from './conversation.ts'
+import type { Dispatcher } from './dispatcher.ts'
 import { type Run, unknownSubcommand } from './own-command.ts'
+import { slowLogLimits } from './slow-log.ts'
 import { ok, RespError, text } from './values.ts'
 
 /**
@@ -24,8 +28,8 @@ const layouts: ReadonlySet<string> = new Set([
   'set-max-intset-entries',
 ])
 
-/** The values that CONFIG GET returns. They cannot be changed at run time. */
-const settings: Readonly<Record<string, string>> = {
+/** Values that are the same on every node. */
+const fixedSettings: Readonly<Record<string, string>> = {
   save: '',
   appendonly: 'yes',
   appendfsync: 'always',
@@ -36,6 +40,21 @@ const settings: Readonly<Record<string, string>> = {
   'notify-keyspace-events': 'AKE',
 }
 
+function settingsOf({ connections, slowLog }: Dispatcher): Readonly<Record<string, string>> {
+  return {
+    ...fixedSettings,
+    maxclients: String(connections.limits.connectionsMax),
+    'slowlog-log-slower-than': String(slowLog.thresholdUs),
+    'slowlog-max-len': String(slowLog.entriesMax),
+  }
+}
+
+/** The settings that SET changes: their range, and the field of the slow log. */
+const adjustable = new Map<string, readonly [min: number, max: number, field: 'thresholdUs' | 'entriesMax']>([
+  ['slowlog-log-slower-than', [-1, Number.MAX_SAFE_INTEGER, 'thresholdUs']],
+  ['slowlog-max-len', [0, slowLogLimits.entriesMax, 'entriesMax']],
+])
+
 /** Applications enable notifications at startup. These event classes are always sent to subscribers. */
 const enablesNotifications = (name: string, value: string) =>
   name === 'notify-keyspace-events' && /^[AKEg$lshzxetd]+$/.test(value)
@@ -43,23 +62,29 @@ const enablesNotifications = (name: string, value: string) =>
 /** The empty value is what a program writes back after it has saved the result of GET. */
 const isLayout = (name: string, value: string) => layouts.has(name) && /^(-?\d+)?$/.test(value)
 
-export const config: Run<RedisValue> = ({ dispatcher, principal }, [first, ...words]) => {
+export const config: Run<RedisValue> = (conversation, [first, ...words]) => {
+  const { dispatcher, principal } = conversation
   switch (toLatin1(first!).toUpperCase()) {
     case 'RESETSTAT':
-      if (principal.may('monitor')) dispatcher.commandCount = 0
+      if (principal.may('monitor')) dispatcher.resetStats()
       return ok
     case 'GET': {
       const globs = words.map(word => new Glob(toLatin1(word).toLowerCase()))
-      const found = Object.entries(settings).filter(([name]) => globs.some(glob => glob.matches(name)))
+      const found = Object.entries(settingsOf(dispatcher)).filter(([name]) =>
+        globs.some(glob => glob.matches(name)),
+      )
       return { kind: 'map', items: found.flatMap(([name, value]) => [text(name), text(value)]) }
     }
     case 'SET':
-      return set(words.map(toLatin1))
+      return set(conversation, words.map(toLatin1))
   }
   return unknownSubcommand('CONFIG', first)
 }
 
-function set(words: readonly string[]): RedisValue {
+/** Changes all of the settings or none. */
+function set({ dispatcher, principal }: Conversation, words: readonly string[]): RedisValue {
+  const settings = settingsOf(dispatcher)
+  const changes: Partial<Record<'thresholdUs' | 'entriesMax', number>> = {}
   if (words.length < 2) throw new RespError("ERR wrong number of arguments for 'config|set' command")
   if (words.length % 2 !== 0) throw new RespError('ERR syntax error')
   const names = words.filter((_, i) => i % 2 === 0)
@@ -69,9 +94,21 @@ function set(words: readonly string[]): RedisValue {
   for (const [i, name] of names.entries()) {
     const setting = name.toLowerCase()
     const value = words[2 * i + 1]!
+    const failed = `ERR CONFIG SET failed (possibly related to argument '${name}')`
+    const range = adjustable.get(setting)
+    if (range !== undefined) {
+      principal.authorize('operate', 'configure the slow log')
+      const [min, max, field] = range
+      const number = parseSafeInteger(fromLatin1(value))
+      if (number === undefined || number < min || number > max)
+        throw new RespError(`${failed} - argument must be between ${min} and ${max} inclusive`)
+      changes[field] = number
+      continue
+    }
     if (settings[setting] === value || isLayout(setting, value) || enablesNotifications(setting, value))
       continue
-    throw new RespError(`ERR CONFIG SET failed (possibly related to argument '${name}') - can't set here`)
+    throw new RespError(`${failed} - can't set here`)
   }
+  Object.assign(dispatcher.slowLog, changes)
   return ok
 }

@@ -12,6 +12,8 @@ import {
   type PipelineProtocol,
   pipelineLimits,
 } from '../shared/pipeline.ts'
+import type { ClientTracking } from './client-tracking.ts'
+import { isRejection } from './command-stats.ts'
 import type { Dispatcher } from './dispatcher.ts'
 import { laneOf } from './lanes.ts'
 import type { RespReply } from './own-command.ts'
@@ -59,6 +61,11 @@ export class Conversation implements PipelineProtocol<Request> {
   database = 0
   /** CLIENT REPLY. `skip`: the next command gets no reply. `skipped`: the current one gets none. */
   replies: 'on' | 'off' | 'skip' | 'skipped' = 'on'
+  /** Null unless CLIENT TRACKING is on. */
+  tracking: ClientTracking | null = null
+  /** The latest known command in upper case, and when the latest command started. */
+  lastCommand = 'NULL'
+  lastCommandMs: number
   transaction: Transaction | null = null
   watched: ReadonlyMap<string, number> = new Map()
   private readonly abort = new AbortController()
@@ -67,6 +74,8 @@ export class Conversation implements PipelineProtocol<Request> {
   private queued: CallMemory | null = null
   /** Ends the wait of a blocking command. */
   private blocked: AbortController | null = null
+  /** The number of commands that have blocked. */
+  private blocks = 0
   private isMalformed = false
 
   constructor(connection: Connection, dispatcher: Dispatcher, mode: RedisMode) {
@@ -75,6 +84,8 @@ export class Conversation implements PipelineProtocol<Request> {
     this.mode = mode
     this.id = dispatcher.nextId()
     this.sinceMs = dispatcher.options.clock.now()
+    this.lastCommandMs = this.sinceMs
+    dispatcher.stats.connections++
     this.principal = connection.credentials.connected()
     this.subscriptions = new Subscriptions(this)
     dispatcher.conversations.set(this.id, this)
@@ -100,6 +111,7 @@ export class Conversation implements PipelineProtocol<Request> {
 
   /** Returns the connection to its initial state. */
   reset(): void {
+    this.tracking?.close()
     this.subscriptions.clear()
     this.principal = this.connection.credentials.connected()
     this.version = 2
@@ -123,6 +135,7 @@ export class Conversation implements PipelineProtocol<Request> {
     const blocked = new AbortController()
     if (pipeline.isInterrupted) blocked.abort()
     this.blocked = blocked
+    this.blocks++
     pipeline.setBlocked(true)
     try {
       const reply = await run(blocked.signal)
@@ -132,6 +145,7 @@ export class Conversation implements PipelineProtocol<Request> {
     } finally {
       this.blocked = null
       pipeline.setBlocked(false)
+      this.tracking?.unblocked()
     }
   }
 
@@ -172,11 +186,22 @@ export class Conversation implements PipelineProtocol<Request> {
       return
     }
     if (this.replies === 'skip') this.replies = 'skipped'
+    const { tracking, blocks } = this
+    const startedMs = this.dispatcher.options.clock.now()
+    const isQueued = this.transaction !== null && request.kind === 'command' && request.name !== 'EXEC'
+    this.lastCommandMs = startedMs
+    if (request.kind === 'command') tracking?.starting(request)
     const result = this.run(request)
+    tracking?.started()
     // Read after the command has run, because CLIENT REPLY also applies to its own reply.
     const isSilent = this.replies !== 'on'
     if (this.replies === 'skipped') this.replies = 'on'
-    const reply = (value: RespReply | Error) => respond(this.encode(value, isSilent))
+    const reply = (value: RespReply | Error) => {
+      // A blocking command runs alone, so a change of `blocks` is its own. Its wait is not latency.
+      if (request.kind === 'command')
+        this.record(request, value, isQueued || this.blocks !== blocks ? null : startedMs)
+      respond(this.encode(value, isSilent))
+    }
     if (result instanceof Promise) result.then(reply, reply)
     else reply(result)
   }
@@ -186,6 +211,10 @@ export class Conversation implements PipelineProtocol<Request> {
   }
 
   closed(): void {
+    const { stats } = this.dispatcher
+    stats.inputBytes += this.connection.socket.bytesRead
+    stats.outputBytes += this.connection.socket.bytesWritten
+    this.tracking?.close()
     this.abort.abort()
     this.subscriptions.clear()
     this.queued?.close()
@@ -219,6 +248,35 @@ export class Conversation implements PipelineProtocol<Request> {
     }
   }
 
+  /** Adds a finished command to the statistics and, if it was slow, to the slow log. */
+  private record({ name, args }: RedisRequest, result: RespReply | Error, startedMs: number | null): void {
+    const { dispatcher } = this
+    const { stats, slowLog } = dispatcher
+    // An unknown name is never stored: it may be a password that was typed in the wrong place.
+    const stat = stats.commands.get(name) ?? (dispatcher.isKnown(name) ? stats.statOf(name) : null)
+    if (stat === null) return
+    this.lastCommand = name
+    if (result instanceof Error) {
+      if (isRejection(result)) {
+        stat.rejections++
+        return
+      }
+      stat.failures++
+    } else if ((name === 'GET' || name === 'MGET') && result.kind !== 'pushes') stats.noteLookup(result)
+    stat.calls++
+    if (startedMs === null) return
+    const { clock } = dispatcher.options
+    const durationUs = (clock.now() - startedMs) * 1_000
+    stat.addDuration(durationUs)
+    if (!slowLog.isSlow(durationUs)) return
+    slowLog.add(name, args, {
+      atSeconds: Math.floor(clock.wall() / 1_000),
+      durationUs: Math.round(durationUs),
+      address: this.connection.from,
+      clientName: this.clientName,
+    })
+  }
+
   private countQueued(bytes: number): void {
     if (this.transaction === null) {
       this.queued?.close()
@@ -234,6 +292,7 @@ export class Conversation implements PipelineProtocol<Request> {
     if (value instanceof Error) {
       // Also for a silent command, because this reports unexpected errors.
       const text = this.dispatcher.errorText(value)
+      this.dispatcher.stats.noteError(text)
       if (!isSilent) writer.error(text)
     } else if (value.kind === 'pushes') for (const items of value.items) writer.push(items)
     else if (!isSilent) writer.value(value)

@@ -1,5 +1,6 @@
 /** Dispatches each Redis command to the connection itself, to its transaction, or to the node. */
 
+import { randomBytes } from 'node:crypto'
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import { slotOf } from '../../api/slot.ts'
 import type { Command, Reply } from '../../commands/command.ts'
@@ -7,13 +8,16 @@ import { redisCommand } from '../../commands/redis/call.ts'
 import { redisError, unknownCommandError } from '../../commands/redis/error.ts'
 import { type RedisValue, redisValue } from '../../commands/redis/reply.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
+import { commands } from '../../commands/table.ts'
 import { hasCode, isError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
+import type { Connections } from '../shared/connections.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { blockingCommands } from './blocking-commands.ts'
 import { clientCommands } from './client-commands.ts'
 import { clusterCommands, hostFor } from './cluster-commands.ts'
 import { ClusterMap } from './cluster-map.ts'
+import { CommandStats } from './command-stats.ts'
 import type { Conversation, RedisRequest } from './conversation.ts'
 import { isScan, shardsCovered, withCursor, withPosition } from './cursors.ts'
 import { databaseCommands } from './databases.ts'
@@ -22,6 +26,7 @@ import { checkArity, type OwnCommand, ownKeysOf, type RespReply } from './own-co
 import { pubsubCommands } from './pubsub-commands.ts'
 import { runStreamForm } from './redis-streams.ts'
 import { serverCommands } from './server-commands.ts'
+import { SlowLog } from './slow-log.ts'
 import { transactionCommands } from './transaction-commands.ts'
 import { RespError } from './values.ts'
 import { waitCommands } from './wait-commands.ts'
@@ -39,10 +44,17 @@ export class Dispatcher {
   readonly own: ReadonlyMap<string, OwnCommand>
   /** Commands received since the start or CONFIG RESETSTAT. */
   commandCount = 0
+  stats = new CommandStats()
+  readonly slowLog: SlowLog
+  readonly connections: Connections
+  /** Identifies this run of the node in INFO. */
+  readonly runId = randomBytes(20).toString('hex')
   private readonly sessions = new Sessions()
   private lastId = 0
 
-  constructor(options: ProtocolOptions) {
+  constructor(options: ProtocolOptions, connections: Connections) {
+    this.connections = connections
+    this.slowLog = new SlowLog(options.slowlogThresholdMs)
     this.options = options
     this.map = new ClusterMap(options.node, options.clock)
     const all = [
@@ -55,6 +67,29 @@ export class Dispatcher {
   /** Client IDs are never reused. */
   nextId(): number {
     return ++this.lastId
+  }
+
+  /** `name` is in upper case. */
+  isKnown(name: string): boolean {
+    return commands.has(name) || this.own.has(name)
+  }
+
+  /** The bytes that the open connections have received and sent. */
+  openTraffic(): { readonly input: number; readonly output: number } {
+    const traffic = { input: 0, output: 0 }
+    for (const { connection } of this.conversations.values()) {
+      traffic.input += connection.socket.bytesRead
+      traffic.output += connection.socket.bytesWritten
+    }
+    return traffic
+  }
+
+  resetStats(): void {
+    const { input, output } = this.openTraffic()
+    this.commandCount = 0
+    this.stats = new CommandStats()
+    this.stats.inputBytes = -input
+    this.stats.outputBytes = -output
   }
 
   /** Pass any error or rejection to `errorText`. */
@@ -107,8 +142,9 @@ export class Dispatcher {
   ): Promise<Reply> {
     const { messageTimeoutMs } = this.options
     const sequence = access === 'read' ? null : this.takeSequence()
+    const noteRevision = conversation.tracking?.calling(name)
     try {
-      const { reply } = await conversation.principal.service.execute({
+      const { reply, revision } = await conversation.principal.service.execute({
         command: name,
         args,
         database: conversation.database,
@@ -126,6 +162,7 @@ export class Dispatcher {
         timeoutMs: messageTimeoutMs,
         signal: conversation.signal,
       })
+      noteRevision?.(revision)
       return reply
     } finally {
       sequence?.settle()

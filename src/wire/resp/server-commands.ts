@@ -7,6 +7,7 @@ import { commands } from '../../commands/table.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { config } from './config-command.ts'
 import { infoText } from './info.ts'
+import { latency, slowlog } from './latency-commands.ts'
 import { describe, type OwnCommand, ownKeysOf, plain, type Run, unknownSubcommand } from './own-command.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
@@ -88,16 +89,18 @@ function docsOf({ summary, since, group }: RedisCommandInfo): RedisValue {
 }
 
 const acl: Run<RedisValue> = ({ principal, connection, user }, [first]) => {
+  const userNames = connection.credentials.userNames?.() ?? null
   switch (toLatin1(first!).toUpperCase()) {
     case 'WHOAMI':
       return text(user)
     case 'USERS':
       principal.authorize('monitor', 'list users')
-      if (connection.credentials.hasUsers) break
-      return array([text('default')])
+      return array((userNames ?? ['default']).map(text))
     case 'LIST':
-      if (connection.credentials.hasUsers) break
-      return array([text('user default on nopass ~* &* +@all')])
+      if (userNames === null) return array([text('user default on nopass ~* &* +@all')])
+      principal.authorize('monitor', 'list users')
+      // Access rules cannot be expressed in Redis's notation, and password hashes are never shown.
+      return array(userNames.map(name => text(`user ${name} on`)))
   }
   return unknownSubcommand('ACL', first)
 }
@@ -112,17 +115,6 @@ const functions: Run<RedisValue> = (_, [first]) => {
   }
   return unknownSubcommand('FUNCTION', first)
 }
-
-/** SLOWLOG and LATENCY are always empty. Latencies are reported at `/metrics`. */
-const noneOf =
-  (name: string, lists: readonly string[], counts: readonly string[]): Run<RedisValue> =>
-  (_, [first]) => {
-    const wanted = toLatin1(first!).toUpperCase()
-    if (lists.includes(wanted)) return array([])
-    if (name === 'SLOWLOG' && wanted === 'RESET') return ok
-    if (counts.includes(wanted)) return integer(0)
-    return unknownSubcommand(name, first)
-  }
 
 const of = (line: string, summary: string) => describe(line, 'server', summary)
 
@@ -141,11 +133,8 @@ export const serverCommands: readonly OwnCommand[] = [
   ),
   plain(of('acl -2 0 0 0', 'Returns the current user and lists users'), acl),
   plain(of('function -2 0 0 0 noscript', 'Lists or flushes functions; always empty'), functions),
-  plain(of('slowlog -2 0 0 0', 'Always empty; use /metrics'), noneOf('SLOWLOG', ['GET'], ['LEN'])),
-  plain(
-    of('latency -2 0 0 0', 'Always empty; use /metrics'),
-    noneOf('LATENCY', ['LATEST', 'HISTORY'], ['RESET']),
-  ),
+  plain(of('slowlog -2 0 0 0', 'Returns or resets the slow commands of this node'), slowlog),
+  plain(of('latency -2 0 0 0', 'Returns latency spikes and histograms'), latency),
   // Every acknowledged write is already on disk.
   {
     info: of('save 1 0 0 0 admin noscript no_multi', 'No-op: acknowledged writes are already on disk'),

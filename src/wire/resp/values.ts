@@ -14,4 +14,4 @@ export const integer = (value: number): RedisValue => ({ kind: 'integer', value 
 export const array = (items: readonly RedisValue[]): RedisValue => ({ kind: 'array', items })
 
 /** The reported Redis version. Clients use it to choose their commands. */
-export const redisVersion = '7.2.4'
+export const redisVersion = '7.4.0'

@@ -36,6 +36,8 @@ export interface ProtocolOptions {
   readonly isKeyed: (command: string) => boolean
   /** The `message_timeout` setting: the longest that a call may wait. */
   readonly messageTimeoutMs: number
+  /** The `slowlog_threshold` setting. 0 disables the slow log. */
+  readonly slowlogThresholdMs?: number
   readonly clock: Clock
   /** Called with errors other than RoundhouseError, which are bugs. The caller gets INTERNAL. */
   readonly onUnexpected: (error: unknown) => void

@@ -26,6 +26,7 @@ export const pipelineLimits = {
 
 /** What an input chunk costs besides its bytes. */
 const chunkOverheadBytes = 128
+const noBytes = Buffer.alloc(0)
 /** The factor by which each smaller response reduces the expected size. */
 const fading = 7 / 8
 
@@ -69,6 +70,8 @@ interface Queued<Request> {
 interface Slot {
   response: Buffer | null
   readonly requestBytes: number
+  /** Runs once everything up to this slot has been written. */
+  readonly onWritten: (() => void) | null
 }
 
 export class Pipeline<Request> implements Session {
@@ -136,12 +139,19 @@ export class Pipeline<Request> implements Session {
     this.memory.add(bytes)
   }
 
-  /** Queues a message that no request asked for, behind the responses of all requests that have started. */
+  /** Queues a message that no request asked for, behind the responses of all started requests that are not blocked. */
   push(message: Buffer): void {
     if (this.state !== 'open') return
-    const slot: Slot = { response: null, requestBytes: 0 }
+    const slot: Slot = { response: null, requestBytes: 0, onWritten: null }
     this.slots.push(slot)
     this.fill(slot, message)
+  }
+
+  /** Calls `run` once the responses of all started requests that are not blocked have been written, unless it closes. */
+  afterResponses(run: () => void): void {
+    if (this.state !== 'open') return
+    this.slots.push({ response: noBytes, requestBytes: 0, onWritten: run })
+    this.flushSoon()
   }
 
   /**
@@ -159,6 +169,7 @@ export class Pipeline<Request> implements Session {
   /** Set while a request waits without limit. The socket is then read on, or a client that closes would go unnoticed. */
   setBlocked(isBlocked: boolean): void {
     this.isBlocked = isBlocked
+    if (isBlocked && this.slots.length > 1) this.flushSoon()
     this.pace()
   }
 
@@ -226,7 +237,7 @@ export class Pipeline<Request> implements Session {
     if (this.bufferedBytes + this.runningReads * this.expectedBytes >= pipelineLimits.responseBytesMax)
       return false
     this.backlog.shift()
-    const slot: Slot = { response: null, requestBytes: bytes }
+    const slot: Slot = { response: null, requestBytes: bytes, onWritten: null }
     this.slots.push(slot)
     if (!isLocal) {
       this.group = group
@@ -267,8 +278,13 @@ export class Pipeline<Request> implements Session {
     const responses: Buffer[] = []
     let bytes = 0
     let requestBytes = 0
-    while (this.slots.first?.response != null) {
+    let callbacks: (() => void)[] | null = null
+    while (this.slots.first?.response != null || this.passBlocked()) {
       const slot = this.slots.shift()!
+      if (slot.onWritten !== null) {
+        callbacks ??= []
+        callbacks.push(slot.onWritten)
+      }
       responses.push(slot.response!)
       bytes += slot.response!.length
       requestBytes += slot.requestBytes
@@ -277,6 +293,17 @@ export class Pipeline<Request> implements Session {
     this.waitingBytes -= bytes
     this.memory.add(-bytes - requestBytes)
     this.write(responses.length === 1 ? responses[0]! : Buffer.concat(responses, bytes), null)
+    if (callbacks !== null) for (const run of callbacks) run()
+  }
+
+  /**
+   * Moves a blocked request behind the pushed messages, which must not wait without limit. An exclusive request runs
+   * alone, so every other slot is complete. Returns false if there is nothing to pass it.
+   */
+  private passBlocked(): boolean {
+    if (!this.isBlocked || this.slots.length < 2 || this.group !== exclusiveLane.group) return false
+    this.slots.push(this.slots.shift()!)
+    return true
   }
 
   private write(bytes: Buffer, onSent: (() => void) | null): void {

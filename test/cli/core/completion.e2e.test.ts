@@ -60,7 +60,7 @@ const expected: Record<string, string[]> = {
   'roundhouse set --f': ['--file'],
   'roundhouse set k v --n': ['--node', '--nx'],
   'roundhouse status -o ': ['json', 'text'],
-  'roundhouse run HG': ['HGET', 'HGETALL'],
+  'roundhouse run HG': ['HGET', 'HGETALL', 'HGETDEL', 'HGETEX'],
   'roundhouse bench set m': ['mixed', 'mset'],
   'roundhouse bench --route ': ['any', 'leader'],
   'roundhouse completion ': ['bash', 'fish', 'zsh'],
@@ -77,7 +77,7 @@ describe('completion', () => {
       const answers = offers(shell, ['roundhouse run hg', 'roundhouse set -- --f'])
       assert.deepEqual(
         answers['roundhouse run hg']!.map(each => each.toUpperCase()),
-        ['HGET', 'HGETALL'],
+        ['HGET', 'HGETALL', 'HGETDEL', 'HGETEX'],
       )
       if (shell === 'bash') assert.deepEqual(answers['roundhouse set -- --f'], [''])
     })

@@ -272,8 +272,8 @@ describe('completion at the prompt', () => {
   const offers = (line: string) => completeLine(tableOf(subcommands), line)
 
   it('offers subcommands and commands in the case that was typed', () => {
-    assert.deepEqual(offers('HG'), [['HGET', 'HGETALL'], 'HG'])
-    assert.deepEqual(offers('hg'), [['hget', 'hgetall'], 'hg'])
+    assert.deepEqual(offers('HG'), [['HGET', 'HGETALL', 'HGETDEL', 'HGETEX'], 'HG'])
+    assert.deepEqual(offers('hg'), [['hget', 'hgetall', 'hgetdel', 'hgetex'], 'hg'])
     assert.deepEqual(offers('stat'), [['status '], 'stat'])
     assert.deepEqual(offers('dev '), [['start', 'add-node'], ''])
     assert.deepEqual(offers('exi'), [['exists', 'exit'], 'exi'])

@@ -100,6 +100,9 @@ export class FakeService implements Service {
   readonly replication: Service['replication'] = { wait: async () => 0 }
   readonly pops: PopService = { take: pop => pop.pop() }
   readonly keyNotifications: KeyNotificationService = { join: async subscribe => subscribe() }
+  readonly tracking: Service['tracking'] = {
+    open: () => ({ ready: Promise.resolve(), track() {}, untrack() {}, trackPrefix() {}, close() {} }),
+  }
   readonly copies: CopyService = {
     make: async () => noCopy(''),
     cut: async () => ({ shards: [], heldMs: 0 }),

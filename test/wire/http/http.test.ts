@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
 import { after, before, describe, it } from 'node:test'
-import { replyJson } from '../../../src/api/json/reply.ts'
 import { until } from '../grpc/harness.ts'
 import { type HttpHarness, startHttp } from './harness.ts'
 
@@ -89,9 +88,17 @@ describe('HTTP on the node’s port', () => {
       })
       const found = { type: 'value', reply: 'Ada L.', revision: h.shard.entries.length }
       assert.deepEqual(await run('{"command":"GET name"}'), found)
-      assert.deepEqual(await run('{"command":["GET",{"base64":"bmFtZQ=="}],"read":"stale"}'), found)
+      assert.deepEqual(await run('{"command":["GET",{"base64":"bmFtZQ=="}],"read":"stale"}'), {
+        ...found,
+        lag_ms: 0,
+      })
       assert.equal(h.service.calls.at(-1)!.read, 'stale')
-      assert.equal(typeof replyJson, 'function')
+    })
+
+    it('returns a count above 2^53 with all of its digits', async () => {
+      await run('{"command":"SET large 9007199254740992"}')
+      const { text } = await h.call('POST', '/command', {}, '{"command":"INCR large"}')
+      assert.match(text, /^\{"type":"count","reply":9007199254740993,"revision":\d+\}\n$/)
     })
 
     it('explains what is wrong with a request', async () => {

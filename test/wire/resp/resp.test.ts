@@ -139,7 +139,7 @@ describe('a Redis client on the node’s port', () => {
   })
 
   it('finds commands by a pattern or a category', async () => {
-    await answers('COMMAND LIST FILTERBY PATTERN HG*', '*2\r\n$4\r\nhget\r\n$7\r\nhgetall\r\n')
+    await answers('COMMAND LIST FILTERBY PATTERN HGETA*', '*1\r\n$7\r\nhgetall\r\n')
     await answers('COMMAND LIST FILTERBY ACLCAT nope\r\nCOMMAND LIST x', '*0\r\n-ERR syntax error\r\n')
   })
 

@@ -1,0 +1,302 @@
+/**
+ * Client-side caching for one connection: which keys it has read, and the invalidations that it gets.
+ *
+ * Invariant: a reply is followed by an invalidation once its key changes. A key is tracked before its read starts, and
+ * is untracked only together with an invalidation that goes out behind the replies of all commands started by then. A
+ * reply therefore cannot overtake the invalidation that concerns it. An unneeded invalidation is always safe.
+ */
+import { slotOf } from '../../api/slot.ts'
+import type { RedisValue } from '../../commands/redis/reply.ts'
+import { exec } from '../../commands/server/exec.ts'
+import { parseSafeInteger } from '../../commands/shared/integer.ts'
+import { keysOf } from '../../commands/shared/scatter.ts'
+import { commands } from '../../commands/table.ts'
+import { hasCode } from '../../errors.ts'
+import { limits } from '../../keyspace/limits.ts'
+import type { Change } from '../../keyspace/watch/changes.ts'
+import { type Bytes, fromLatin1, toLatin1 } from '../../lib/bytes.ts'
+import type { Tracker, TrackingListener } from '../../node/tracking/ports.ts'
+import type { CallMemory } from '../shared/connections.ts'
+import type { Conversation, RedisRequest } from './conversation.ts'
+import { array, bulk, integer, text } from './values.ts'
+import { RespWriter } from './writer.ts'
+
+export type TrackingMode = 'default' | 'bcast' | 'optin' | 'optout'
+
+export interface TrackingSettings {
+  readonly mode: TrackingMode
+  /** Empty unless the mode is `bcast`. */
+  readonly prefixes: readonly string[]
+  /** The connection that receives the invalidations, or null for this one. */
+  readonly redirect: Conversation | null
+  readonly isNoLoop: boolean
+}
+
+/** The keys of a command or of a transaction, as latin1 strings. */
+interface Touched {
+  readonly read: string[]
+  readonly written: string[]
+  isFlush: boolean
+  hasSelect: boolean
+}
+
+interface TrackedKey {
+  /** The revision that the first read observed, or 0 if unknown. The client has seen every change up to it. */
+  seen: number
+  /** The database of that read. Revisions of other databases cannot be compared with it. */
+  readonly database: number
+}
+
+/** The connection's latest writes that are remembered until their changes arrive. An older one is reported to it. */
+const ownWritesMax = 1_024
+/** The approximate cost of a change that waits for replies, excluding its key. */
+const heldChangeBytes = 128
+const invalidationChannel = text('__redis__:invalidate')
+
+export class ClientTracking implements TrackingListener {
+  settings: TrackingSettings
+  /** CLIENT CACHING has made the next command or transaction an exception to the mode. */
+  isException = false
+  isRedirectBroken = false
+  private readonly conversation: Conversation
+  private readonly memory: CallMemory
+  private readonly tracked = new Map<string, TrackedKey>()
+  /** `database revision key` of each write of this connection, oldest first. */
+  private readonly ownWrites = new Set<string>()
+  private tracker: Tracker
+  private queued: Touched = nothingTouched()
+  /** The shard call that the starting command is about to make, and what to do with its revision. */
+  private expected: { readonly command: string; readonly note: (revision: number) => void } | null = null
+  /** The keys that the latest command tracked. */
+  private lastRead: readonly string[] = []
+  private settingsBytes = 0
+  private isClosed = false
+
+  /** Call `configure` next. */
+  constructor(conversation: Conversation, settings: TrackingSettings) {
+    this.conversation = conversation
+    this.settings = settings
+    this.tracker = conversation.principal.service.tracking.open(this)
+    this.memory = conversation.connection.begin()
+  }
+
+  /** Resolves when the reads that follow are covered. */
+  configure(settings: TrackingSettings): Promise<void> {
+    this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
+    this.settings = settings
+    this.isRedirectBroken = false
+    settings.redirect?.signal.addEventListener('abort', this.redirectBroken)
+    for (const prefix of settings.prefixes) this.tracker.trackPrefix(prefix)
+    const bytes = settings.prefixes.reduce((sum, { length }) => sum + heldChangeBytes + length, 0)
+    this.memory.add(bytes - this.settingsBytes)
+    this.settingsBytes = bytes
+    return this.tracker.ready
+  }
+
+  /** Continues with the rights of the connection's new user, who may not read what the previous one cached. */
+  changeUser(): void {
+    const previous = this.tracker
+    this.tracker = this.conversation.principal.service.tracking.open(this)
+    previous.close()
+    for (const prefix of this.settings.prefixes) this.tracker.trackPrefix(prefix)
+    this.lost()
+  }
+
+  close(): void {
+    this.isClosed = true
+    this.settings.redirect?.signal.removeEventListener('abort', this.redirectBroken)
+    this.tracker.close()
+    this.memory.close()
+    this.conversation.tracking = null
+  }
+
+  // --- Commands ------------------------------------------------------------------------------------------------------
+
+  /** Called before each command runs, once its reply has a place in the pipeline. */
+  starting({ name, args }: RedisRequest): void {
+    const isQueuing = this.conversation.transaction !== null
+    if (!isQueuing) this.queued = nothingTouched()
+    const touched = this.queued
+    touch(touched, name, args)
+    if (isQueuing ? name !== 'EXEC' && name !== 'DISCARD' : name === 'MULTI' || name === 'CLIENT') return
+    const { mode, isNoLoop } = this.settings
+    const isCached = mode === 'default' || (mode !== 'bcast' && this.isException === (mode === 'optin'))
+    this.isException = false
+    this.queued = nothingTouched()
+    if (name === 'DISCARD') return
+    const { read, written, isFlush } = touched
+    this.lastRead = isCached ? read : []
+    const added = this.lastRead.flatMap(key => this.track(key))
+    // The change reaches this node's watch only after the reply. Until then the client would read its own old value.
+    if (isFlush) this.lost()
+    else if (!isNoLoop) this.invalidate(written.filter(key => this.isTracked(key)))
+    // A revision belongs to one shard, and says nothing about a read that shares its entry with a write.
+    if (
+      isFlush ||
+      touched.hasSelect ||
+      (read.length > 0 && written.length > 0) ||
+      !isOneSlot([...read, ...written])
+    )
+      return
+    const { database } = this.conversation
+    this.expected = {
+      command: name === 'EXEC' ? exec.name : name,
+      note: revision => {
+        for (const each of added) each.seen = revision
+        for (const key of written) this.noteOwnWrite(`${database} ${revision} ${key}`)
+      },
+    }
+  }
+
+  /** Called when the synchronous part of a command has run. */
+  started(): void {
+    this.expected = null
+  }
+
+  /** Invalidations pass a blocked read, so those that concern its reply are repeated behind it. */
+  unblocked(): void {
+    this.invalidate(this.lastRead.filter(key => !this.tracked.has(key)))
+  }
+
+  /** Returns the function that takes the revision of this call, if the call is the command that is starting. */
+  calling(command: string): ((revision: number) => void) | undefined {
+    const { expected } = this
+    this.expected = null
+    return expected?.command === command ? expected.note : undefined
+  }
+
+  /** Returns the key's entry if it is new. A later read must not raise `seen`, because the first may still be cached. */
+  private track(key: string): TrackedKey[] {
+    if (this.tracked.has(key)) return []
+    const entry: TrackedKey = { seen: 0, database: this.conversation.database }
+    this.tracked.set(key, entry)
+    this.tracker.track(key)
+    return [entry]
+  }
+
+  private isTracked(key: string): boolean {
+    return this.tracked.has(key) || this.settings.prefixes.some(prefix => key.startsWith(prefix))
+  }
+
+  private noteOwnWrite(name: string): void {
+    if (this.ownWrites.has(name)) return
+    this.ownWrites.add(name)
+    this.memory.add(name.length)
+    if (this.ownWrites.size > ownWritesMax) this.takeOwnWrite(this.ownWrites.values().next().value!)
+  }
+
+  private takeOwnWrite(name: string): boolean {
+    const isOwn = this.ownWrites.delete(name)
+    if (isOwn) this.memory.add(-name.length)
+    return isOwn
+  }
+
+  // --- Invalidations -------------------------------------------------------------------------------------------------
+
+  /** Waits for the commands in flight, because their revisions show which of these changes the client knows already. */
+  changed(changes: readonly Change[]): void {
+    const held = changes.map(({ key, index, kind, database = 0 }) => ({ key, index, kind, database }))
+    const bytes = held.reduce((sum, { key }) => sum + heldChangeBytes + key.length, 0)
+    this.memory.add(bytes)
+    this.conversation.pipeline.afterResponses(() => {
+      this.memory.add(-bytes)
+      const news = held.filter(({ key, index, kind, database }) => {
+        // The connection's own write was reported when it started, unless NOLOOP suppressed it.
+        if (this.takeOwnWrite(`${database} ${index} ${key}`) && kind !== 'expire') return false
+        const entry = this.tracked.get(key)
+        return entry?.database === database ? index > entry.seen : this.isTracked(key)
+      })
+      this.invalidate(news.map(({ key }) => key))
+    })
+  }
+
+  evicted(keys: readonly string[]): void {
+    this.invalidate(keys)
+  }
+
+  lost(): void {
+    for (const key of this.tracked.keys()) this.tracker.untrack(key)
+    this.tracked.clear()
+    this.send({ kind: 'null' })
+  }
+
+  private invalidate(keys: readonly string[]): void {
+    if (keys.length === 0) return
+    for (const key of keys) if (this.tracked.delete(key)) this.tracker.untrack(key)
+    const names = [...new Set(keys)].map(key => bulk(fromLatin1(key)))
+    // Redis sends one key per message except with BCAST, and some clients read only the first.
+    if (this.settings.mode === 'bcast') this.send(array(names))
+    else for (const name of names) this.send(array([name]))
+  }
+
+  private send(keys: RedisValue): void {
+    const { conversation } = this
+    const { redirect } = this.settings
+    if (this.isClosed) return
+    if (redirect === null) {
+      // RESP2 has no form for a message among replies.
+      if (conversation.version === 2) return
+      const message = [text('invalidate'), keys]
+      // Without BCAST there is at most one message per read, so large unread replies are no reason to disconnect.
+      if (this.settings.mode === 'bcast') conversation.push(message)
+      else conversation.pipeline.push(new RespWriter(3).push(message).finish())
+      return
+    }
+    conversation.pipeline.afterResponses(() => {
+      const canReceive = redirect.version === 3 || !redirect.subscriptions.isEmpty
+      if (redirect.signal.aborted || !canReceive || redirect.principal.key !== conversation.principal.key)
+        this.redirectBroken()
+      else if (redirect.version === 3) redirect.push([text('invalidate'), keys])
+      else redirect.push([text('message'), invalidationChannel, keys])
+    })
+  }
+
+  /** A RESP2 client cannot be told, so it is disconnected, which makes it drop its cache. */
+  private readonly redirectBroken = (): void => {
+    const { conversation } = this
+    const { redirect } = this.settings
+    if (this.isClosed || this.isRedirectBroken || redirect === null) return
+    this.isRedirectBroken = true
+    if (conversation.version === 2) conversation.end()
+    else conversation.push([text('tracking-redir-broken'), integer(redirect.id)])
+  }
+}
+
+function nothingTouched(): Touched {
+  return { read: [], written: [], isFlush: false, hasSelect: false }
+}
+
+const scriptCall = /^EVAL(SHA)?(_RO)?$/
+
+/** Adds the keys of a command. A script counts as a read of the keys that it declares. */
+function touch(touched: Touched, name: string, args: readonly Bytes[]): void {
+  const add = (list: string[], keys: readonly Bytes[]) => {
+    for (const key of keys) if (key.length <= limits.keyBytesMax) list.push(toLatin1(key))
+  }
+  if (scriptCall.test(name)) {
+    const keys = args.length < 2 ? [] : args.slice(2, 2 + Math.max(0, parseSafeInteger(args[1]!) ?? 0))
+    add(touched.read, keys)
+    return
+  }
+  if (name === 'SELECT') touched.hasSelect = true
+  const command = commands.get(name)
+  if (command?.redis === undefined || args.length < command.arity.min) return
+  if (name === 'FLUSHALL' || name === 'FLUSHDB') touched.isFlush = true
+  try {
+    const keys = keysOf(command, args)
+    if (command.access === 'read') add(touched.read, keys)
+    // The other keys of these commands are only sources.
+    else
+      add(
+        touched.written,
+        command.across === 'stored' || command.across === 'updated' ? keys.slice(0, 1) : keys,
+      )
+  } catch (error) {
+    // The command is malformed, which it reports when it runs.
+    if (!hasCode(error)) throw error
+  }
+}
+
+function isOneSlot(keys: readonly string[]): boolean {
+  return keys.length === 1 || new Set(keys.map(key => slotOf(fromLatin1(key)))).size === 1
+}

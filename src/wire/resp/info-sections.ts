@@ -1,0 +1,150 @@
+/** The sections of INFO that describe this node. A field of Redis that has no true meaning here is left out. */
+import { arch, release, totalmem, type } from 'node:os'
+import type { Conversation } from './conversation.ts'
+import { redisVersion } from './values.ts'
+
+export type Facts = Readonly<Record<string, string | number | undefined>>
+
+export interface Section {
+  readonly name: string
+  /** What every client may see. Libraries check these fields when they connect. */
+  readonly common?: (conversation: Conversation) => Facts
+  /** What only a client that may monitor the cluster sees. */
+  readonly measured?: (conversation: Conversation) => Facts
+  /** Returned only by name, or for `all` and `everything`. */
+  readonly isExtra?: true
+}
+
+const sum = (values: readonly number[]): number => values.reduce((total, value) => total + value, 0)
+const secondsOf = (us: number): string => (us / 1e6).toFixed(6)
+
+/** Formats a size as Redis does, such as `1.50M`. */
+function human(bytes: number): string {
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, bytes)) / 10))
+  return power === 0 ? `${bytes}B` : `${(bytes / 1024 ** power).toFixed(2)}${'BKMGT'[power]}`
+}
+
+const sizes = (all: Readonly<Record<string, number>>): Facts =>
+  Object.fromEntries(
+    Object.entries(all).flatMap(([name, bytes]) => [
+      [name, bytes],
+      [`${name}_human`, human(bytes)],
+    ]),
+  )
+
+function server({ mode, connection, dispatcher }: Conversation): Facts {
+  return {
+    redis_version: redisVersion,
+    redis_mode: mode,
+    server_name: 'roundhouse',
+    process_id: process.pid,
+    run_id: dispatcher.runId,
+    tcp_port: connection.socket.localPort,
+    server_time_usec: Math.floor(dispatcher.options.clock.wall()) * 1_000,
+    uptime_in_seconds: Math.floor(process.uptime()),
+    uptime_in_days: Math.floor(process.uptime() / 86_400),
+  }
+}
+
+function clients({ dispatcher }: Conversation): Facts {
+  const all = [...dispatcher.conversations.values()]
+  const count = (isCounted: (client: Conversation) => boolean) => all.filter(isCounted).length
+  return {
+    connected_clients: all.length,
+    maxclients: dispatcher.connections.limits.connectionsMax,
+    blocked_clients: count(({ isBlocked }) => isBlocked),
+    tracking_clients: count(({ tracking }) => tracking !== null),
+    pubsub_clients: count(({ subscriptions }) => !subscriptions.isEmpty),
+    watching_clients: count(({ watched }) => watched.size > 0),
+  }
+}
+
+function memory({ dispatcher }: Conversation): Facts {
+  const rss = process.memoryUsage.rss()
+  return {
+    ...sizes({
+      used_memory: rss,
+      used_memory_rss: rss,
+      used_memory_peak: Math.max(rss, process.resourceUsage().maxRSS * 1024),
+      total_system_memory: totalmem(),
+    }),
+    mem_clients_normal: sum([...dispatcher.conversations.values()].map(({ connection }) => connection.bytes)),
+  }
+}
+
+function traffic({ dispatcher, principal }: Conversation): Facts {
+  const { stats, connections } = dispatcher
+  const node = principal.service.stats()
+  const all = [...dispatcher.conversations.values()]
+  const distinct = (kind: 'channel' | 'pattern' | 'sharded') =>
+    new Set(all.flatMap(({ subscriptions }) => subscriptions.names(kind))).size
+  const { input, output } = dispatcher.openTraffic()
+  return {
+    total_connections_received: stats.connections,
+    total_commands_processed: dispatcher.commandCount,
+    total_net_input_bytes: stats.inputBytes + input,
+    total_net_output_bytes: stats.outputBytes + output,
+    rejected_connections: connections.table.refused,
+    // Keys are never evicted.
+    evicted_keys: 0,
+    keyspace_hits: stats.hits,
+    keyspace_misses: stats.misses,
+    pubsub_channels: distinct('channel'),
+    pubsub_patterns: distinct('pattern'),
+    pubsubshard_channels: distinct('sharded'),
+    tracking_total_keys: node.tracking_keys,
+    tracking_total_items: node.tracking_items,
+    tracking_total_prefixes: node.tracking_prefixes,
+    total_error_replies: stats.errorCount,
+    client_output_buffer_limit_disconnections: connections.slowSubscribers,
+  }
+}
+
+function cpu(): Facts {
+  const { user, system } = process.cpuUsage()
+  return { used_cpu_sys: secondsOf(system), used_cpu_user: secondsOf(user) }
+}
+
+function commandStats({ dispatcher }: Conversation): Facts {
+  const lines = [...dispatcher.stats.commands].map(([name, { calls, totalUs, rejections, failures }]) => [
+    `cmdstat_${name.toLowerCase()}`,
+    `calls=${calls},usec=${Math.round(totalUs)},usec_per_call=${(totalUs / Math.max(1, calls)).toFixed(2)},rejected_calls=${rejections},failed_calls=${failures}`,
+  ])
+  return Object.fromEntries(lines)
+}
+
+function errorStats({ dispatcher }: Conversation): Facts {
+  return Object.fromEntries(
+    [...dispatcher.stats.errors].map(([code, count]) => [`errorstat_${code}`, `count=${count}`]),
+  )
+}
+
+function latencyStats({ dispatcher }: Conversation): Facts {
+  const lines = [...dispatcher.stats.commands]
+    .filter(([, { timedCalls }]) => timedCalls > 0)
+    .map(([name, stat]) => [
+      `latency_percentiles_usec_${name.toLowerCase()}`,
+      [50, 99, 99.9].map(percent => `p${percent}=${stat.percentileUs(percent).toFixed(3)}`).join(','),
+    ])
+  return Object.fromEntries(lines)
+}
+
+export const sections: readonly Section[] = [
+  { name: 'Server', common: server, measured: () => ({ os: `${type()} ${release()} ${arch()}` }) },
+  { name: 'Clients', measured: clients },
+  { name: 'Memory', common: () => ({ maxmemory: 0, maxmemory_policy: 'noeviction' }), measured: memory },
+  {
+    name: 'Persistence',
+    // The journal is the append-only file. A node stops if it cannot write to it.
+    common: () => ({ loading: 0, async_loading: 0, aof_enabled: 1, aof_last_write_status: 'ok' }),
+    measured: ({ principal }) => ({ aof_current_size: principal.service.stats().journal_used_bytes }),
+  },
+  { name: 'Stats', measured: traffic },
+  // This describes Redis replication, which no server can join. Raft followers are counted by WAIT.
+  { name: 'Replication', common: () => ({ role: 'master', connected_slaves: 0 }) },
+  { name: 'CPU', measured: cpu },
+  { name: 'Commandstats', measured: commandStats, isExtra: true },
+  { name: 'Errorstats', measured: errorStats },
+  { name: 'Latencystats', measured: latencyStats, isExtra: true },
+  { name: 'Cluster', common: ({ mode }) => ({ cluster_enabled: mode === 'cluster' ? 1 : 0 }) },
+]
