@@ -53,7 +53,7 @@ export class Keys {
   clockWanted = false
   /**
    * The revision of the entry being applied or, in a read, of the last applied entry. A revision is the Raft index plus
-   * the offset added by `raiseRevision`.
+   * an offset, which grows with each batch of writes and by `raiseRevision`.
    */
   revision = 0
   /** The limits for the current entry or read. */

@@ -8,7 +8,7 @@
  *
  * The budget decides only when an entry is applied, never what it does, so replicas stay deterministic.
  */
-import { sessionlessCommandOf } from '../commands/machine/envelope.ts'
+import { type Envelope, sessionlessCommandOf } from '../commands/machine/envelope.ts'
 import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 
@@ -23,6 +23,11 @@ const backgroundCommands: ReadonlySet<string | null> = new Set([
   'FLUSHDB',
 ])
 
+export function isBackground({ session, operations }: Envelope): boolean {
+  return session === null && backgroundCommands.has(operations[0]?.command ?? null)
+}
+
+/** Like `isBackground`, without decoding the entry. */
 export function isBackgroundEntry(data: Bytes): boolean {
   return backgroundCommands.has(sessionlessCommandOf(data))
 }

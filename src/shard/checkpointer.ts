@@ -145,8 +145,9 @@ export class Checkpointer {
   }
 
   /** The work applied since the replica's last checkpoint, in shares (host-options.ts). */
-  private sharesOf({ state, appliedIndex }: Replica): number {
-    const entries = appliedIndex - (state.checkpointed?.index ?? 0)
+  private sharesOf({ state, appliedIndex, sharingWrites }: Replica): number {
+    // Replaying a write costs about the same whether or not it has its own entry.
+    const entries = appliedIndex - (state.checkpointed?.index ?? 0) + sharingWrites
     const { memtableBytesMax, entriesBetweenCheckpointsMax } = this.limits
     return Math.max(state.memtableBytes / memtableBytesMax, entries / entriesBetweenCheckpointsMax)
   }
@@ -222,7 +223,7 @@ export class Checkpointer {
     const started = clock.now()
     const meta = replica.prepareCheckpoint()
     replica.checkpointedAtMs = this.begunMs = started
-    replica.appliedBytes = 0
+    replica.appliedBytes = replica.sharingWrites = 0
     try {
       // The rows are frozen when the call returns, so applying can continue.
       const durable = replica.state.checkpoint(meta)

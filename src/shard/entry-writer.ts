@@ -1,50 +1,93 @@
-import { type Envelope, encodeEnvelope, envelopeBytes, writeEnvelope } from '../commands/machine/envelope.ts'
+import {
+  batchHeaderBytes,
+  batchLevel,
+  type Envelope,
+  encodeEnvelope,
+  envelopeBytes,
+  writeBatchHeader,
+  writeEnvelope,
+} from '../commands/machine/envelope.ts'
 import type { Arena } from '../lib/arena.ts'
 import { ByteWriter } from '../lib/byte-writer.ts'
 import type { Bytes } from '../lib/bytes.ts'
+import { isBackground } from './background.ts'
+
+export const entryLimits = {
+  /** A batch is applied without a pause, so this bounds how long it holds up the loop. */
+  batchWritesMax: 64,
+  batchBytesMax: 32 * 1024,
+  /** Above this size, an extra copy costs more than a separate buffer. */
+  smallBytesMax: 2 * 1024,
+} as const
+
+/** An entry and the items whose envelopes it holds, in order. */
+export interface WrittenEntry<Item> {
+  readonly data: Bytes
+  readonly items: Item[]
+}
+
+interface Draft<Item> {
+  /** Null for an entry in the shared buffer, which is at [from, to) and starts with a batch header. */
+  readonly data: Bytes | null
+  readonly from: number
+  to: number
+  readonly items: Item[]
+}
 
 /**
- * Encodes one replica's entries for one turn. Small entries share a buffer: they have the same lifetime, and a separate
- * buffer would cost more than their contents.
+ * Encodes one replica's entries for one turn. Consecutive small writes share an entry if the feature level allows it.
+ * Small entries share a buffer: they have the same lifetime, and a separate buffer would cost more than their contents.
  */
-export class EntryWriter {
+export class EntryWriter<Item> {
   private readonly writer = new ByteWriter(spareBytes)
-  /** The end offset of each small entry, or the buffer of a large one. */
-  private readonly made: (number | Bytes)[] = []
+  private readonly drafts: Draft<Item>[] = []
+  /** The last entry, if further writes may join it. */
+  private open: Draft<Item> | null = null
   private readonly arena: Arena
+  private readonly batchBytesMax: number
 
-  constructor(arena: Arena) {
+  constructor(arena: Arena, batchBytesMax: number = entryLimits.batchBytesMax) {
     this.arena = arena
+    this.batchBytesMax = Math.min(batchBytesMax, entryLimits.batchBytesMax)
   }
 
-  /** Returns the entry's size in bytes. */
-  add(envelope: Envelope): number {
-    if (envelopeBytes(envelope) > smallBytesMax) {
-      const entry = encodeEnvelope(envelope)
-      this.made.push(entry)
-      return entry.length
+  /** Returns how many bytes the entries grew by, at most `bytesMax`, which must be `envelopeBytes(envelope)`. */
+  add(envelope: Envelope, item: Item, bytesMax = envelopeBytes(envelope)): number {
+    const { writer } = this
+    if (bytesMax > entryLimits.smallBytesMax) {
+      const data = encodeEnvelope(envelope)
+      this.drafts.push({ data, from: 0, to: 0, items: [item] })
+      this.open = null
+      return data.length
     }
-    const from = this.writer.written
-    writeEnvelope(this.writer, envelope)
-    this.made.push(this.writer.written)
-    return this.writer.written - from
+    // Background work is scheduled by entry (background.ts), so it stays alone.
+    const mayShare = (envelope.level ?? 1) >= batchLevel && !isBackground(envelope)
+    const from = writer.written
+    const { open } = this
+    if (mayShare && open !== null && from - open.from + bytesMax <= this.batchBytesMax) {
+      writeEnvelope(writer, envelope)
+      open.to = writer.written
+      if (open.items.push(item) === entryLimits.batchWritesMax) this.open = null
+      return open.to - from + (open.items.length === 2 ? batchHeaderBytes : 0)
+    }
+    writeBatchHeader(writer)
+    writeEnvelope(writer, envelope)
+    const draft = { data: null, from, to: writer.written, items: [item] }
+    this.drafts.push(draft)
+    this.open = mayShare ? draft : null
+    return draft.to - from - batchHeaderBytes
   }
 
   /** Returns the entries in order. The writer cannot be used afterward. */
-  finish(): Bytes[] {
+  finish(): WrittenEntry<Item>[] {
     const small = this.writer.finish(this.arena)
-    if (this.made.length === 1 && typeof this.made[0] === 'number') return [small]
-    let from = 0
-    return this.made.map(made => {
-      if (typeof made !== 'number') return made
-      const entry = small.subarray(from, made)
-      from = made
-      return entry
-    })
+    return this.drafts.map(({ data, from, to, items }) => ({
+      // A write that stayed alone is a plain entry.
+      data: data ?? small.subarray(items.length === 1 ? from + batchHeaderBytes : from, to),
+      items,
+    }))
   }
 }
 
 /** Enough for most turns. */
 const spareBytes = 4 * 1024
-/** Above this size, an extra copy costs more than a separate buffer. */
-const smallBytesMax = 2 * 1024

@@ -1,4 +1,4 @@
-import { decodeEnvelope } from '../commands/machine/envelope.ts'
+import { decodeEntry } from '../commands/machine/envelope.ts'
 import type { CommandTable } from '../commands/machine/machine.ts'
 import type { Entry, Message } from '../raft/types.ts'
 
@@ -17,7 +17,9 @@ function freesSpace({ kind, data }: Entry, table: CommandTable): boolean {
   if (data.length === 0) return true
   if (kind !== 'normal') return false
   try {
-    return decodeEnvelope(data).operations.every(({ command }) => table.get(command)?.frees === true)
+    return decodeEntry(data).every(({ operations }) =>
+      operations.every(({ command }) => table.get(command)?.frees === true),
+    )
   } catch {
     return false
   }

@@ -12,11 +12,12 @@ import { JournalWriter } from './journal-writer.ts'
 import type { PeerMessage, ReplicaRecovery } from './ports.ts'
 import { ReadyHandler } from './ready.ts'
 import { Recovery } from './recovery.ts'
-import { nodeUncommittedBytesMax, type Replica, type UncommittedBudget } from './replica.ts'
+import type { Replica } from './replica.ts'
 import { type Quarantined, Replicas, type Unreadable } from './replicas.ts'
 import { SnapshotReceiver } from './snapshot-receiver.ts'
 import { Snapshotter } from './snapshotter.ts'
 import { SweepScheduler } from './sweep-scheduler.ts'
+import { nodeUncommittedBytesMax, type UncommittedBudget } from './writes.ts'
 
 /**
  * The loop that drives all replicas of a node. It has no clock or I/O of its own. Its inputs are frames, completions,

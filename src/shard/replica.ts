@@ -1,5 +1,4 @@
 import type { Command, Reply } from '../commands/command.ts'
-import { type Envelope, encodeEnvelope, prepareOperation } from '../commands/machine/envelope.ts'
 import {
   type Applied,
   type CommandTable,
@@ -12,13 +11,11 @@ import { isError, RoundhouseError } from '../errors.ts'
 import { MovementRing } from '../keyspace/geo/movements.ts'
 import type { SessionUsage } from '../keyspace/sessions.ts'
 import { ChangeRing } from '../keyspace/watch/changes.ts'
-import { Arena } from '../lib/arena.ts'
 import { assert, BrokenInvariant } from '../lib/assert.ts'
-import { BusyMap } from '../lib/busy-map.ts'
-import { type Bytes, emptyBytes } from '../lib/bytes.ts'
+import type { Bytes } from '../lib/bytes.ts'
 import type { Clock } from '../lib/clock.ts'
 import type { Random } from '../lib/prng.ts'
-import { type Config, type ProposeResult, productionConfig } from '../raft/raft.ts'
+import { type Config, productionConfig } from '../raft/raft.ts'
 import { RawNode } from '../raft/raw-node.ts'
 import {
   type ConfChange,
@@ -38,18 +35,17 @@ import {
   nextConfiguration,
   nodesOf,
 } from './configuration.ts'
-import { EntryWriter } from './entry-writer.ts'
 import type { CheckpointMeta, Journal, ReplicaState, RowsDigest } from './ports.ts'
-import { type Read, type Settled, type Write, withdraw } from './proposal.ts'
+import type { Read, Settled, Write } from './proposal.ts'
 import { RaftStorage } from './raft-storage.ts'
 import { Reads } from './reads.ts'
+import { type UncommittedBudget, Writes } from './writes.ts'
 
 /**
  * One replica: its Raft node, its state machine, and the requests that wait for either.
  *
  * A replica does no I/O and never blocks. The host loop steps messages into it, takes its Ready, and reports what has
- * become durable. A write moves from queued → proposed (it has an index) → applied. Linearizable reads are in
- * reads.ts. Every request is settled exactly once.
+ * become durable. Writes are in writes.ts, and linearizable reads in reads.ts. Every request is settled exactly once.
  */
 export interface ReplicaOptions {
   readonly id: number
@@ -97,41 +93,13 @@ const clocksApartMsMax = 1_000
 export const queuedMax = 50_000
 /** The most senders outside the configuration that a replica remembers. */
 export const sendersMax = 64
-/** Entries applied between two checks of the clock. */
-const entriesBetweenClockChecks = 64
+/** Writes applied between two checks of the clock. */
+const writesBetweenClockChecks = 64
 /** The most bytes that a follower may batch (applier.ts), counting 1 KiB of overhead per entry. */
 const gatheredBytesMax = 64 * 1024
 
+const noResults: readonly Applied[] = []
 const divergedWhy = 'the leader contradicts entries that were committed here'
-
-/** The limit on uncommitted proposal bytes across all groups of a node. */
-export const nodeUncommittedBytesMax = 256 * 1024 * 1024
-
-/** The unused part of that limit, shared by all groups. */
-export interface UncommittedBudget {
-  bytesLeft: number
-}
-
-function nodeIsFull(): RoundhouseError {
-  return new RoundhouseError('OVERLOADED', {
-    what: 'bytes not yet committed at this node',
-    max: nodeUncommittedBytesMax,
-  })
-}
-
-/** A write and the bytes of its entry. */
-interface Encoded {
-  readonly write: Write
-  data: Bytes
-}
-
-const bytesOf = (encoded: readonly Encoded[]) => encoded.reduce((sum, { data }) => sum + data.length, 0)
-
-interface Proposed {
-  readonly term: number
-  /** Null for an internal entry, such as a clock entry or a sweep, and after the request has timed out. */
-  write: Write | null
-}
 
 interface ApplyBatch {
   readonly entries: readonly Entry[]
@@ -148,6 +116,7 @@ export class Replica {
   /** Recent movements of geo objects. */
   readonly movements = new MovementRing()
   readonly reads: Reads
+  readonly writes: Writes
   raft: RawNode
   configuration: Configuration
   appliedIndex: number
@@ -156,6 +125,8 @@ export class Replica {
   checkpointedAtMs: number
   /** The size of the entries applied since then. */
   appliedBytes = 0
+  /** The writes applied since then that were not the first of their entry. */
+  sharingWrites = 0
   /** Why this replica has halted, or null while it runs. */
   halted: string | null = null
   /** The leader's log contradicts entries that are committed here. The rows may be the only copy of acknowledged writes. */
@@ -178,10 +149,6 @@ export class Replica {
 
   private readonly options: ReplicaOptions
   private readonly machine: StateMachine
-  /** An arena suits entries because they are released in log order. */
-  private readonly entryArena = new Arena()
-  private queuedWrites: Write[] = []
-  private readonly proposed = new BusyMap<number, Proposed>()
   private sweepEntryIndex: number | null = null
   /** The result of the last sweep that this replica proposed and applied. */
   lastSweep = { rows: 0, elapsedMs: 0 }
@@ -191,7 +158,6 @@ export class Replica {
   /** Total size of the entries queued since the apply queue was last empty. */
   private gatheredBytes = 0
   private marking: number | null = null
-  private lastProposeResult: ProposeResult = 'ok'
   /** Term and vote as they were last handed to the journal. */
   private written: { readonly term: number; readonly vote: number }
   /** Set when the replica is closed. New requests are rejected with this error. */
@@ -224,10 +190,12 @@ export class Replica {
     this.appliedTerm = options.applied.term
     this.written = options.hardState
     this.machine = new StateMachine(options.state, options.table, this.changes, this.movements)
+    const { table, random, isNearlyFull } = options
+    this.writes = new Writes(this, { table, random, isNearlyFull, stampMs: () => this.stampMs() })
     this.reads = new Reads(this, {
       machine: this.machine,
       stampMs: () => this.stampMs(),
-      proposeClock: stampMs => this.proposeOwn(clockEnvelope(stampMs)),
+      proposeClock: stampMs => this.writes.proposeOwn(clockEnvelope(stampMs)),
     })
     const storage = new RaftStorage(
       options.journal,
@@ -267,7 +235,7 @@ export class Replica {
     return this.machine.logClockMs
   }
 
-  /** The index of the last applied entry with commands. Configuration changes and empty entries do not count. */
+  /** The revision of the last applied write (commands/machine/machine.ts). */
   get revision(): number {
     return this.machine.revision
   }
@@ -298,7 +266,7 @@ export class Replica {
   }
 
   get waitsForDeadlines(): boolean {
-    return this.proposed.size > 0 || this.reads.isWaiting
+    return this.writes.isWaiting || this.reads.isWaiting
   }
 
   /** Whether any request is still pending, even after a loss of leadership. */
@@ -307,11 +275,11 @@ export class Replica {
   }
 
   get hasQueuedWrites(): boolean {
-    return this.queuedWrites.length > 0
+    return this.writes.queuedCount > 0
   }
 
   get hasQueued(): boolean {
-    return this.queuedWrites.length > 0 || this.reads.queuedCount > 0
+    return this.writes.queuedCount > 0 || this.reads.queuedCount > 0
   }
 
   nodeOf(replica: number): string | null {
@@ -336,8 +304,7 @@ export class Replica {
   // --- Requests -----------------------------------------------------------------------------------------------------
 
   enqueueWrite(write: Write): void {
-    if (this.reject(write, this.queuedWrites.length)) return
-    this.queuedWrites.push(write)
+    if (!this.reject(write, this.writes.queuedCount)) this.writes.enqueue(write)
   }
 
   enqueueRead(read: Read): void {
@@ -450,130 +417,7 @@ export class Replica {
    * Proposed bytes are subtracted from `budget`, the node's remaining budget for uncommitted data.
    */
   proposeQueued(budget: UncommittedBudget): void {
-    if (this.queuedWrites.length > 0) {
-      const writes = this.queuedWrites
-      this.queuedWrites = []
-      const isOutOfSpace = this.isLeader && !this.hasSpaceAtQuorum()
-      // The turn is short and nothing is applied meanwhile, so all writes share one timestamp.
-      const stampMs = this.stampMs()
-      const encoded: Encoded[] = []
-      const entries = new EntryWriter(this.entryArena)
-      let { bytesLeft } = budget
-      for (const write of writes) {
-        if (withdraw(write)) continue
-        if (isOutOfSpace && !this.frees(write)) {
-          const error = new RoundhouseError('DISK_FULL', { shard: this.group })
-          write.settle({ ok: false, error, isDefinite: true })
-        } else if (bytesLeft <= 0) write.settle({ ok: false, error: nodeIsFull(), isDefinite: true })
-        else {
-          const bytes = this.writeEntry(entries, write, stampMs)
-          if (bytes === null) continue
-          bytesLeft -= bytes
-          encoded.push({ write, data: emptyBytes })
-        }
-      }
-      const written = entries.finish()
-      for (let i = 0; i < encoded.length; i++) encoded[i]!.data = written[i]!
-      const before = this.raft.uncommittedBytes
-      if (encoded.length > 0) this.proposeEncoded(encoded)
-      budget.bytesLeft -= this.raft.uncommittedBytes - before
-    }
-  }
-
-  /**
-   * Whether the voters with free disk space form a quorum. This is checked before an entry is created, so a rejection
-   * is definite. Entries that were already accepted fit in the nodes' reserves.
-   */
-  private hasSpaceAtQuorum(): boolean {
-    const { isNearlyFull } = this.options
-    if (isNearlyFull === undefined || !this.configuration.members.some(({ node }) => isNearlyFull(node)))
-      return true
-    const { voters, votersOutgoing } = this.configuration.confState
-    return [voters, votersOutgoing].every(half => {
-      const withSpace = half.filter(id => !isNearlyFull(this.nodeOf(id) ?? ''))
-      return half.length === 0 || withSpace.length > half.length / 2
-    })
-  }
-
-  /** Whether the write only deletes rows, which is allowed on a full disk. */
-  private frees(write: Write): boolean {
-    return write.operations.every(({ command }) => this.options.table.get(command)?.frees === true)
-  }
-
-  /**
-   * Encodes a write's entry and returns its size, or rejects the write and returns null. The entry and `prepare` use
-   * the same timestamp, so a TTL counts from the time recorded in the log.
-   */
-  private writeEntry(entries: EntryWriter, write: Write, timestampMs: number | null): number | null {
-    try {
-      const { random, table } = this.options
-      if (timestampMs === null) {
-        write.settle({ ok: false, error: this.clockUnknown(), isDefinite: true })
-        return null
-      }
-      const operations = write.operations.map(operation => {
-        const command = table.get(operation.command)
-        if (command === undefined)
-          throw new BrokenInvariant(`${operation.command} was proposed but is not a known command`)
-        return prepareOperation(command, operation.args, { wallMs: timestampMs, random })
-      })
-      const { session, level = 1, isIndependent = false, database = 0 } = write
-      return entries.add({ timestampMs, session, operations, level, isIndependent, database })
-    } catch (error) {
-      if (!isError(error)) throw error
-      write.settle({ ok: false, error, isDefinite: true })
-      return null
-    }
-  }
-
-  /** Proposes the entries as one batch. If they do not all fit, proposes as many as fit, in order. */
-  private proposeEncoded(encoded: readonly Encoded[]): void {
-    // Raft accepts a first proposal of any size, to ensure progress. Allow that only for a single entry.
-    const isOne = encoded.length === 1
-    this.lastProposeResult =
-      isOne || this.raft.uncommittedBytes + bytesOf(encoded) <= this.uncommittedBytesMax
-        ? this.raft.proposeAll(encoded.map(({ data }) => data))
-        : 'uncommittedFull'
-    if (this.lastProposeResult === 'ok') {
-      const first = this.raft.lastIndex - encoded.length + 1
-      for (let i = 0; i < encoded.length; i++) this.noteProposed(first + i, encoded[i]!.write)
-    } else if (this.lastProposeResult === 'uncommittedFull' && !isOne) {
-      const half = encoded.length >> 1
-      this.proposeEncoded(encoded.slice(0, half))
-      const rest = encoded.slice(half).filter(({ write }) => !withdraw(write))
-      if (rest.length > 0) this.proposeEncoded(rest)
-    } else {
-      for (const { write } of encoded) write.settle({ ok: false, error: this.rejection(), isDefinite: true })
-    }
-  }
-
-  private get uncommittedBytesMax(): number {
-    return this.raft.raft.config.maxUncommittedEntriesSize
-  }
-
-  /** Proposes an internal entry, such as a clock entry or a sweep. */
-  private proposeOwn(envelope: Envelope): number | null {
-    this.lastProposeResult = this.raft.propose(encodeEnvelope(envelope))
-    if (this.lastProposeResult !== 'ok') return null
-    const index = this.raft.lastIndex
-    this.noteProposed(index, null)
-    return index
-  }
-
-  private noteProposed(index: number, write: Write | null): void {
-    // This replica proposed another entry at this index in an earlier term. Either entry may still commit.
-    this.proposed.get(index)?.write?.settle({
-      ok: false,
-      error: new RoundhouseError('OUTCOME_UNKNOWN', { why: `shard ${this.group} changed its leader` }),
-      isDefinite: false,
-    })
-    this.proposed.set(index, { term: this.raft.term, write })
-  }
-
-  private rejection(): RoundhouseError {
-    if (!this.isLeader || this.lastProposeResult !== 'uncommittedFull') return this.notLeader()
-    const max = this.uncommittedBytesMax
-    return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at shard ${this.group}`, max })
+    this.writes.propose(budget)
   }
 
   clockUnknown(): RoundhouseError {
@@ -616,7 +460,7 @@ export class Replica {
       return false
     }
     this.lastSweep = { rows: 0, elapsedMs: 0 }
-    this.sweepEntryIndex = this.proposeOwn(sweepEnvelope(stampMs, rows))
+    this.sweepEntryIndex = this.writes.proposeOwn(sweepEnvelope(stampMs, rows))
     return this.isSweeping
   }
 
@@ -631,7 +475,7 @@ export class Replica {
   /** Proposes a VERIFY entry, at which all replicas compute a digest. Returns its index, or null if not proposed. */
   proposeVerify(): number | null {
     const stampMs = this.isLeader ? this.stampMs() : null
-    return stampMs === null ? null : this.proposeOwn(verifyEnvelope(stampMs))
+    return stampMs === null ? null : this.writes.proposeOwn(verifyEnvelope(stampMs))
   }
 
   /** A checkpoint has frozen the rows at the mark, so applying resumes. `verified` is set once it is durable. */
@@ -710,11 +554,14 @@ export class Replica {
   }
 
   private applyQueued(untilMs: number, budget: BackgroundBudget | null): boolean {
-    let applied = 0
+    let checkedAt = this.appliedIndex + this.sharingWrites
     if (this.markedAt !== null) return true
     for (let batch = this.applyQueue[0]; batch !== undefined; batch = this.applyQueue[0]) {
       while (batch.next < batch.entries.length) {
-        if (++applied % entriesBetweenClockChecks === 0 && this.options.clock.now() > untilMs) return false
+        if (this.appliedIndex + this.sharingWrites - checkedAt >= writesBetweenClockChecks) {
+          if (this.options.clock.now() > untilMs) return false
+          checkedAt = this.appliedIndex + this.sharingWrites
+        }
         const entry = batch.entries[batch.next]!
         if (entry.kind !== 'normal' || !isBackgroundEntry(entry.data)) this.applyEntry(entry)
         else if (budget !== null && !budget.isSpent) this.applyBackground(entry, budget)
@@ -743,10 +590,9 @@ export class Replica {
     // Avoids `assert`, so that the hot path does not build a message.
     if (entry.index !== this.appliedIndex + 1)
       throw new BrokenInvariant(`apply ${entry.index} after ${this.appliedIndex}`)
-    const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
-    let applied: Applied | null = null
+    let results = noResults
     try {
-      if (entry.kind === 'normal') applied = this.machine.applyInBatch(entry.index, entry.data, entry.term)
+      if (entry.kind === 'normal') results = this.machine.applyInBatch(entry.index, entry.data, entry.term)
       else this.applyChange(entry)
     } catch (error) {
       // A disk error stops the process, as a failed write does. The next start retries the read.
@@ -760,30 +606,17 @@ export class Replica {
     this.appliedIndex = entry.index
     this.appliedTerm = entry.term
     this.appliedBytes += entry.data.length
+    if (results.length > 1) this.sharingWrites += results.length - 1
     if (this.machine.marked === entry.index) this.markedAt = entry.index
     this.noteCaughtUp()
     if (this.sweepEntryIndex !== null && entry.index >= this.sweepEntryIndex) {
+      const applied = results[0]
       const reply = applied?.kind === 'replies' ? applied.replies[0] : undefined
       this.lastSweep.rows = reply?.kind === 'count' ? Number(reply.count) : 0
       this.sweepEntryIndex = null
     }
-    if (isNewTerm) this.rejectOvertaken(entry)
-    if (waiting === undefined) return
-    this.proposed.delete(entry.index)
-    if (waiting.write === null) return
-    // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
-    if (waiting.term !== entry.term || applied === null)
-      waiting.write.settle({ ok: false, error: this.notLeader(), isDefinite: true })
-    else waiting.write.settle(settledOf(applied))
-  }
-
-  /** Terms never decrease along a log, so no entry of an earlier term can commit after this one (Raft §5.3). */
-  private rejectOvertaken(committed: Entry): void {
-    for (const [index, { term, write }] of this.proposed.entries()) {
-      if (index <= committed.index || term >= committed.term) continue
-      this.proposed.delete(index)
-      write?.settle({ ok: false, error: this.notLeader(), isDefinite: true })
-    }
+    if (isNewTerm) this.writes.rejectOvertaken(entry)
+    this.writes.applied(entry, results)
   }
 
   private applyChange(entry: Entry): void {
@@ -815,9 +648,7 @@ export class Replica {
     // A sweep that was proposed in an earlier term may have been lost.
     this.sweepEntryIndex = null
     if (!this.isLeader) {
-      const writes = this.queuedWrites
-      this.queuedWrites = []
-      for (const write of writes) write.settle({ ok: false, error: this.notLeader(), isDefinite: true })
+      this.writes.rejectQueued(this.notLeader())
       this.reads.failAll()
     }
     return true
@@ -825,15 +656,7 @@ export class Replica {
 
   /** Fails requests whose deadline has passed. A proposed write may still be applied, so its outcome is unknown. */
   expire(nowMs: number): void {
-    for (const proposed of this.proposed.values()) {
-      const { write } = proposed
-      if (write === null || write.deadline > nowMs) continue
-      proposed.write = null
-      const error = new RoundhouseError('OUTCOME_UNKNOWN', {
-        why: `shard ${this.group} did not commit in time`,
-      })
-      write.settle({ ok: false, error, isDefinite: false })
-    }
+    this.writes.expire(nowMs)
     this.reads.expire(nowMs)
   }
 
@@ -848,13 +671,8 @@ export class Replica {
     this.appliedIndex = meta.index
     this.appliedTerm = meta.term
     this.noteCaughtUp()
-    for (const [index, { write }] of this.proposed.entries()) {
-      if (index > meta.index) continue
-      this.proposed.delete(index)
-      // The snapshot covers this index but does not reveal the write's outcome.
-      const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot replaced the entry' })
-      write?.settle({ ok: false, error, isDefinite: false })
-    }
+    // The snapshot covers these entries but does not reveal the outcome of their writes.
+    this.writes.abandonUpTo(meta.index, 'a snapshot replaced the entry')
   }
 
   /** The memory that a checkpoint frees. */
@@ -884,13 +702,8 @@ export class Replica {
   /** Fails all pending requests. */
   close(error: RoundhouseError): void {
     this.closed ??= error
-    const writes = this.queuedWrites
-    this.queuedWrites = []
-    for (const write of writes) write.settle({ ok: false, error, isDefinite: true })
-    const unknown = new RoundhouseError('OUTCOME_UNKNOWN', { why: error.message })
-    for (const { write } of this.proposed.values())
-      write?.settle({ ok: false, error: unknown, isDefinite: false })
-    this.proposed.clear()
+    this.writes.rejectQueued(error)
+    this.writes.abandonUpTo(Number.POSITIVE_INFINITY, error.message)
     this.reads.failAll()
   }
 
@@ -911,9 +724,4 @@ export class Replica {
   proposeChange(change: ConfChange): boolean {
     return this.isLeader && this.raft.proposeConfChange(change) === 'ok'
   }
-}
-
-function settledOf(applied: Applied): Settled {
-  if (applied.kind === 'refused') return { ok: false, error: applied.error, isDefinite: true }
-  return { ok: true, replies: applied.replies, index: applied.revision }
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeEnvelope, encodeEnvelope, sessionlessCommandOf } from '../../src/commands/machine/envelope.ts'
+import { decodeEntry, encodeEnvelope, sessionlessCommandOf } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { commands } from '../../src/commands/table.ts'
 import { MemoryRows } from '../../src/keyspace/rows/memory-rows.ts'
@@ -117,12 +117,12 @@ describe('an entry for a database', () => {
   }
 
   it('is decoded as it was encoded', () => {
-    assert.deepEqual(decodeEnvelope(encodeEnvelope(envelope)), envelope)
+    assert.deepEqual(decodeEntry(encodeEnvelope(envelope)), [envelope])
     assert.equal(sessionlessCommandOf(encodeEnvelope(envelope)), 'FLUSHDB')
   })
 
   it('is rejected with a database outside 1 to 15', () => {
     for (const database of [0, 16])
-      assert.throws(() => decodeEnvelope(encodeEnvelope(envelope).with(3, database)), refusal('CORRUPT'))
+      assert.throws(() => decodeEntry(encodeEnvelope(envelope).with(3, database)), refusal('CORRUPT'))
   })
 })

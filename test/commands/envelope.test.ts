@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { decodeEnvelope, type Envelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { decodeEntry, type Envelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { isError } from '../../src/errors.ts'
 import { fromLatin1 } from '../../src/lib/bytes.ts'
 import { refusal } from './shard.ts'
@@ -25,7 +25,7 @@ const envelopes: fc.Arbitrary<Envelope> = fc.record(
 /** Whether these bytes decode as an envelope. An unexpected kind of error fails the test. */
 function decodes(bytes: Uint8Array): boolean {
   try {
-    decodeEnvelope(bytes)
+    decodeEntry(bytes)
     return true
   } catch (error) {
     assert.ok(isError(error, 'CORRUPT') || isError(error, 'UNSUPPORTED_ENTRY'), String(error))
@@ -36,9 +36,7 @@ function decodes(bytes: Uint8Array): boolean {
 describe('an envelope', () => {
   it('round-trips', () =>
     fc.assert(
-      fc.property(envelopes, envelope =>
-        assert.deepEqual(decodeEnvelope(encodeEnvelope(envelope)), envelope),
-      ),
+      fc.property(envelopes, envelope => assert.deepEqual(decodeEntry(encodeEnvelope(envelope)), [envelope])),
     ))
 
   it('matches its documented byte layout', () => {
@@ -70,7 +68,7 @@ describe('an envelope', () => {
       fc.property(envelopes, fc.nat(), fc.nat(255), (envelope, at, byte) => {
         const bytes = encodeEnvelope(envelope)
         bytes[at % bytes.byteLength] = byte
-        if (decodes(bytes)) assert.deepEqual(encodeEnvelope(decodeEnvelope(bytes)), bytes)
+        if (decodes(bytes)) assert.deepEqual(encodeEnvelope(decodeEntry(bytes)[0]!), bytes)
       }),
     ))
 
@@ -85,19 +83,36 @@ describe('an envelope', () => {
 
   it('reports an unknown version or flag', () => {
     const bytes = encodeEnvelope({ timestampMs: 1, session: null, operations: [] })
+    assert.throws(() => decodeEntry(Uint8Array.from([2, ...bytes.subarray(1)])), refusal('UNSUPPORTED_ENTRY'))
     assert.throws(
-      () => decodeEnvelope(Uint8Array.from([2, ...bytes.subarray(1)])),
-      refusal('UNSUPPORTED_ENTRY'),
-    )
-    assert.throws(
-      () => decodeEnvelope(Uint8Array.from([1, 16, ...bytes.subarray(2)])),
+      () => decodeEntry(Uint8Array.from([1, 16, ...bytes.subarray(2)])),
       refusal('UNSUPPORTED_ENTRY'),
     )
   })
 
   it('costs no more than its actual size if its declared length is larger', () =>
     assert.throws(
-      () => decodeEnvelope(Uint8Array.from([1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f])),
+      () => decodeEntry(Uint8Array.from([1, 0, 0, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x0f])),
       refusal('CORRUPT'),
     ))
+})
+
+describe('a batch', () => {
+  const batchOf = (parts: readonly Envelope[]) =>
+    Uint8Array.from([1, 0b101010, ...parts.flatMap(part => [...encodeEnvelope(part)])])
+
+  it('decodes only if it has at least two envelopes, all of feature level 4', () =>
+    fc.assert(
+      fc.property(fc.array(envelopes, { maxLength: 3 }), parts => {
+        const current = parts.map(part => ({ ...part, level: 4 }))
+        if (parts.length >= 2) assert.deepEqual(decodeEntry(batchOf(current)), current)
+        assert.equal(decodes(batchOf(parts)), parts.length >= 2 && parts.every(({ level }) => level === 4))
+      }),
+    ))
+
+  it('cannot contain a batch', () => {
+    const part = { timestampMs: 1, session: null, operations: [], level: 4 }
+    const inner = batchOf([part, part])
+    assert.throws(() => decodeEntry(Uint8Array.from([...inner, ...inner])), refusal('UNSUPPORTED_ENTRY'))
+  })
 })

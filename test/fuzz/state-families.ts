@@ -1,7 +1,7 @@
 /** Fuzzes the contents of the log, the sessions and the cluster metadata, and the metadata requests of peers. */
 
 import type { Reply } from '../../src/commands/command.ts'
-import { decodeEnvelope, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { decodeEntry, encodeEnvelope } from '../../src/commands/machine/envelope.ts'
 import { StateMachine } from '../../src/commands/machine/machine.ts'
 import { supportedLevel } from '../../src/commands/machine/release.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../../src/commands/shared/answer.ts'
@@ -33,14 +33,16 @@ const envelopes: Family = {
       { command: 'DEL', args: [fromUtf8('k'), fromUtf8('k2')] },
     ]
     const timestampMs = 1_700_000_000_000
+    const batched = encodeEnvelope({ timestampMs, session, operations, level: 4 })
     const corpus = [
       encodeEnvelope({ timestampMs, session, operations }),
       encodeEnvelope({ timestampMs, session: null, operations: operations.slice(1) }),
       encodeEnvelope({ timestampMs: 0, session: null, operations: [] }),
+      Uint8Array.from([1, 0b101010, ...batched, ...batched]),
     ]
     const mutator = new Mutator(corpus)
     return {
-      run: each => decodes(['CORRUPT', 'UNSUPPORTED_ENTRY'], () => decodeEnvelope(mutator.next(each))),
+      run: each => decodes(['CORRUPT', 'UNSUPPORTED_ENTRY'], () => decodeEntry(mutator.next(each))),
     }
   },
 }

@@ -530,9 +530,10 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'passed-over-is-refused',
     why: 'A write whose entry was replaced by a snapshot is reported as rejected, although the snapshot may contain it.',
-    file: 'src/shard/replica.ts',
-    find: "const error = new RoundhouseError('OUTCOME_UNKNOWN', { why: 'a snapshot replaced the entry' })\n      write?.settle({ ok: false, error, isDefinite: false })",
-    replace: 'const error = this.notLeader()\n      write?.settle({ ok: false, error, isDefinite: true })',
+    file: 'src/shard/writes.ts',
+    find: '      abandon(writes, why)',
+    replace:
+      "if (why.includes('snapshot')) reject(writes, this.replica.notLeader()); else abandon(writes, why)",
   },
 
   // --- Quarantine -----------------------------------------------------------------------------------------------------
@@ -597,9 +598,37 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'wrong-entry-acknowledged',
     why: 'A write is reported as successful when another leader’s entry is applied at its index.',
-    file: 'src/shard/replica.ts',
-    find: 'if (waiting.term !== entry.term || applied === null)',
-    replace: 'if (applied === null)',
+    file: 'src/shard/writes.ts',
+    find: 'waiting.term !== entry.term || ',
+    replace: '',
+  },
+  {
+    name: 'batch-shares-revision',
+    why: 'The writes of one entry get the same revision, so a watch or a compare-and-set cannot tell them apart.',
+    file: 'src/commands/machine/machine.ts',
+    find: 'index + this.raised + i',
+    replace: 'index + this.raised',
+  },
+  {
+    name: 'batch-revisions-not-stored',
+    why: 'A restarted replica forgets the revisions that batches have used, and numbers later writes differently.',
+    file: 'src/commands/machine/machine.ts',
+    find: 'writeCount(this.base, systemRows.raised, this.raised)',
+    replace: '',
+  },
+  {
+    name: 'batch-shares-result',
+    why: 'All writes of one entry get the result of the first.',
+    file: 'src/shard/writes.ts',
+    find: 'settledOf(results[i]!)',
+    replace: 'settledOf(results[0]!)',
+  },
+  {
+    name: 'batch-overtakes-large-write',
+    why: 'A small write joins the batch in front of a large write that was sent before it.',
+    file: 'src/shard/entry-writer.ts',
+    find: 'this.open = null\n      return data.length',
+    replace: 'return data.length',
   },
   {
     name: 'one-sequence-instead-of-window',
@@ -640,9 +669,9 @@ export const mutations: readonly Mutation[] = [
     name: 'expire-by-own-clock',
     why: 'Each replica decides expiry by its own clock, so the replicas diverge.',
     file: 'src/shard/replica.ts',
-    find: 'applied = this.machine.applyInBatch(entry.index, entry.data, entry.term)',
+    find: 'results = this.machine.applyInBatch(entry.index, entry.data, entry.term)',
     replace:
-      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); applied = this.machine.applyInBatch(entry.index, entry.data, entry.term) }',
+      '{ Object.assign(this.machine, { clockMs: Math.max(this.machine.logClockMs, Math.floor(this.options.clock.wall())) }); results = this.machine.applyInBatch(entry.index, entry.data, entry.term) }',
   },
   {
     name: 'stamp-by-any-clock',
@@ -991,9 +1020,9 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'late-write-is-refused',
     why: 'A write that is still in progress is reported as rejected, and its client sends it again as a new write.',
-    file: 'src/shard/replica.ts',
-    find: '      write.settle({ ok: false, error, isDefinite: false })',
-    replace: '      write.settle({ ok: false, error: this.notLeader(), isDefinite: true })',
+    file: 'src/shard/writes.ts',
+    find: 'abandon([write], ',
+    replace: 'reject([write], this.replica.notLeader()); void (',
   },
 
   // --- Operator accidents ---------------------------------------------------------------------------------------------

@@ -53,9 +53,9 @@ class Rounds {
   }
 }
 
-/** The private fields of a replica. */
-interface ReplicaInside {
-  noteProposed: (index: number, write: Write | null) => void
+/** The private fields of a replica's writes. */
+interface WritesInside {
+  noteProposed: (index: number, writes: Write[]) => void
 }
 
 export class Answers {
@@ -147,12 +147,12 @@ export class Answers {
   private watchWrites(node: string, replica: Replica): void {
     const { id } = replica
     const group = this.books.group(replica.group)
-    const inside = replica as unknown as ReplicaInside
-    const note = inside.noteProposed.bind(replica)
-    inside.noteProposed = (index, write) => {
-      if (write === null) return note(index, null)
-      const { term } = replica.raft
-      const settle: Write['settle'] = result => {
+    const inside = replica.writes as unknown as WritesInside
+    const note = inside.noteProposed.bind(inside)
+    const owners = new Map<number, Write | string>()
+    const watched = (index: number, term: number, write: Write): Write => ({
+      ...write,
+      settle: result => {
         // An entry that the state machine rejects is committed but changes nothing.
         const isApplied = replica.appliedIndex === index && replica.appliedTerm === term
         if (!result.ok && result.isDefinite && !isApplied) {
@@ -162,9 +162,23 @@ export class Answers {
               `${node}: replica ${id} calls a write refused that is committed at ${index} in group ${group.id}`,
             )
         }
+        if (result.ok) {
+          // Only a retry under the same session may report a revision again.
+          const { session } = write
+          const owner = session === null ? write : `${toLatin1(session.id)} ${session.sequence}`
+          if ((owners.get(result.index) ?? owner) !== owner)
+            this.books.violated(`${node}: replica ${id} gives revision ${result.index} to two writes`)
+          owners.set(result.index, owner)
+        }
         write.settle(result)
-      }
-      note(index, { ...write, settle })
+      },
+    })
+    inside.noteProposed = (index, writes) => {
+      if (writes.length > 1) this.books.sightings.see('writesShareEntry')
+      note(
+        index,
+        writes.map(write => watched(index, replica.raft.term, write)),
+      )
     }
   }
 }

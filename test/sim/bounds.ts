@@ -12,8 +12,9 @@ import { callBytesMax, callsMax } from '../../src/node/routing/router.ts'
 import { readsWaitingMax } from '../../src/raft/read-only.ts'
 import type { Inflights } from '../../src/raft/tracker.ts'
 import type { HostLimits } from '../../src/shard/host-options.ts'
-import { nodeUncommittedBytesMax, queuedMax, type Replica, sendersMax } from '../../src/shard/replica.ts'
+import { queuedMax, type Replica, sendersMax } from '../../src/shard/replica.ts'
 import { incomingMax } from '../../src/shard/snapshot-receiver.ts'
+import { nodeUncommittedBytesMax } from '../../src/shard/writes.ts'
 import { ownEntryBytesMax } from './journal-rules.ts'
 
 /** A due checkpoint completes within this time on a healthy disk. */
@@ -21,7 +22,6 @@ const checkpointMsMax = 4_000
 
 /** The private counters of a replica. */
 interface ReplicaInside {
-  readonly queuedWrites: { readonly length: number }
   readonly senders: { readonly size: number }
 }
 interface RaftInside {
@@ -115,15 +115,15 @@ export class Bounds {
   }
 
   private lookAt(node: string, replica: Replica): void {
-    const { queuedWrites, senders } = replica as unknown as ReplicaInside
+    const { senders } = replica as unknown as ReplicaInside
     const { raft } = replica.raft
     const { uncommittedBytes, config } = raft
     // The first proposal may always pass, however large it is.
     const uncommittedMax = Math.max(config.maxUncommittedEntriesSize, this.largestProposal)
     if (uncommittedBytes > uncommittedMax)
       this.within(node, `uncommitted bytes of replica ${replica.id}`, uncommittedBytes, uncommittedMax)
-    if (queuedWrites.length > queuedMax)
-      this.within(node, `writes of replica ${replica.id}`, queuedWrites.length, queuedMax)
+    if (replica.writes.queuedCount > queuedMax)
+      this.within(node, `writes of replica ${replica.id}`, replica.writes.queuedCount, queuedMax)
     if (replica.reads.queuedCount > queuedMax)
       this.within(node, `reads of replica ${replica.id}`, replica.reads.queuedCount, queuedMax)
     if (senders.size > sendersMax)

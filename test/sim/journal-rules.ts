@@ -6,7 +6,7 @@
  * - Confirmed data survives. No member of a group is destroyed, and a destroyed replica is never recreated.
  * - At most one configuration change is uncommitted. No timestamp is far from the voters' clocks.
  */
-import { decodeEnvelope } from '../../src/commands/machine/envelope.ts'
+import { decodeEntry } from '../../src/commands/machine/envelope.ts'
 import { clock } from '../../src/commands/server/clock.ts'
 import { sweep } from '../../src/commands/server/sweep.ts'
 import type { Entry } from '../../src/raft/types.ts'
@@ -127,7 +127,7 @@ export class JournalRules {
    */
   private noteStamp(ledger: ReplicaLedger, group: GroupTruth, { index, kind, data }: Entry): void {
     if (kind !== 'normal' || data.byteLength === 0) return
-    const { timestampMs } = decodeEnvelope(asRead(data))
+    const { timestampMs } = decodeEntry(asRead(data))[0]!
     const before = group.stampMs
     group.stampMs = Math.max(before, timestampMs)
     const voters = group.configurations.get(group.lastConfiguration)?.voters

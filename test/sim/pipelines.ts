@@ -8,14 +8,18 @@ import { fromUtf8 } from '../../src/lib/bytes.ts'
 import { plainCall } from '../../src/node/ports.ts'
 import { CallOrder } from '../../src/node/routing/call-order.ts'
 import { isUnknown } from '../../src/node/routing/failed-calls.ts'
+import { entryLimits } from '../../src/shard/entry-writer.ts'
 import { type Client, textOf } from './client.ts'
 import type { SimCluster } from './sim-cluster.ts'
 
 /** Each write appends its position as one digit. */
 const callsMax = 10
 const timeoutMs = 2_000
-/** Some writes are large, so that when capacity is short one is rejected although the next would fit. */
-const padding = '.'.repeat(1_500)
+/**
+ * Some writes are large, so that when capacity is short one is rejected although the next would fit. They also need an
+ * entry of their own.
+ */
+const padding = '.'.repeat(entryLimits.smallBytesMax)
 
 interface Sent {
   readonly isRead: boolean

@@ -12,12 +12,8 @@ import type { NodeOptions } from '../../src/node/node-options.ts'
 import type { Identity } from '../../src/node/ports.ts'
 import { planMemory } from '../../src/server/memory-plan.ts'
 import type { HostLimits, HostOptions } from '../../src/shard/host-options.ts'
-import {
-  nodeUncommittedBytesMax,
-  type RaftLimits,
-  type RaftSettings,
-  type Replica,
-} from '../../src/shard/replica.ts'
+import type { RaftLimits, RaftSettings, Replica } from '../../src/shard/replica.ts'
+import { nodeUncommittedBytesMax } from '../../src/shard/writes.ts'
 import { Journal, type OpenedJournal } from '../../src/storage/journal.ts'
 import { SimDisk } from '../lib/sim-disk.ts'
 import { defaultRaftSettings } from '../shard/raft-settings.ts'

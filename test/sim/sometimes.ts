@@ -25,6 +25,7 @@ export const sometimes = {
   windowFull: 'the window of a follower was full',
   queueFull: 'a queue of the network was full',
   uncommittedFull: 'a leader rejected a write because too much data was uncommitted',
+  writesShareEntry: 'several writes were proposed in one entry',
   checkpoint: 'a replica was checkpointed',
   replayed: 'a restart replayed entries after a checkpoint',
   tornTail: 'a torn tail was truncated',

@@ -24,6 +24,9 @@ import type { Command, PrepareContext } from '../command.ts'
  *             varint length, command name in upper case
  *             varint number of arguments, each: varint length, bytes
  * ```
+ * Since feature level 4, an entry can instead be a *batch*: the version, the flags with only bits 1, 3 and 5, and then two
+ * or more envelopes of that level. Each is applied as if it were an entry of its own.
+ *
  * The encoding is canonical: trailing bytes, padded varints and unknown flags are rejected.
  */
 export interface Envelope {
@@ -63,7 +66,16 @@ const flagLevel3 = 2
 const flagIndependent = 4
 const flagLevel4 = 8
 const flagDatabase = 16
+const flagBatch = 32
+const batchFlags = flagLevel3 | flagLevel4 | flagBatch
 export const sessionIdBytes = 16
+export const batchLevel = 4
+export const batchHeaderBytes = 2
+
+export function writeBatchHeader(writer: ByteWriter): void {
+  writer.byte(version)
+  writer.byte(batchFlags)
+}
 
 export function encodeEnvelope(envelope: Envelope): Bytes {
   const writer = new ByteWriter(envelopeBytes(envelope))
@@ -111,9 +123,9 @@ export function envelopeBytes(envelope: Envelope): number {
   return bytes
 }
 
-/** Returns the first command of an entry without a session, without decoding its arguments; otherwise null. */
+/** Returns the first command of a single envelope without a session, without decoding its arguments; otherwise null. */
 export function sessionlessCommandOf(bytes: Bytes): string | null {
-  if (bytes.length < 2 || bytes[0] !== version || (bytes[1]! & flagSession) !== 0) return null
+  if (bytes.length < 2 || bytes[0] !== version || (bytes[1]! & (flagSession | flagBatch)) !== 0) return null
   try {
     const reader = new ByteReader(bytes)
     reader.byte()
@@ -122,52 +134,67 @@ export function sessionlessCommandOf(bytes: Bytes): string | null {
     if ((bytes[1]! & flagDatabase) !== 0) reader.byte()
     return reader.count() === 0 ? null : reader.name()
   } catch (error) {
-    // `decodeEnvelope` reports it when the entry is applied.
+    // `decodeEntry` reports it when the entry is applied.
     if (error instanceof Malformed) return null
     throw error
   }
 }
 
-/** Arguments are views of `bytes`. Throws UNSUPPORTED_ENTRY (written by a newer release) or CORRUPT. */
-export function decodeEnvelope(bytes: Bytes): Envelope {
+/**
+ * Returns the envelopes of an entry, in order. Arguments are views of `bytes`. Throws UNSUPPORTED_ENTRY (written by a
+ * newer release) or CORRUPT.
+ */
+export function decodeEntry(bytes: Bytes): Envelope[] {
   try {
-    const reader = new ByteReader(bytes)
-    const seen = reader.byte()
-    if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
-    const flags = reader.byte()
-    const isWide = (flags & flagLevel3) !== 0
-    const level4Flags = isWide && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase : 0
-    if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags)) !== 0)
-      throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
-    const timestampMs = reader.varint()
-    const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
-    const session =
-      (flags & flagSession) === 0
-        ? null
-        : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
-    // Allocate the exact length, because V8 reserves 17 slots on the first push.
-    const operations = new Array<Operation>(reader.count())
-    for (let i = 0; i < operations.length; i++) {
-      const command = reader.name()
-      const args = new Array<Bytes>(reader.count())
-      for (let k = 0; k < args.length; k++) args[k] = reader.sized()
-      operations[i] = { command, args }
+    const isBatch = bytes[0] === version && bytes[1] === batchFlags
+    const reader = new ByteReader(bytes, isBatch ? batchHeaderBytes : 0)
+    const envelopes = [readEnvelope(reader)]
+    if (isBatch) {
+      do envelopes.push(readEnvelope(reader))
+      while (!reader.isAtEnd)
+      if (envelopes.some(({ level = 1 }) => level < batchLevel))
+        throw new Malformed(`a batch has an envelope below feature level ${batchLevel}`)
     }
     reader.end()
-    const level = (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
-    const envelope = {
-      timestampMs,
-      session,
-      operations,
-      level,
-      isIndependent: (flags & flagIndependent) !== 0,
-    }
-    return database === 0 ? envelope : { ...envelope, database }
+    return envelopes
   } catch (error) {
     if (error instanceof Malformed)
       throw new RoundhouseError('CORRUPT', { where: 'entry', what: error.message })
     throw error
   }
+}
+
+function readEnvelope(reader: ByteReader): Envelope {
+  const seen = reader.byte()
+  if (seen !== version) throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope version ${seen}` })
+  const flags = reader.byte()
+  const isWide = (flags & flagLevel3) !== 0
+  const level4Flags = isWide && (flags & flagLevel4) !== 0 ? flagLevel4 | flagDatabase : 0
+  if ((flags & ~(flagSession | flagLevel3 | flagIndependent | level4Flags)) !== 0)
+    throw new RoundhouseError('UNSUPPORTED_ENTRY', { what: `envelope flags ${flags}` })
+  const timestampMs = reader.varint()
+  const database = (flags & flagDatabase) === 0 ? 0 : readDatabase(reader)
+  const session =
+    (flags & flagSession) === 0
+      ? null
+      : { id: reader.raw(sessionIdBytes), sequence: reader.varint(), ackedBelow: reader.varint() }
+  // Allocate the exact length, because V8 reserves 17 slots on the first push.
+  const operations = new Array<Operation>(reader.count())
+  for (let i = 0; i < operations.length; i++) {
+    const command = reader.name()
+    const args = new Array<Bytes>(reader.count())
+    for (let k = 0; k < args.length; k++) args[k] = reader.sized()
+    operations[i] = { command, args }
+  }
+  const level = (flags & flagLevel4) !== 0 ? 4 : isWide ? 3 : 1
+  const envelope = {
+    timestampMs,
+    session,
+    operations,
+    level,
+    isIndependent: (flags & flagIndependent) !== 0,
+  }
+  return database === 0 ? envelope : { ...envelope, database }
 }
 
 /** Reads the number of a database other than 0. Throws Malformed. */

@@ -5,7 +5,14 @@ import { largeLimitsLevel, limits } from '../../keyspace/limits.ts'
 import { databaseOfRow, markDatabaseUsed, namespaceOfRow } from '../../keyspace/rows/database-rows.ts'
 import { Overlay } from '../../keyspace/rows/overlay.ts'
 import type { RowStore } from '../../keyspace/rows/row-store.ts'
-import { prefixes, readCount, readNumber, systemRows, writeNumber } from '../../keyspace/rows/rows.ts'
+import {
+  prefixes,
+  readCount,
+  readNumber,
+  systemRows,
+  writeCount,
+  writeNumber,
+} from '../../keyspace/rows/rows.ts'
 import type { SessionUsage } from '../../keyspace/sessions.ts'
 import type { ChangeRing } from '../../keyspace/watch/changes.ts'
 import { assert, BrokenInvariant } from '../../lib/assert.ts'
@@ -18,7 +25,7 @@ import { sweep } from '../server/sweep.ts'
 import { verify } from '../server/verify.ts'
 import { decodeResult, type EntryResult, encodeResult } from '../shared/answer.ts'
 import { integerBytes } from '../shared/integer.ts'
-import { decodeEnvelope, type Envelope, type Operation } from './envelope.ts'
+import { decodeEntry, type Envelope, type Operation } from './envelope.ts'
 import { KeyEvents } from './key-events.ts'
 
 export type CommandTable = ReadonlyMap<string, Command>
@@ -46,6 +53,8 @@ const expiryCodes = [prefixes.due, prefixes.garbage, prefixes.receipt, prefixes.
   prefix.charCodeAt(0),
 )
 
+const noOperation = [null] as const
+
 /** Commands that replicas propose themselves. Every state machine supports them. */
 const internalCommands: CommandTable = new Map([sweep, clock, verify].map(command => [command.name, command]))
 
@@ -53,9 +62,9 @@ const internalCommands: CommandTable = new Map([sweep, clock, verify].map(comman
  * The replicated state machine of one shard (Raft §2). It is deterministic: its only clock is the entries' timestamps,
  * it has no outside randomness, and its only state is its rows.
  *
- * Invariants: an entry's writes are applied atomically, and the log clock never decreases. An entry that this release
- * does not understand throws and changes nothing. The replica must then stop, because skipping the entry would make it
- * diverge.
+ * Invariants: an envelope is applied atomically and has a revision of its own, and the log clock never decreases. An
+ * envelope that this release does not understand throws and changes nothing. The replica must then stop, because skipping
+ * it would make the replica diverge. It must not checkpoint either, because its rows may hold the first part of a batch.
  */
 export class StateMachine {
   private readonly base: RowStore
@@ -69,7 +78,7 @@ export class StateMachine {
   private readonly table: CommandTable
   /** Raft index of the last entry applied. */
   private lastIndex = 0
-  /** How far revisions are ahead of Raft indexes (keyspace/keys.ts). */
+  /** How far revisions are ahead of Raft indexes, because of batches and restores (keyspace/keys.ts). */
   private raised = 0
   private markedIndex = 0
   private clockMs = 0
@@ -109,7 +118,7 @@ export class StateMachine {
     this.movements?.reset(this.revision)
   }
 
-  /** The revision of the last applied entry. It increases with each entry and is never below the Raft index. */
+  /** The revision of the last applied write. It increases with each write and is never below the Raft index. */
   get revision(): number {
     return this.lastIndex + this.raised
   }
@@ -125,24 +134,37 @@ export class StateMachine {
   }
 
   /**
-   * Applies one entry, whose index must be above all earlier ones. Empty bytes are Raft's no-op. Throws
-   * UNSUPPORTED_ENTRY or CORRUPT without changing anything.
+   * Applies one entry, whose index must be above all earlier ones, and returns the result of its last write. Empty bytes
+   * are Raft's no-op. Throws UNSUPPORTED_ENTRY or CORRUPT.
    */
   apply(index: number, bytes: Bytes, term = 0): Applied {
-    const applied = this.applyInBatch(index, bytes, term)
+    const results = this.applyInBatch(index, bytes, term)
     this.flush()
-    return applied
+    return results.at(-1)!
   }
 
   /**
-   * Like `apply`, but defers the clock row to `endBatch` and the rows of sessions to `flush`. The rows must not be
-   * checkpointed until then.
+   * Like `apply`, but returns the result of each write, and defers the clock row to `endBatch` and the rows of sessions to
+   * `flush`. The rows must not be checkpointed until then.
    */
-  applyInBatch(index: number, bytes: Bytes, term: number): Applied {
+  applyInBatch(index: number, bytes: Bytes, term: number): readonly Applied[] {
     // Not `assert`: this is a hot path, and the message closure would be allocated on every call.
     if (index <= this.lastIndex) throw new BrokenInvariant(`entry ${index} applied after ${this.lastIndex}`)
-    const revision = index + this.raised
-    const envelope = bytes.length === 0 ? null : decodeEnvelope(bytes)
+    const envelopes = bytes.length === 0 ? noOperation : decodeEntry(bytes)
+    const results = new Array<Applied>(envelopes.length)
+    for (let i = 0; i < envelopes.length; i++)
+      results[i] = this.applyWrite(index, index + this.raised + i, term, envelopes[i]!)
+    if (envelopes.length > 1) {
+      // The next entry must start above the revisions of this one, also after a restart and in a snapshot.
+      this.raised += envelopes.length - 1
+      writeCount(this.base, systemRows.raised, this.raised)
+    }
+    this.lastIndex = index
+    this.isInBatch = true
+    return results
+  }
+
+  private applyWrite(index: number, revision: number, term: number, envelope: Envelope | null): Applied {
     const nowMs = Math.max(this.clockMs, envelope?.timestampMs ?? 0)
     this.keyspace.beginEntry(revision, nowMs, term, envelope?.level)
     this.events.begin()
@@ -155,8 +177,6 @@ export class StateMachine {
     this.movements?.begin(revision, nowMs, isSweep)
     this.rows.commit(this.beforeCommit)
     this.clockMs = nowMs
-    this.lastIndex = index
-    this.isInBatch = true
     return applied
   }
 

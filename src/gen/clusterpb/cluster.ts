@@ -104,7 +104,7 @@ export interface Append {
 export interface AtomicResponse {
   /** One per operation, in order. An append returns the offset of its first record in `count`. */
   responses: CommandResponse[];
-  /** The Raft index of the entry. */
+  /** The revision of the write. */
   revision: bigint;
 }
 
@@ -131,7 +131,7 @@ export interface CommandResponse {
   cursor?:
     | Buffer
     | undefined;
-  /** For a write, its Raft index in the key's shard. For a read, the applied index that it observed. */
+  /** For a write, its revision in the key's shard. For a read, the last revision that it observed. */
   revision: bigint;
   /** For stale reads, an upper bound on the age of the data, in milliseconds. */
   lagMs: number;

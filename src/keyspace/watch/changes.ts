@@ -25,7 +25,7 @@ import {
  * Invariant: the ring holds every applied change after `start` and no unapplied one. The latest entry is never trimmed.
  */
 export interface Change {
-  /** Raft index of the entry, in the key's shard. */
+  /** The revision of the write, in the key's shard. */
   readonly index: number
   /** Position within the entry, from 0 without gaps. */
   readonly number: number

@@ -1,6 +1,6 @@
 /**
  * Batches the writes of one connection that are queued for the same shard. Sent one at a time, a pipeline would cost a
- * round trip and a sync per write. Each write is still its own entry with its own outcome.
+ * round trip and a sync per write. Each write still has its own outcome.
  *
  * A batch contains only writes of one session, so each can be retried safely whatever happens to the batch.
  *

@@ -32,7 +32,7 @@ export interface WatchRequest {
     { $case: "things"; value: Buffer }
     | undefined;
   /**
-   * For each shard that may hold the target, the log index after which to start. If empty, the watch starts after the
+   * For each shard that may hold the target, the revision after which to start. If empty, the watch starts after the
    * writes that were acknowledged before the call.
    */
   cursor: { [key: number]: bigint };
@@ -83,7 +83,7 @@ export interface WatchChanges {
 }
 
 export interface WatchChange {
-  /** The Raft index of the entry, which is the key's revision. */
+  /** The revision of the write, which is the key's new revision. */
   index: bigint;
   /** The position of the change within the entry, starting at 0. */
   number: number;

@@ -27,7 +27,7 @@
  *   get replica=7 key=k     reads the replica's local value
  *   status                  prints all replicas of the node
  */
-import { decodeEnvelope } from '../../../../src/commands/machine/envelope.ts'
+import { decodeEntry } from '../../../../src/commands/machine/envelope.ts'
 import { emptyBytes, fromUtf8, toUtf8 } from '../../../../src/lib/bytes.ts'
 import { encodePosition } from '../../../../src/raft/position.ts'
 import { draft, type Entry, type Message, type MessageKind } from '../../../../src/raft/types.ts'
@@ -282,7 +282,7 @@ function describeFrame(node: string, messages: readonly Message[]): string[] {
 /** Replaces the entry's bytes with the text of its commands. */
 function readable(entry: Entry): Entry {
   if (entry.data.byteLength === 0) return entry
-  const { operations } = decodeEnvelope(entry.data)
+  const operations = decodeEntry(entry.data).flatMap(envelope => envelope.operations)
   const text = operations.map(({ command, args }) => [command, ...args.map(toUtf8)].join(' ')).join('; ')
   return { ...entry, data: fromUtf8(text) }
 }

@@ -1,0 +1,240 @@
+import type { Command, PrepareContext } from '../commands/command.ts'
+import {
+  type Envelope,
+  encodeEnvelope,
+  envelopeBytes,
+  type Operation,
+  prepareOperation,
+} from '../commands/machine/envelope.ts'
+import type { Applied, CommandTable } from '../commands/machine/machine.ts'
+import { isError, RoundhouseError } from '../errors.ts'
+import { Arena } from '../lib/arena.ts'
+import { BrokenInvariant } from '../lib/assert.ts'
+import { BusyMap } from '../lib/busy-map.ts'
+import type { Random } from '../lib/prng.ts'
+import type { Entry } from '../raft/types.ts'
+import { EntryWriter } from './entry-writer.ts'
+import { type Settled, type Write, withdraw } from './proposal.ts'
+import type { Replica } from './replica.ts'
+
+/** The limit on uncommitted proposal bytes across all groups of a node. */
+export const nodeUncommittedBytesMax = 256 * 1024 * 1024
+
+/** The unused part of that limit, shared by all groups. */
+export interface UncommittedBudget {
+  bytesLeft: number
+}
+
+/** The private parts of a replica that its writes need. */
+export interface WritesOptions {
+  readonly table: CommandTable
+  readonly random: Random
+  /** The timestamp that a new entry would get, or null while the cluster time is unknown. */
+  readonly stampMs: () => number | null
+  /** Whether the node reports its disk as nearly full. If absent, no disk is. */
+  readonly isNearlyFull: ((node: string) => boolean) | undefined
+}
+
+/** The writes of an entry that this replica proposed, in order. A write is null once it has timed out. */
+interface Proposed {
+  readonly term: number
+  readonly writes: (Write | null)[]
+}
+
+/**
+ * The writes of one replica. A write moves from queued → proposed (its entry has an index) → applied, in order of
+ * arrival, and is settled exactly once. Writes that share an entry commit together but have their own results.
+ */
+export class Writes {
+  private readonly replica: Replica
+  private readonly options: WritesOptions
+  /** An arena suits entries because they are released in log order. */
+  private readonly arena = new Arena()
+  private queued: Write[] = []
+  private readonly proposed = new BusyMap<number, Proposed>()
+
+  constructor(replica: Replica, options: WritesOptions) {
+    this.replica = replica
+    this.options = options
+  }
+
+  get queuedCount(): number {
+    return this.queued.length
+  }
+
+  /** Whether an entry that this replica proposed has not been applied or replaced yet. */
+  get isWaiting(): boolean {
+    return this.proposed.size > 0
+  }
+
+  enqueue(write: Write): void {
+    this.queued.push(write)
+  }
+
+  /** Proposes the queued writes that fit, and rejects the others. Their bytes are subtracted from `budget`. */
+  propose(budget: UncommittedBudget): void {
+    if (this.queued.length === 0) return
+    const writes = this.queued
+    this.queued = []
+    const { raft } = this.replica
+    const entries = this.encode(writes, budget.bytesLeft).finish()
+    if (entries.length === 0) return
+    const before = raft.uncommittedBytes
+    if (raft.proposeAll(entries.map(({ data }) => data)) === 'ok') {
+      let index = raft.lastIndex - entries.length
+      for (const { items } of entries) this.noteProposed(++index, items)
+    } else for (const { items } of entries) reject(items, this.replica.notLeader())
+    budget.bytesLeft -= raft.uncommittedBytes - before
+  }
+
+  /** Proposes an internal entry, such as a clock entry or a sweep. Returns its index, or null if Raft rejects it. */
+  proposeOwn(envelope: Envelope): number | null {
+    const { raft } = this.replica
+    if (raft.propose(encodeEnvelope(envelope)) !== 'ok') return null
+    this.noteProposed(raft.lastIndex, [])
+    return raft.lastIndex
+  }
+
+  /** Every rejection happens here, before the next write is looked at, so that a write can be withdrawn in time. */
+  private encode(writes: readonly Write[], nodeBytesLeft: number): EntryWriter<Write> {
+    const { replica } = this
+    const { uncommittedBytes } = replica.raft
+    const { maxUncommittedEntriesSize: max, maxSizePerMsg } = replica.raft.raft.config
+    const entries = new EntryWriter<Write>(this.arena, maxSizePerMsg)
+    const isOutOfSpace = replica.isLeader && !this.hasSpaceAtQuorum()
+    // The turn is short and nothing is applied meanwhile, so all writes share one timestamp.
+    const wallMs = this.options.stampMs()
+    const context = wallMs === null ? null : { wallMs, random: this.options.random }
+    let bytes = 0
+    for (const write of writes) {
+      if (withdraw(write)) continue
+      try {
+        if (isOutOfSpace && !this.frees(write))
+          throw new RoundhouseError('DISK_FULL', { shard: replica.group })
+        if (bytes >= nodeBytesLeft) throw overloaded('this node', nodeUncommittedBytesMax)
+        if (context === null) throw replica.clockUnknown()
+        const envelope = this.envelopeOf(write, context)
+        const bytesMax = envelopeBytes(envelope)
+        // Raft accepts a first proposal of any size, to ensure progress. Allow that only for a single write.
+        if (uncommittedBytes + bytes > 0 && uncommittedBytes + bytes + bytesMax > max)
+          throw overloaded(`shard ${replica.group}`, max)
+        bytes += entries.add(envelope, write, bytesMax)
+      } catch (error) {
+        if (!isError(error)) throw error
+        write.settle({ ok: false, error, isDefinite: true })
+      }
+    }
+    return entries
+  }
+
+  /** The envelope and `prepare` use the same timestamp, so a TTL counts from the time recorded in the log. */
+  private envelopeOf(write: Write, context: PrepareContext): Envelope {
+    const operations = new Array<Operation>(write.operations.length)
+    for (let i = 0; i < operations.length; i++) {
+      const { command, args } = write.operations[i]!
+      operations[i] = prepareOperation(this.commandOf(command), args, context)
+    }
+    const { session, level = 1, isIndependent = false, database = 0 } = write
+    return { timestampMs: context.wallMs, session, operations, level, isIndependent, database }
+  }
+
+  private commandOf(name: string): Command {
+    const command = this.options.table.get(name)
+    if (command === undefined) throw new BrokenInvariant(`${name} was proposed but is not a known command`)
+    return command
+  }
+
+  /**
+   * Whether the voters with free disk space form a quorum. This is checked before an entry is created, so a rejection
+   * is definite. Entries that were already accepted fit in the nodes' reserves.
+   */
+  private hasSpaceAtQuorum(): boolean {
+    const { replica } = this
+    const { isNearlyFull } = this.options
+    const { members, confState } = replica.configuration
+    if (isNearlyFull === undefined || !members.some(({ node }) => isNearlyFull(node))) return true
+    return [confState.voters, confState.votersOutgoing].every(half => {
+      const withSpace = half.filter(id => !isNearlyFull(replica.nodeOf(id) ?? ''))
+      return half.length === 0 || withSpace.length > half.length / 2
+    })
+  }
+
+  /** Whether the write only deletes rows, which is allowed on a full disk. */
+  private frees(write: Write): boolean {
+    return write.operations.every(({ command }) => this.options.table.get(command)?.frees === true)
+  }
+
+  private noteProposed(index: number, writes: (Write | null)[]): void {
+    // This replica proposed another entry at this index in an earlier term. Either entry may still commit.
+    const earlier = this.proposed.get(index)
+    if (earlier !== undefined) abandon(earlier.writes, `shard ${this.replica.group} changed its leader`)
+    this.proposed.set(index, { term: this.replica.raft.term, writes })
+  }
+
+  /** Settles the writes that were proposed at the index of an applied entry. `results` has one item per write of it. */
+  applied(entry: Entry, results: readonly Applied[]): void {
+    const waiting = this.proposed.size === 0 ? undefined : this.proposed.get(entry.index)
+    if (waiting === undefined) return
+    this.proposed.delete(entry.index)
+    const { writes } = waiting
+    // Another term at this index means that the proposal was overwritten. It cannot commit at any other index.
+    if (waiting.term !== entry.term || results.length < writes.length)
+      reject(writes, this.replica.notLeader())
+    else for (let i = 0; i < writes.length; i++) writes[i]?.settle(settledOf(results[i]!))
+  }
+
+  /** Terms never decrease along a log, so no entry of an earlier term can commit after this one (Raft §5.3). */
+  rejectOvertaken(committed: Entry): void {
+    for (const [index, { term, writes }] of this.proposed.entries()) {
+      if (index <= committed.index || term >= committed.term) continue
+      this.proposed.delete(index)
+      reject(writes, this.replica.notLeader())
+    }
+  }
+
+  rejectQueued(error: RoundhouseError): void {
+    const writes = this.queued
+    this.queued = []
+    reject(writes, error)
+  }
+
+  /** Reports the outcome of the writes that were proposed up to an index as unknown. Their sessions can still tell. */
+  abandonUpTo(indexMax: number, why: string): void {
+    for (const [index, { writes }] of this.proposed.entries()) {
+      if (index > indexMax) continue
+      this.proposed.delete(index)
+      abandon(writes, why)
+    }
+  }
+
+  /** Fails the proposed writes whose deadline has passed. They may still be applied. */
+  expire(nowMs: number): void {
+    for (const { writes } of this.proposed.values())
+      for (let i = 0; i < writes.length; i++) {
+        const write = writes[i]!
+        if (write === null || write.deadline > nowMs) continue
+        writes[i] = null
+        abandon([write], `shard ${this.replica.group} did not commit in time`)
+      }
+  }
+}
+
+function overloaded(where: string, max: number): RoundhouseError {
+  return new RoundhouseError('OVERLOADED', { what: `bytes not yet committed at ${where}`, max })
+}
+
+/** Fails writes that will never be applied. */
+function reject(writes: readonly (Write | null)[], error: RoundhouseError): void {
+  for (const write of writes) write?.settle({ ok: false, error, isDefinite: true })
+}
+
+/** Fails writes that may have been applied, or may still be. */
+function abandon(writes: readonly (Write | null)[], why: string): void {
+  const error = new RoundhouseError('OUTCOME_UNKNOWN', { why })
+  for (const write of writes) write?.settle({ ok: false, error, isDefinite: false })
+}
+
+function settledOf(applied: Applied): Settled {
+  if (applied.kind === 'refused') return { ok: false, error: applied.error, isDefinite: true }
+  return { ok: true, replies: applied.replies, index: applied.revision }
+}
