@@ -21,3 +21,8 @@ export function isDatabase(number: number): boolean {
 export function shardOfDatabase(database: number, shardCount: number): number {
   return database % shardCount
 }
+
+/** True for the commands on geo objects, partitioned streams and consumer groups, which belong to no database. */
+export function isOutsideDatabases(command: string): boolean {
+  return /^(?:GEO|GROUP|STREAM)\./.test(command)
+}

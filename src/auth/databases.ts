@@ -4,7 +4,7 @@
  */
 
 import { shardOfDatabase, singleShardDatabases } from '../api/databases.ts'
-import { databaseSizes, sizesIn } from '../commands/server/database-sizes.ts'
+import { databaseSizes, sizesIn } from '../commands/server/databases.ts'
 import { hasCode } from '../errors.ts'
 import { type Call, type CallResult, plainCall, type Service } from '../node/ports.ts'
 import { keyObject, type Rights } from './rules/rights.ts'

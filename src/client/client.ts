@@ -4,6 +4,7 @@
  */
 
 import { keysAmong, type ResultKind } from '../api/command-facts.ts'
+import { databaseCount } from '../api/databases.ts'
 import { type AtomicAppend, type AtomicCommand, type AtomicResult, atomic } from './commands/atomic.ts'
 import { type CompareAndSetOptions, compareAndSet } from './commands/compare-and-set.ts'
 import { type AnyMethodSpec, type CommandFacts, factsOf, type MethodSpec } from './commands/method.ts'
@@ -23,6 +24,7 @@ import { runTransaction, type Transaction, type TransactionOptions } from './com
 import { type Address, defaultNodes, type HostAndPort, parseAddresses } from './core/addresses.ts'
 import { agentOf } from './core/agent.ts'
 import type { EngineReply } from './core/call.ts'
+import { checkDatabase } from './core/check-database.ts'
 import { Engine } from './core/engine.ts'
 import { engineDefaults } from './core/engine-options.ts'
 import { type Duration, type Input, inputBytes, refusedInput } from './core/input.ts'
@@ -72,6 +74,8 @@ export interface ConnectOptions extends CallOptions {
   /** For clusters with users. The defaults are ROUNDHOUSE_USER and ROUNDHOUSE_PASSWORD. */
   readonly user?: string | undefined
   readonly password?: string | undefined
+  /** The database of all keys, from 0 to 15. The default, 0, is spread over all shards; each other one is in one shard. */
+  readonly database?: number | undefined
   /** Identifies this program to the nodes. */
   readonly userAgent?: string | undefined
   readonly retry?:
@@ -136,7 +140,9 @@ const callOptions = {
 const connectOptions = {
   addresses: any<Address | readonly Address[]>(),
   ...{ host: text, port: any<number | string>(), tls: any<TlsOptions | boolean>(), userAgent: text },
-  ...{ user: text, password: text },
+  user: text,
+  password: text,
+  database: integer(0, databaseCount - 1),
   ...{ ...callOptions, retry: any<NonNullable<ConnectOptions['retry']>>() },
   ...{ maxInFlight: integer(1, 100_000), maxQueued: integer(0, 1_000_000), maxBytes: size(1, 2 ** 31) },
 }
@@ -180,6 +186,7 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
     addresses: parseAddresses(options.addresses ?? one ?? process.env.ROUNDHOUSE_NODE ?? defaultNodes),
     security: securityOf(tls, authorizationOf(process.env, options.user, options.password)),
     userAgent: [userAgent, agentOf('client')].filter(each => each !== undefined).join(' '),
+    database: options.database,
     inFlightMax: maxInFlight ?? limits.inFlightMax,
     queueMax: maxQueued ?? limits.queueMax,
     bytesMax: maxBytes ?? limits.bytesMax,
@@ -191,6 +198,7 @@ export async function connect(target: Address | readonly Address[] | ConnectOpti
   })
   try {
     await engine.nodes.connect(settings.timeoutMs, settings.signal)
+    await checkDatabase(engine, settings)
   } catch (error) {
     await engine.destroy()
     throw error

@@ -76,6 +76,8 @@ const restoreCommands: ReadonlySet<string> = new Set([
   'GEO.FENCE.DELETE',
   'GROUP.RESET',
   'DBSIZE',
+  'DATABASE.CHECK',
+  'DATABASE.SIZES',
   'PING',
 ])
 

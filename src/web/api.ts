@@ -1,4 +1,5 @@
 /** Requests to the node that serves the web UI. */
+import { isDatabase } from '../api/databases.ts'
 import type { JsonBytes } from '../api/json/bytes.ts'
 
 export interface Problem {
@@ -56,9 +57,16 @@ export interface Reply {
   readonly cursor?: JsonBytes
 }
 
+/** The database that the page shows. It is in the query string, so every link within the page keeps it. */
+export function selectedDatabase(): number {
+  const database = Number(new URLSearchParams(location.search).get('database'))
+  return isDatabase(database) ? database : 0
+}
+
 /** Runs a command, given as a list of arguments or as one line. */
 export async function run(command: readonly JsonBytes[] | string, signal?: AbortSignal): Promise<Reply> {
-  const response = await call('/command', {
+  const database = selectedDatabase()
+  const response = await call(database === 0 ? '/command' : `/command?database=${database}`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },
     body: JSON.stringify({ command }),

@@ -138,7 +138,10 @@ function ConnectionLost({ live: { overview, problem, receivedMs } }: { readonly 
         <span aria-live="off">This data is {seconds} s old.</span>
         {others.length > 0 && ' Try another node: '}
         {others.slice(0, 4).map(node => (
-          <a key={node.nodeId} href={`${location.protocol}//${node.clientAddress}/${location.hash}`}>
+          <a
+            key={node.nodeId}
+            href={`${location.protocol}//${node.clientAddress}/${location.search}${location.hash}`}
+          >
             {node.nodeId}
           </a>
         ))}

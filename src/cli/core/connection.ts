@@ -5,11 +5,13 @@
  */
 
 import { keysAmong } from '../../api/command-facts.ts'
+import { databaseCount } from '../../api/databases.ts'
 import type { Client } from '../../client/client.ts'
 import { factsOf } from '../../client/commands/method.ts'
 import { decodeBytes } from '../../client/commands/reply.ts'
 import { defaultNodes, parseAddresses } from '../../client/core/addresses.ts'
 import { agentOf } from '../../client/core/agent.ts'
+import { checkDatabase } from '../../client/core/check-database.ts'
 import { Engine } from '../../client/core/engine.ts'
 import { engineDefaults } from '../../client/core/engine-options.ts'
 import { NodeLink } from '../../client/core/node-link.ts'
@@ -54,6 +56,29 @@ export const connectionOptions: Readonly<Record<string, OptionSpec>> = {
   ...tlsOptionSpecs,
 }
 
+export const databaseOption: Readonly<Record<string, OptionSpec>> = {
+  database: {
+    kind: 'text',
+    describe: 'The database of the keys, from 0 to 15 [ROUNDHOUSE_DATABASE]',
+    fallback: '0',
+    elsewhere: ['db'],
+  },
+}
+
+/** From `--database`, else ROUNDHOUSE_DATABASE, else 0. Throws UsageError. */
+export function databaseOf({ options }: Input, { env }: Pick<Shell, 'env'>): number {
+  if (options.database !== undefined) return parseDatabase(String(options.database), '--database')
+  return parseDatabase(env.ROUNDHOUSE_DATABASE || '0', 'ROUNDHOUSE_DATABASE')
+}
+
+/** Throws UsageError. */
+export function parseDatabase(text: string, where: string): number {
+  if (/^\d+$/.test(text) && Number(text) < databaseCount) return Number(text)
+  throw new UsageError([
+    `${where}: expected a database from 0 to ${databaseCount - 1}, got ${JSON.stringify(text)}`,
+  ])
+}
+
 /** Replaces the default --timeout for a subcommand whose steps take longer. */
 export const timeoutOption = (step: string, ms: number): Readonly<Record<string, OptionSpec>> => ({
   timeout: { kind: 'text', describe: `Timeout for each ${step}`, fallback: formatDuration(ms) },
@@ -93,6 +118,10 @@ export class Nodes {
   /** The security settings, for opening additional connections. */
   readonly security: Security
   readonly signal: AbortSignal
+  /** Creates a connection to the same nodes for another database. */
+  private readonly open: (database: number) => Nodes
+  private readonly others = new Map<number, Promise<Nodes>>()
+  private readonly opened: Nodes[] = []
 
   /** `tls` holds the client certificate and the CA, or is null for plaintext connections. */
   constructor(
@@ -101,12 +130,15 @@ export class Nodes {
     signal: AbortSignal,
     tls: Certificates | null = null,
     authorization: string | null = null,
+    database = 0,
   ) {
+    this.open = other => new Nodes(addresses, timeoutMs, signal, tls, authorization, other)
     this.timeoutMs = timeoutMs
     this.signal = signal
     this.security = securityWith(() => tls, authorization)
     this.engine = new Engine({
       ...{ ...engineDefaults, addresses, security: this.security, userAgent: agentOf('cli') },
+      database,
       sessions: new ProcessSessions(timeoutMs),
     })
   }
@@ -132,6 +164,19 @@ export class Nodes {
       tlsOf(input, shell),
       authorizationOf(shell.env),
     )
+  }
+
+  /** Returns a connection whose keys are in this database. It is closed along with this one. */
+  async inDatabase(database: number): Promise<Nodes> {
+    if (database === 0) return this
+    const known = this.others.get(database)
+    if (known !== undefined) return known
+    const other = this.open(database)
+    this.opened.push(other)
+    const checked = other.withShellErrors(() => checkDatabase(other.engine, other)).then(() => other)
+    this.others.set(database, checked)
+    checked.catch(() => this.others.delete(database))
+    return checked
   }
 
   /** Appends fallback addresses. A node that leaves the cluster cannot report that it has left, so others must. */
@@ -219,6 +264,7 @@ export class Nodes {
   /** Fails all calls in flight and all later calls. */
   close(): void {
     void this.engine.destroy()
+    for (const other of this.opened) other.close()
   }
 
   /** Converts errors for the CLI. If no node responds, the call fails immediately, regardless of --timeout. */
@@ -248,6 +294,16 @@ export async function withNodes(
   } finally {
     nodes.close()
   }
+}
+
+/** Like `withNodes`, for a subcommand that has `databaseOption`. */
+export function withDatabase(
+  input: Input,
+  shell: Shell,
+  work: (nodes: Nodes) => Promise<unknown>,
+): Promise<number> {
+  const database = databaseOf(input, shell)
+  return withNodes(input, shell, async nodes => work(await nodes.inDatabase(database)))
 }
 
 export function withClient(

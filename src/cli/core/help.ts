@@ -54,6 +54,7 @@ export function overview(subcommands: readonly Subcommand[], columns: number): s
         [
           ['ROUNDHOUSE_NODE', 'default for --node'],
           ['TLS_CA_PATH', 'default for --tls-ca-path; likewise TLS_CERT_PATH and TLS_KEY_PATH'],
+          ['ROUNDHOUSE_DATABASE', 'default for --database of get, set, run, watch and the prompt'],
           ['ROUNDHOUSE_HISTORY', 'history file of the prompt; empty disables the history'],
           ['NO_COLOR', 'disables colors if not empty'],
         ],

@@ -13,7 +13,7 @@ import { withSuggestion } from './calls.ts'
 import { describeError, runCli } from './cli.ts'
 import { type Colors, colorsFor } from './colors.ts'
 import { type CompletionTable, offerOf, tableOf } from './completion.ts'
-import { connectionOptions, Nodes } from './connection.ts'
+import { connectionOptions, databaseOf, databaseOption, Nodes, parseDatabase } from './connection.ts'
 import { HistoryFile, historyLinesMax, historyPath } from './history-file.ts'
 import { printReply } from './print.ts'
 import {
@@ -38,13 +38,13 @@ export function promptSubcommand(subcommands: () => readonly Subcommand[]): Subc
     path: ['prompt'],
     group: 'tools',
     summary: 'Run commands interactively or from a pipe (the default without a subcommand)',
-    options: connectionOptions,
+    options: { ...databaseOption, ...connectionOptions },
     examples: [
       ['prompt --node 10.0.0.1:8080', 'then: SET greeting hello, HGETALL user, status, exit'],
       ['< commands.txt', 'one command per line; exits with the status of the last failure'],
     ],
     notes:
-      'Quote words as in a shell. Tab completes, Ctrl-C clears the line or interrupts the running command, and Ctrl-D or exit quits. ' +
+      'SELECT switches the database. Quote words as in a shell. Tab completes, Ctrl-C clears the line or interrupts the running command, and Ctrl-D or exit quits. ' +
       'History is saved in ~/.roundhouse_history, or in $XDG_STATE_HOME/roundhouse/history if that variable is set. Set ' +
       'ROUNDHOUSE_HISTORY to use another file, or set it empty to disable the history. Lines that start with a space are not saved.',
     run: (input, shell) =>
@@ -65,6 +65,7 @@ class Prompt {
   private readonly history: HistoryFile | null
   private readonly lines: string[] = []
   private nodes: Nodes | null = null
+  private database: number
   private running: AbortController | null = null
   private isClosed = false
   private isEnding = false
@@ -75,6 +76,7 @@ class Prompt {
     this.input = input
     this.shell = shell
     this.subcommands = subcommands
+    this.database = databaseOf(input, shell)
     this.isTerminal = shell.stdin.isTerminal && shell.stdout.stream !== null
     this.colors = colorsFor(shell.stdout, shell.env)
     const path = historyPath(shell.env)
@@ -243,7 +245,7 @@ class Prompt {
 
   /** `set` and `get` are both commands and subcommands. They count as subcommands if an option is given. */
   private isCommand([first = '', ...rest]: readonly string[]): boolean {
-    if (!commands.has(first.toUpperCase())) return false
+    if (!commands.has(first.toUpperCase())) return first.toUpperCase() === 'SELECT'
     const isSubcommand = this.subcommands.some(subcommand => subcommand.path[0] === first)
     return !(isSubcommand && rest.some(word => word.startsWith('--') || word === '-h'))
   }
@@ -262,7 +264,12 @@ class Prompt {
     }
     controller.signal.addEventListener('abort', stop, { once: true })
     try {
-      printReply(this.shell.stdout, await nodes.run(name, args))
+      const isSelect = name.toUpperCase() === 'SELECT'
+      const database = isSelect ? parseDatabase(args.join(' '), 'SELECT') : this.database
+      const selected = await nodes.inDatabase(database)
+      this.database = database
+      if (isSelect) this.shell.stdout.write('OK\n')
+      else printReply(this.shell.stdout, await selected.run(name, args))
       return exitCodes.done
     } catch (error) {
       throw withSuggestion(error, name)
@@ -284,7 +291,7 @@ class Prompt {
     })
     return {
       ...this.shell,
-      env: { ...this.shell.env, ...Object.fromEntries(given) },
+      env: { ...this.shell.env, ...Object.fromEntries(given), ROUNDHOUSE_DATABASE: String(this.database) },
       signal: controller.signal,
       stdin: { isTerminal: this.isTerminal, stream: null },
     }

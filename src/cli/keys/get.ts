@@ -1,5 +1,5 @@
 import { jsonOf } from '../../api/json/bytes.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { connectionOptions, databaseOption, outputOption, withDatabase } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
 import { exitCodes, type Subcommand } from '../core/shell.ts'
 
@@ -14,6 +14,7 @@ export const getSubcommand: Subcommand = {
       describe: 'Print only the value, without a newline; exit with status 1 if the key is missing',
     },
     ...outputOption,
+    ...databaseOption,
     ...connectionOptions,
   },
   examples: [
@@ -24,7 +25,7 @@ export const getSubcommand: Subcommand = {
   notes:
     'A missing key prints (nil) and exits with status 0. Pipes and files receive the exact bytes. In a terminal, a value with control characters is quoted.',
   run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
+    withDatabase(input, shell, async nodes => {
       const response = await nodes.run('GET', input.positionals)
       if (input.options.output === 'json') {
         const value = response.response?.$case === 'value' ? jsonOf(response.response.value) : null

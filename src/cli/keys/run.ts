@@ -1,6 +1,6 @@
 import { replyJson } from '../../api/json/reply.ts'
 import { withSuggestion } from '../core/calls.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { connectionOptions, databaseOption, outputOption, withDatabase } from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
 import { type Subcommand, UsageError } from '../core/shell.ts'
 import { readLines, runAtomic } from './run-atomic.ts'
@@ -26,6 +26,7 @@ export const runSubcommand: Subcommand = {
       describe: 'Run the commands in a file, one per line, atomically: all are applied or none',
     },
     ...outputOption,
+    ...databaseOption,
     ...connectionOptions,
   },
   examples: [
@@ -44,7 +45,7 @@ export const runSubcommand: Subcommand = {
       throw new UsageError(['expected a command, or a file of commands with --atomic FILE'])
     const lines = atomic === undefined ? null : readLines(String(atomic))
     const isJson = input.options.output === 'json'
-    return await withNodes(input, shell, async nodes => {
+    return await withDatabase(input, shell, async nodes => {
       if (lines !== null) {
         await nodes.client()
         const { responses, revision } = await runAtomic(nodes, lines)

@@ -2,7 +2,13 @@ import { readFileSync, statSync } from 'node:fs'
 import { replyJson } from '../../api/json/reply.ts'
 import { isUtf16, textOf } from '../../lib/saved-text.ts'
 import { systemReason } from '../../lib/system-reason.ts'
-import { type Argument, connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import {
+  type Argument,
+  connectionOptions,
+  databaseOption,
+  outputOption,
+  withDatabase,
+} from '../core/connection.ts'
 import { printJson, printReply } from '../core/print.ts'
 import { type Input, type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 
@@ -26,6 +32,7 @@ export const setSubcommand: Subcommand = {
     nx: { kind: 'boolean', describe: 'Only if the key does not exist' },
     xx: { kind: 'boolean', describe: 'Only if the key exists' },
     ...outputOption,
+    ...databaseOption,
     ...connectionOptions,
   },
   examples: [
@@ -37,7 +44,7 @@ export const setSubcommand: Subcommand = {
   notes:
     'Prints OK, or (nil) if --nx or --xx prevented the write. To store a single dash as the value, use "run SET key -".',
   run: ({ positionals, options }, shell) =>
-    withNodes({ positionals, options, problems: [] }, shell, async nodes => {
+    withDatabase({ positionals, options, problems: [] }, shell, async nodes => {
       const args: Argument[] = [positionals[0]!, await valueGiven(positionals[1], options, shell)]
       if (options.ex !== undefined) args.push('EX', String(options.ex))
       if (options.px !== undefined) args.push('PX', String(options.px))

@@ -7,7 +7,7 @@ import { changeJson } from '../../api/json/change.ts'
 import { cursorText, parseCursor } from '../../api/watch-cursor.ts'
 import { CompactedError, type WatchEvent } from '../../client/watch/watch.ts'
 import { colorsFor } from '../core/colors.ts'
-import { connectionOptions, outputOption, withNodes } from '../core/connection.ts'
+import { connectionOptions, databaseOption, outputOption, withDatabase } from '../core/connection.ts'
 import { printJson, quoted } from '../core/print.ts'
 import { type Shell, type Subcommand, UsageError } from '../core/shell.ts'
 import { integerOf, timeText } from '../streams/streams.ts'
@@ -32,6 +32,7 @@ export const watchSubcommand: Subcommand = {
     },
     max: { kind: 'text', describe: 'Exit after this many changes', elsewhere: ['limit', 'count'] },
     ...outputOption,
+    ...databaseOption,
     ...connectionOptions,
   },
   examples: [
@@ -44,7 +45,7 @@ export const watchSubcommand: Subcommand = {
     'last line with -o json). Nodes retain only the recent changes of each shard, in memory. If the cursor is too old, the ' +
     'watch fails with COMPACTED and prints a new cursor to start from.',
   run: (input, shell) =>
-    withNodes(input, shell, async nodes => {
+    withDatabase(input, shell, async nodes => {
       const [key] = input.positionals
       const { prefix, from, max, output } = input.options
       const { stdout, stderr, signal } = shell

@@ -56,7 +56,11 @@ export function sendAtomic(
   const bytes = wire.reduce((sum, each) => sum + each.bytes, 0)
   const facts = { name, key: first.key, bytes, ...deadline }
   return askOnce(engine, facts, number => async (link, timeoutMs, signal) => {
-    const request = { operations: wire.map(({ operation }) => operation), ...carriedBy(number) }
+    const request = {
+      operations: wire.map(({ operation }) => operation),
+      database: engine.database,
+      ...carriedBy(number),
+    }
     const attempt = await link.call(ClusterNodeClient, node => node.atomic, request, timeoutMs, signal)
     // An error in one operation fails all of them.
     const failed =

@@ -139,7 +139,7 @@ export function carriedBy(number: SequenceNumber | null) {
   }
 }
 
-export function requestOf(call: Call): CommandRequest {
+export function requestOf(call: Call, database?: number): CommandRequest {
   const { command, args, keys, sequence } = call
   // An empty `keyBytes` means no key, so an empty first argument is sent with the other arguments.
   const hasKey = keys.length > 0 && args[0]!.byteLength > 0
@@ -158,6 +158,7 @@ export function requestOf(call: Call): CommandRequest {
     noForward: call.isToLeader,
     hops: 0,
     transfer: undefined,
+    database,
   }
 }
 

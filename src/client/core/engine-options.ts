@@ -5,6 +5,8 @@ export interface EngineOptions {
   readonly addresses: readonly string[]
   readonly security: Security
   readonly userAgent: string
+  /** The database of all keys. The default is 0. With another one, call `checkDatabase` first. */
+  readonly database?: number | undefined
   /** The maximum number of calls in flight. */
   readonly inFlightMax: number
   /** The maximum number of waiting calls. `bytesMax` limits the arguments of waiting and in-flight calls together. */

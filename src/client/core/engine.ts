@@ -10,6 +10,7 @@
  * election if necessary.
  */
 
+import { isOutsideDatabases } from '../../api/databases.ts'
 import { type SequenceNumber, Sessions } from '../../api/sessions.ts'
 import type { CommandResponse } from '../../gen/clusterpb/cluster.ts'
 import { Fifo } from '../../lib/fifo.ts'
@@ -51,6 +52,8 @@ const sequencePauseMs = 20
 export class Engine {
   private readonly options: EngineOptions
   readonly nodes: ClusterNodes
+  /** The value for the `database` field of requests: undefined for database 0. */
+  readonly database: number | undefined
   private readonly sessions: Sessions
   private readonly calls = new Set<Call>()
   private readonly watches = new Set<{ close(): unknown }>()
@@ -70,6 +73,7 @@ export class Engine {
 
   constructor(options: EngineOptions) {
     this.options = options
+    this.database = options.database === 0 ? undefined : options.database
     this.sessions = options.sessions ?? new Sessions()
     this.nodes = new ClusterNodes(options, {
       time: this.sessions.time,
@@ -289,6 +293,10 @@ export class Engine {
 
   private locate(call: Call): void {
     const [first] = call.keys
+    if (first !== undefined && this.database !== undefined && !isOutsideDatabases(call.command)) {
+      call.place = this.nodes.map.placeOfDatabase(this.database)
+      return
+    }
     const place = first === undefined ? null : this.nodes.map.placeOf(first)
     const isOne = call.keys.every(key => key === first || this.nodes.map.placeOf(key) === place)
     call.place = isOne ? place : null
@@ -308,7 +316,7 @@ export class Engine {
   }
 
   private send(call: Call, link: NodeLink, settle: Listener): void {
-    const request = requestOf(call)
+    const request = requestOf(call, this.database)
     call.attempts++
     call.isSent = true
     if (!call.isToLeader) {

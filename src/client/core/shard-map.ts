@@ -4,7 +4,8 @@
  * provide, the client learns the leader of each slot from redirects.
  */
 
-import { isShardCount, shardOfSlot, slotOf } from '../../api/slot.ts'
+import { shardOfDatabase } from '../../api/databases.ts'
+import { isShardCount, shardOfSlot, slotCount, slotOf } from '../../api/slot.ts'
 import type { MapResponse } from '../../gen/roundhouse/v1/admin.ts'
 
 interface Member {
@@ -45,6 +46,11 @@ export class ShardMap {
   placeOf(key: Uint8Array): number {
     const slot = slotOf(key)
     return this.isKnown ? shardOfSlot(slot, this.seen.shardCount) : slot
+  }
+
+  /** Returns the unit of routing for all keys of a database other than 0. Without a map, it is a number above all slots. */
+  placeOfDatabase(database: number): number {
+    return this.isKnown ? shardOfDatabase(database, this.seen.shardCount) : slotCount
   }
 
   /** Returns `host:port`, or null if the leader is unknown. */

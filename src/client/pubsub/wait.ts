@@ -14,6 +14,7 @@ export async function waitForElement(
 ): Promise<Buffer | null> {
   const request = () => ({
     ...WaitForElementRequest.fromPartial(wanted),
+    database: engine.database,
     waitMs: endMs === Number.POSITIVE_INFINITY ? 0 : Math.max(1, Math.ceil(endMs - performance.now())),
   })
   const follow = new Follow({

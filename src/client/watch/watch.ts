@@ -268,6 +268,7 @@ export class Watcher<Data> implements AsyncIterable<WatchEvent<Data>> {
       area: [...(things?.area ?? [])],
       ...(isResumed ? { cursor: this.state.asked } : { revision: BigInt(from as number) }),
       values: hasValues,
+      database: this.options.engine.database,
       progressMs,
     })
   }

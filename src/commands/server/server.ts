@@ -10,7 +10,7 @@ import { rejectSyntax } from '../shared/refusals.ts'
 import { count, done, nil, valueOrNil } from '../shared/replies.ts'
 import { sumCounts } from '../shared/scatter.ts'
 import { atomic } from './atomic.ts'
-import { databaseSizes } from './database-sizes.ts'
+import { databaseCheck, databaseSizes } from './databases.ts'
 import { exec } from './exec.ts'
 import { guard, match, revision, watch } from './guard.ts'
 import { scan } from './scan.ts'
@@ -173,6 +173,7 @@ export const serverCommands = [
   ping,
   echo,
   dbsize,
+  databaseCheck,
   databaseSizes,
   expiring,
   scan,

@@ -1,13 +1,14 @@
-import { databaseCount, isDatabase } from '../../api/databases.ts'
+import { databaseCount, isDatabase, isOutsideDatabases } from '../../api/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { Command } from '../command.ts'
 
-/** Geo objects, partitioned streams and consumer groups belong to the cluster, and FLUSHALL covers every database. */
-const outsideDatabases = /^(?:GEO|GROUP|STREAM|DATABASE)\.|^FLUSHALL$/
+const coverEveryDatabase: readonly string[] = ['FLUSHALL', 'DATABASE.SIZES']
 
 /** Whether the command works on the keys of one database. Any other command ignores the database of its call. */
 export function usesDatabase({ name, keys }: Command): boolean {
-  return keys !== 'none' && keys !== 'catalogue' && !outsideDatabases.test(name)
+  return (
+    keys !== 'none' && keys !== 'catalogue' && !isOutsideDatabases(name) && !coverEveryDatabase.includes(name)
+  )
 }
 
 /** Throws INVALID_ARGUMENT. */

@@ -62,8 +62,8 @@ export interface CommandRequest {
     | number
     | undefined;
   /**
-   * The database of the keys, from 0 to 15. Check that the cluster is at feature level 4 first, because a node of an
-   * earlier release ignores this field.
+   * The database of the keys, from 0 to 15. A node of an earlier release ignores this field, so first run the
+   * command DATABASE.CHECK with it, which succeeds only if every node knows it.
    */
   database?: number | undefined;
 }
@@ -84,6 +84,7 @@ export interface AtomicRequest {
   session: Buffer;
   sequence: bigint;
   ackedBelow: bigint;
+  database?: number | undefined;
 }
 
 export interface Operation {
@@ -586,7 +587,7 @@ export const Transfer: MessageFns<Transfer> = {
 };
 
 function createBaseAtomicRequest(): AtomicRequest {
-  return { operations: [], session: Buffer.alloc(0), sequence: 0n, ackedBelow: 0n };
+  return { operations: [], session: Buffer.alloc(0), sequence: 0n, ackedBelow: 0n, database: undefined };
 }
 
 export const AtomicRequest: MessageFns<AtomicRequest> = {
@@ -608,6 +609,9 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
         throw new globalThis.Error("value provided for field message.ackedBelow of type uint64 too large");
       }
       writer.uint32(152).uint64(message.ackedBelow);
+    }
+    if (message.database !== undefined) {
+      writer.uint32(208).uint32(message.database);
     }
     return writer;
   },
@@ -657,6 +661,14 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
             message.ackedBelow = reader.uint64() as bigint;
             continue;
           }
+          case 26: {
+            if (tag !== 208) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -680,6 +692,7 @@ export const AtomicRequest: MessageFns<AtomicRequest> = {
     message.ackedBelow = (object.ackedBelow !== undefined && object.ackedBelow !== null)
       ? BigInt(object.ackedBelow)
       : 0n;
+    message.database = object.database ?? undefined;
     return message;
   },
 };

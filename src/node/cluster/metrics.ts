@@ -8,7 +8,7 @@
 import { packHeat } from '../../api/heat.ts'
 import { slotCount } from '../../api/slot.ts'
 import type { CommandTable } from '../../commands/machine/machine.ts'
-import { databaseSizes, sizesIn } from '../../commands/server/database-sizes.ts'
+import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
 import { durationBoundsMs } from '../../lib/durations.ts'
 import { type ClusterMetadata, metaGroup } from '../../metadata/metadata.ts'
 import { type Hash64, Ring } from '../../ring/ring.ts'

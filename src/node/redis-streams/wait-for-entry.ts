@@ -18,15 +18,18 @@ export function waitForEntry(
   service: Pick<Service, 'execute' | 'pops'>,
   wait: EntryWait,
 ): Promise<Bytes | null> {
-  const { keys, waitMs, timeoutMs, signal } = wait
+  const { keys, database, waitMs, timeoutMs, signal } = wait
   const reader = readerOf(wait)
   const find = () =>
     firstReady(keys, async key => {
-      const { reply } = await service.execute(plainCall(...tailCall(key, reader.group), timeoutMs))
+      const { reply } = await service.execute({
+        ...plainCall(...tailCall(key, reader.group), timeoutMs),
+        database,
+      })
       return readersToWake(key, tailIn(reply), [{ request: { keys, reader } }], 0).length
     })
   const isReady = async () => (await find()) !== null
-  const pop = { type: 'stream', keys, reader, isReady, pop: find } as const
+  const pop = { type: 'stream', keys, database, reader, isReady, pop: find } as const
   return service.pops.take(reader.group === null ? pop : { ...pop, isDeferred: true }, waitMs, signal)
 }
 

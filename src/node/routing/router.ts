@@ -160,15 +160,15 @@ export class Router {
     database: number,
   ): Promise<CallResult> | CallResult {
     checkDatabase(database)
+    const shardCount = requireJoined(this.options.shardCount())
+    // A node of an earlier release would ignore the database of a forwarded call and use database 0.
+    rejectEarlyDatabase(this.options.metadata(), database)
     if (!usesDatabase(command))
       return this.run(parseCall(command.name, args, this.options.commands), {
         ...call,
         ...signalOf(call),
         database: 0,
       })
-    const shardCount = requireJoined(this.options.shardCount())
-    // A node of an earlier release would ignore the database of a forwarded call and use database 0.
-    rejectEarlyDatabase(this.options.metadata(), database)
     const shard = shardOfDatabase(database, shardCount)
     this.slotCalls[slotsOfShard(shard, shardCount).from]!++
     if (command.plan === undefined || call.shard !== null)

@@ -1,9 +1,11 @@
 /** One key: its value, expiry and location. Strings can be edited directly, and other types with a command. */
+
 import { useMemo, useState } from 'preact/hooks'
+import { shardOfDatabase } from '../../api/databases.ts'
 import type { JsonBytes } from '../../api/json/bytes.ts'
 import { slotOf } from '../../api/slot.ts'
 import { amount } from '../../lib/plural.ts'
-import { type Reply, run } from '../api.ts'
+import { type Reply, run, selectedDatabase } from '../api.ts'
 import { bytesText, durationText } from '../format.ts'
 import { useLive } from '../live.ts'
 import { ErrorMessage, Facts, Form, Heads, useAction, useLoaded } from '../parts.tsx'
@@ -176,11 +178,15 @@ function Location({ name }: { readonly name: JsonBytes }) {
       ? new TextEncoder().encode(name)
       : Uint8Array.from(atob(name.base64), each => each.charCodeAt(0))
   const slot = slotOf(bytes)
-  if (overview === null || overview.shards.length === 0) return <>slot {slot}</>
-  const shard = Math.floor((slot * overview.shards.length) / 16_384)
+  const database = selectedDatabase()
+  const place = database === 0 ? `slot ${slot}` : `database ${database}`
+  if (overview === null || overview.shards.length === 0) return <>{place}</>
+  const shardCount = overview.shards.length
+  const shard =
+    database === 0 ? Math.floor((slot * shardCount) / 16_384) : shardOfDatabase(database, shardCount)
   return (
     <>
-      slot {slot}, <a href={`#/shards/${shard}`}>shard {shard}</a>
+      {place}, <a href={`#/shards/${shard}`}>shard {shard}</a>
     </>
   )
 }

@@ -1,8 +1,10 @@
 /** A list of keys filtered by prefix, next to the selected key. */
+
 import { useEffect, useState } from 'preact/hooks'
+import { databaseCount } from '../../api/databases.ts'
 import type { JsonBytes } from '../../api/json/bytes.ts'
 import { amount } from '../../lib/plural.ts'
-import { type Problem, problemOf, run } from '../api.ts'
+import { type Problem, problemOf, run, selectedDatabase } from '../api.ts'
 import { ErrorMessage } from '../parts.tsx'
 import { keyAddress, patternOf, textOf } from '../text.ts'
 import { KeyView } from './key.tsx'
@@ -65,6 +67,17 @@ export function KeysView({ selected }: { readonly selected: JsonBytes }) {
     <div class={isSelected ? 'keys has-selected' : 'keys'}>
       <section class="list">
         <h1>Keys</h1>
+        <select
+          aria-label="Database"
+          value={selectedDatabase()}
+          onChange={event => location.assign(`?database=${event.currentTarget.value}#/keys`)}
+        >
+          {Array.from({ length: databaseCount }, (_, database) => (
+            <option key={database} value={database}>
+              Database {database}
+            </option>
+          ))}
+        </select>
         <input
           type="search"
           aria-label="Key prefix"

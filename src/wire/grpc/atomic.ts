@@ -1,7 +1,7 @@
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { keysOf } from '../../commands/shared/scatter.ts'
-import { parseCall } from '../../commands/table.ts'
+import { commands, parseCall } from '../../commands/table.ts'
 import { RoundhouseError } from '../../errors.ts'
 import type { AtomicRequest, Append as WireAppend } from '../../gen/clusterpb/cluster.ts'
 import { AtomicResponse } from '../../gen/clusterpb/cluster.ts'
@@ -16,6 +16,7 @@ import { readRequest, readSession, writeResponse } from '../../peer/call-codec.t
 export interface RequestedAtomic {
   readonly command: 'ATOMIC'
   readonly args: readonly Uint8Array[]
+  readonly database: number
   readonly session: Session | null
 }
 
@@ -31,14 +32,21 @@ export async function readAtomic(
       what: `${length} operations`,
       accepted: `1 to ${limits.operationsMax}`,
     })
+  const { database = 0 } = request
   const operations: Operation[] = []
   for (const { operation } of request.operations) {
     if (operation?.$case === 'command') {
-      const { command, args, session, read, forward, hops } = readRequest(operation.value, isKeyed)
-      if (session !== null || read !== 'linearizable' || !forward || hops > 0)
+      const { command, args, session, read, forward, hops, ...own } = readRequest(operation.value, isKeyed)
+      if (
+        session !== null ||
+        read !== 'linearizable' ||
+        !forward ||
+        hops > 0 ||
+        (own.database ?? database) !== database
+      )
         throw new RoundhouseError('INVALID_ARGUMENT', {
-          what: `${command} with its own session, read, no_forward or hops in an atomic entry`,
-          accepted: 'no options on an operation; set the session on the atomic request',
+          what: `${command} with its own session, database, read, no_forward or hops in an atomic entry`,
+          accepted: 'no options on an operation; set the session and the database on the atomic request',
         })
       operations.push({ command, args })
     } else if (operation?.$case === 'append') operations.push(await appendOf(operation.value, service))
@@ -46,13 +54,13 @@ export async function readAtomic(
       throw new RoundhouseError('INVALID_ARGUMENT', { what: 'operation', accepted: 'a command or an append' })
   }
   const { command, args } = operations[0]!
-  const [key] = keysOf(parseCall(command, args).command, args)
+  const [key] = keysOf(parseCall(command, args, commands, false, database).command, args)
   if (key === undefined)
     throw new RoundhouseError('INVALID_ARGUMENT', {
       what: `${command} in an atomic entry`,
       accepted: 'commands on keys with one hash tag',
     })
-  return { command: 'ATOMIC', args: atomicArgs(key, operations), session: readSession(request) }
+  return { command: 'ATOMIC', args: atomicArgs(key, operations), database, session: readSession(request) }
 }
 
 function appendOf({ stream, partition, records }: WireAppend, service: Service): Promise<Operation> {

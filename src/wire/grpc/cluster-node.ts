@@ -198,6 +198,7 @@ export class ClusterNodeHandlers {
       const call: Call = {
         command: requested.command,
         args: requested.args,
+        database: requested.database,
         session: requested.session,
         read: requested.read,
         forward: requested.forward,
@@ -281,6 +282,7 @@ function misplacedTransfer(): RoundhouseError {
 class UnaryCall implements Call {
   readonly command: string
   readonly args: Call['args']
+  readonly database: number | undefined
   readonly session: Session | null
   readonly read: Call['read']
   readonly forward: boolean
@@ -295,6 +297,7 @@ class UnaryCall implements Call {
   constructor(requested: RequestedCall, timeoutMs: number, arrival: UnaryArrival<CommandRequest>) {
     this.command = requested.command
     this.args = requested.args
+    this.database = requested.database
     this.session = requested.session
     this.read = requested.read
     this.forward = requested.forward

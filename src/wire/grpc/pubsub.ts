@@ -105,7 +105,7 @@ export class PubSubHandlers {
   }
 
   private readonly waitForElement: Serve<WaitForElementRequest> = async (
-    { type, keys, waitMs, afterIds, group, count },
+    { type, keys, waitMs, afterIds, group, count, database },
     call,
     signal,
   ) => {
@@ -123,7 +123,7 @@ export class PubSubHandlers {
     signal.addEventListener('abort', () => cancelKeepAlive(), { once: true })
     keepAlive()
     const { service } = call.principal
-    const wait = { keys, waitMs, timeoutMs: messageTimeoutMs, signal }
+    const wait = { keys, database, waitMs, timeoutMs: messageTimeoutMs, signal }
     const key = await (type === WaitForElementRequest_Type.STREAM
       ? waitForEntry(service, { ...wait, afterIds, group, count })
       : waitForElement(service, {

@@ -224,7 +224,8 @@ const everywhere = ['BOX', '-90', '-180', '90', '180'].map(word => Buffer.from(w
 function open(service: Service, message: WatchRequest, signal: AbortSignal): Promise<OpenWatch> {
   const { target, area } = message
   const asked = optionsOf(message)
-  if (target?.$case !== 'things') return service.watches.open({ ...asked, signal })
+  if (target?.$case !== 'things')
+    return service.watches.open({ ...asked, database: message.database, signal })
   if (typeof asked.from === 'number')
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'geo watch', accepted: 'a cursor' })
   return service.geoWatches.open({

@@ -8,6 +8,7 @@ import type { Bytes } from '../../lib/bytes.ts'
 import { splitWords, UnfinishedLine } from '../../lib/words.ts'
 import { encodeResponse } from '../../peer/call-codec.ts'
 import { json } from './exchange.ts'
+import { databaseQuery } from './query.ts'
 import { idempotency, type Run } from './run.ts'
 import type { Route } from './service.ts'
 
@@ -21,6 +22,7 @@ export function commandRoute(run: Run): Route {
     method: 'POST',
     path: '/command',
     summary: 'Runs any command',
+    query: databaseQuery,
     headers: idempotency,
     takes: ['application/json'],
     gives: ['application/json'],
@@ -38,13 +40,19 @@ export function commandRoute(run: Run): Route {
 }
 
 function parse(body: Buffer): { readonly command: unknown; readonly read: 'linearizable' | 'stale' } {
-  let given: { readonly command?: unknown; readonly read?: unknown } | null
+  let given: { readonly command?: unknown; readonly read?: unknown; readonly database?: unknown } | null
   try {
     given = JSON.parse(body.toString())
   } catch {
     throw invalidArgument('body')
   }
   const { command, read = 'linearizable' } = given ?? {}
+  // Ignoring it would run the command in database 0.
+  if (typeof given?.database === 'number' && given.database !== 0)
+    throw new RoundhouseError('INVALID_ARGUMENT', {
+      what: 'database in the body',
+      accepted: '/command?database=N',
+    })
   if (read !== 'linearizable' && read !== 'stale')
     throw new RoundhouseError('INVALID_ARGUMENT', { what: 'read', accepted: '"linearizable" or "stale"' })
   return { command, read }

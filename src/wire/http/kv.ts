@@ -1,4 +1,5 @@
 /** `/kv/KEY`: raw values, with the key's revision as the ETag. */
+
 import type { Operation } from '../../commands/machine/envelope.ts'
 import { atomicArgs, repliesOf } from '../../commands/server/atomic.ts'
 import { isError, RemoteError } from '../../errors.ts'
@@ -8,6 +9,7 @@ import type { CallResult } from '../../node/ports.ts'
 import type { HttpRequest, HttpResponse } from './exchange.ts'
 import { errorResponse } from './failure.ts'
 import { type Preconditions, preconditionFailed, preconditionsOf, type Tags } from './preconditions.ts'
+import { databaseQuery } from './query.ts'
 import { idempotency, type Run } from './run.ts'
 import { bytesOfPart, type Route } from './service.ts'
 
@@ -26,6 +28,7 @@ export function kvRoutes(run: Run): readonly Route[] {
       method: 'GET',
       path: '/kv/*',
       summary: 'Returns the value of a key, or 404 if it does not exist',
+      query: databaseQuery,
       headers: {
         'If-Match': '412 unless the key has one of these ETags',
         'If-None-Match': '304 if the key has one of these ETags, or for *',
@@ -48,6 +51,7 @@ export function kvRoutes(run: Run): readonly Route[] {
         px: 'Expire the key after this many milliseconds',
         nx: 'Only if the key does not exist',
         xx: 'Only if the key exists',
+        ...databaseQuery,
       },
       headers: writeHeaders,
       checksPreconditions: true,
@@ -71,6 +75,7 @@ export function kvRoutes(run: Run): readonly Route[] {
       method: 'DELETE',
       path: '/kv/*',
       summary: 'Deletes a key',
+      query: databaseQuery,
       headers: writeHeaders,
       checksPreconditions: true,
       need: 'client',

@@ -1,4 +1,5 @@
 /** Parses numbers in a query string. */
+import { databaseCount } from '../../api/databases.ts'
 import { RoundhouseError } from '../../errors.ts'
 
 /** Throws INVALID_ARGUMENT. */
@@ -14,4 +15,12 @@ export function integerOf<Absent>(
   const value = Number(text)
   if (/^\d+$/.test(text) && value >= min && value <= max) return value
   throw new RoundhouseError('INVALID_ARGUMENT', { what: name, accepted: `an integer from ${min} to ${max}` })
+}
+
+/** The query parameter of routes that work on keys. */
+export const databaseQuery = { database: 'The database of the keys, from 0 (the default) to 15' }
+
+/** Throws INVALID_ARGUMENT. */
+export function databaseOf(query: URLSearchParams): number {
+  return integerOf(query, 'database', 0, 0, databaseCount - 1)
 }

@@ -1,9 +1,11 @@
 /** Runs commands on behalf of routes. */
+
 import { RoundhouseError } from '../../errors.ts'
 import type { Bytes } from '../../lib/bytes.ts'
 import type { Call, CallResult, Session } from '../../node/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import type { HttpRequest } from './exchange.ts'
+import { databaseOf } from './query.ts'
 
 export type Run = (
   request: HttpRequest,
@@ -21,6 +23,7 @@ export function runner({ messageTimeoutMs }: ProtocolOptions): Run {
 class HttpCall implements Call {
   readonly command: string
   readonly args: readonly Bytes[]
+  readonly database: number
   readonly read: Call['read']
   readonly session: Session | null
   readonly forward = true
@@ -38,6 +41,7 @@ class HttpCall implements Call {
   ) {
     this.command = command
     this.args = args
+    this.database = databaseOf(request.query)
     this.read = read
     this.session = sessionOf(request)
     this.timeoutMs = timeoutMs

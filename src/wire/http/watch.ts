@@ -8,6 +8,7 @@ import type { WatchOptions } from '../../node/watch/ports.ts'
 import type { ProtocolOptions } from '../shared/options.ts'
 import { type EventWriter, eventStream, resumedFrom } from './events.ts'
 import type { HttpRequest } from './exchange.ts'
+import { databaseOf, databaseQuery } from './query.ts'
 import type { Route } from './service.ts'
 
 const messageBytes = 256 * 1024
@@ -22,6 +23,7 @@ export function watchRoute({ clock }: ProtocolOptions): Route {
       key: 'Watch this key',
       prefix: 'Watch all keys with this prefix; an empty prefix matches every key',
       from: 'Resume after the event with this ID',
+      ...databaseQuery,
     },
     headers: { 'Last-Event-ID': 'Position to resume from; overrides `from`' },
     gives: ['text/event-stream'],
@@ -74,6 +76,7 @@ function optionsOf(request: HttpRequest): WatchOptions {
   return {
     key: key === null ? null : fromUtf8(key),
     prefix: prefix === null ? null : fromUtf8(prefix),
+    database: databaseOf(query),
     from:
       cursor === undefined
         ? null

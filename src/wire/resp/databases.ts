@@ -1,6 +1,6 @@
 /** The numbered databases on the Redis ports. */
 import { databasesLevel, isDatabase } from '../../api/databases.ts'
-import { databaseSizes, sizesIn } from '../../commands/server/database-sizes.ts'
+import { databaseSizes, sizesIn } from '../../commands/server/databases.ts'
 import { expiring } from '../../commands/server/server.ts'
 import { integerBytes, parseSafeInteger } from '../../commands/shared/integer.ts'
 import { hasCode } from '../../errors.ts'

@@ -4,8 +4,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, beforeEach, describe, it } from 'node:test'
 import { Redis } from 'ioredis'
+import { runCli } from '../../../src/cli/core/cli.ts'
+import { getSubcommand } from '../../../src/cli/keys/get.ts'
+import { runSubcommand } from '../../../src/cli/keys/run.ts'
+import { setSubcommand } from '../../../src/cli/keys/set.ts'
 import { lineFor } from '../../../src/cli/server/user-add.ts'
+import { connect } from '../../../src/client/entry.ts'
 import { type Cluster, startCluster } from '../../../src/testing.ts'
+import { fakeShell } from '../../cli/fake-cluster.ts'
 import { RedisConnection } from '../../commands/redis/real-redis.ts'
 import { until } from '../grpc/harness.ts'
 
@@ -58,6 +64,15 @@ describe('databases on two nodes', () => {
     await cluster.stop()
     rmSync(home, { recursive: true, force: true })
   })
+  const cli = async (...words: string[]) => {
+    const shell = fakeShell()
+    const code = await runCli([...words, '--node', cluster.addresses[1]!], shell, [
+      getSubcommand,
+      setSubcommand,
+      runSubcommand,
+    ])
+    return { code, out: shell.stdout.text(), err: shell.stderr.text() }
+  }
   const logIn = async (user: string) => {
     const connection = await RedisConnection.open(portOf(0))
     opened.push(connection)
@@ -149,6 +164,64 @@ describe('databases on two nodes', () => {
       assert.deepEqual(heard[1], ['__keyevent@0__:set c'])
     } finally {
       for (const listener of listeners) listener.disconnect()
+    }
+  })
+
+  it('is reached by the TypeScript client', async () => {
+    const client = await connect({ addresses: cluster.addresses, database: 6 })
+    try {
+      const watcher = client.watch({ prefix: '' })
+      await watcher.ready()
+      const popped = client.blpop(['none', 'jobs'], 20)
+      await first('SET other 0; RPUSH jobs zero; SELECT 6; RPUSH jobs six')
+      assert.deepEqual(await popped, { key: 'jobs', value: 'six' })
+      assert.equal((await watcher[Symbol.asyncIterator]().next()).value?.key, 'jobs')
+      await client.atomic([
+        ['SET', 'a', '1'],
+        ['SET', 'b', '2'],
+      ])
+      await client.transaction(async each => each.set('c', `${await each.get('a')}${await each.get('b')}`))
+      await client.lock('l')
+      assert.deepEqual(
+        await first('MGET a c lock:l; SELECT 0; EXISTS a c lock:l').then(([found, , none]) => [
+          (found as string[]).slice(0, 2),
+          none,
+        ]),
+        [['1', '12'], 0],
+      )
+      await until('a replica has the key', async () => (await client.stale.get('c')) === '12')
+      await client.run('GEO.SAVE', 'fleet', 'truck', 1, 2)
+      assert.deepEqual(
+        await second('GEO.GET fleet truck; GEO.DELETE fleet truck').then(([found]) => found),
+        '1 2',
+      )
+    } finally {
+      await client.close()
+    }
+  })
+
+  it('is reached by the CLI', async () => {
+    assert.deepEqual(await cli('set', 'a', 'eight', '--database', '8'), { code: 0, out: 'OK\n', err: '' })
+    assert.deepEqual(await first('GET a; SELECT 8; GET a'), [null, 'OK', 'eight'])
+    assert.equal((await cli('get', 'a', '--database', '8')).out, 'eight\n')
+    assert.match((await cli('run', 'DBSIZE', '--database', '16')).err, /expected a database from 0 to 15/)
+  })
+
+  it('is reached over HTTP, at every node', async () => {
+    for (const address of cluster.addresses) {
+      const send = (path: string, init: RequestInit = {}) => fetch(`http://${address}${path}`, init)
+      assert.equal((await send('/kv/a?database=7', { method: 'PUT', body: address })).status, 204)
+      assert.equal(await (await send('/kv/a?database=7')).text(), address)
+      assert.deepEqual([(await send('/kv/a')).status, (await send('/kv/a?database=16')).status], [404, 400])
+      const command = {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: '{"command": "DBSIZE"}',
+      }
+      assert.equal(
+        ((await (await send('/command?database=7', command)).json()) as { reply: unknown }).reply,
+        1,
+      )
     }
   })
 

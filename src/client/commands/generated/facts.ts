@@ -4,6 +4,7 @@ export const commandFacts = {
   'PING': { access: 'read', keys: 'none' },
   'ECHO': { access: 'read', keys: 'none' },
   'DBSIZE': { access: 'read', keys: 'every-shard' },
+  'DATABASE.CHECK': { access: 'read', keys: 'none' },
   'DATABASE.SIZES': { access: 'read', keys: 'shard-by-shard' },
   'KEY.EXPIRING': { access: 'read', keys: 'every-shard' },
   'SCAN': { access: 'read', keys: 'shard-by-shard' },

@@ -63,6 +63,8 @@ export interface WaitForElementRequest {
     | undefined;
   /** With `group`: the most entries that the caller will read, or 0 for all. */
   count: number;
+  /** The database of the keys, as in CommandRequest. */
+  database?: number | undefined;
 }
 
 export const WaitForElementRequest_Type = {
@@ -427,7 +429,7 @@ export const ChannelMessage: MessageFns<ChannelMessage> = {
 };
 
 function createBaseWaitForElementRequest(): WaitForElementRequest {
-  return { type: 0, keys: [], waitMs: 0, afterIds: [], group: undefined, count: 0 };
+  return { type: 0, keys: [], waitMs: 0, afterIds: [], group: undefined, count: 0, database: undefined };
 }
 
 export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
@@ -449,6 +451,9 @@ export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
     }
     if (message.count !== 0) {
       writer.uint32(48).uint32(message.count);
+    }
+    if (message.database !== undefined) {
+      writer.uint32(56).uint32(message.database);
     }
     return writer;
   },
@@ -514,6 +519,14 @@ export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
             message.count = reader.uint32();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -537,6 +550,7 @@ export const WaitForElementRequest: MessageFns<WaitForElementRequest> = {
     message.afterIds = object.afterIds?.map((e) => e) || [];
     message.group = object.group ?? undefined;
     message.count = object.count ?? 0;
+    message.database = object.database ?? undefined;
     return message;
   },
 };

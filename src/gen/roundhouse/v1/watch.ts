@@ -49,6 +49,8 @@ export interface WatchRequest {
   area: Buffer[];
   /** The interval between progress messages while idle, from 100 to 600,000. 0 means 10,000. */
   progressMs: number;
+  /** The database of the keys, as in CommandRequest. */
+  database?: number | undefined;
 }
 
 export interface WatchRequest_CursorEntry {
@@ -112,7 +114,15 @@ export namespace WatchChange_Kind {
 }
 
 function createBaseWatchRequest(): WatchRequest {
-  return { target: undefined, cursor: {}, revision: undefined, values: false, area: [], progressMs: 0 };
+  return {
+    target: undefined,
+    cursor: {},
+    revision: undefined,
+    values: false,
+    area: [],
+    progressMs: 0,
+    database: undefined,
+  };
 }
 
 export const WatchRequest: MessageFns<WatchRequest> = {
@@ -145,6 +155,9 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     }
     if (message.progressMs !== 0) {
       writer.uint32(48).uint32(message.progressMs);
+    }
+    if (message.database !== undefined) {
+      writer.uint32(72).uint32(message.database);
     }
     return writer;
   },
@@ -229,6 +242,14 @@ export const WatchRequest: MessageFns<WatchRequest> = {
             message.progressMs = reader.uint32();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.database = reader.uint32();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -281,6 +302,7 @@ export const WatchRequest: MessageFns<WatchRequest> = {
     message.values = object.values ?? false;
     message.area = object.area?.map((e) => e) || [];
     message.progressMs = object.progressMs ?? 0;
+    message.database = object.database ?? undefined;
     return message;
   },
 };

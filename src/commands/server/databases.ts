@@ -3,6 +3,20 @@ import { assert } from '../../lib/assert.ts'
 import { toLatin1 } from '../../lib/bytes.ts'
 import { type Reply, read } from '../command.ts'
 import { integerBytes } from '../shared/integer.ts'
+import { done } from '../shared/replies.ts'
+
+/**
+ * A node of an earlier release ignores the database of a request, so a client sends this first. Such a node does not know the
+ * command, and the others reject the database while it is a member.
+ */
+export const databaseCheck = read({
+  name: 'DATABASE.CHECK',
+  summary: 'Succeeds if every node supports the database of the call',
+  usage: '',
+  keys: 'none',
+  since: 4,
+  run: () => done,
+})
 
 /** A database that was written and emptied again is listed with 0 keys. */
 export const databaseSizes = read({
