@@ -96,6 +96,7 @@ export type ResultKind =
   | 'entries'
   | 'scored'
   | 'maybeScored'
+  | 'maybeRanked'
   | 'popped'
   | 'poppedScored'
   | 'versioned'

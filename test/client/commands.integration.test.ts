@@ -353,6 +353,12 @@ describe("the client's commands", () => {
     assert.equal(await client.get('{c}n'), '8')
   })
 
+  it('return a rank with its score', async () => {
+    await client.zadd('ranked', { a: 1.5, b: 2 })
+    assert.deepEqual(await client.zrevrankWithScore('ranked', 'a'), { rank: 1, score: 1.5 })
+    assert.equal(await client.zrankWithScore('ranked', 'none'), null)
+  })
+
   it('expire the fields of a hash', async () => {
     const at = new Date(9_999_999_999_000)
     assert.equal(await client.hsetexFields('he', { a: 1, b: 2, c: 3 }, { fnx: true, ex: '1h' }), true)

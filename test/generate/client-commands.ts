@@ -53,6 +53,7 @@ const spellings: Readonly<Record<string, string>> = {
   MAXLEN: 'maxLen',
   MINMATCHLEN: 'minMatchLen',
   STOREDIST: 'storeDist',
+  WITHSCORE: 'withScore',
   WITHSCORES: 'withScores',
   WITHVALUES: 'withValues',
   'IDX WITHMATCHLEN': 'idx',

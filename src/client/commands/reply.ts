@@ -68,6 +68,7 @@ export interface ReplyTypes<Data> extends StreamReplyTypes<Data> {
   entries: [field: Data, value: Data][]
   scored: ScoredMember<Data>[]
   maybeScored: ScoredMember<Data> | null
+  maybeRanked: { rank: number; score: number } | null
   popped: { key: Data; elements: Data[] } | null
   poppedScored: { key: Data; members: ScoredMember<Data>[] } | null
   versioned: Versioned<Data> | null
@@ -232,6 +233,12 @@ const readers: { [Kind in ResultKind]: <Data>(reply: Reader<Data>) => ReplyTypes
   entries: reply => reply.items().map(item => [reply.itemKey(item), reply.itemValue(item)!]),
   scored: reply => reply.items().map(item => reply.scored(item)),
   maybeScored: reply => readers.scored(reply)[0] ?? null,
+  maybeRanked(reply) {
+    const [rank, score] = reply.nestedItems()
+    return rank === undefined
+      ? null
+      : { rank: reply.exact(rank.integer), score: parseScore(String(score!.text)) }
+  },
   popped(reply) {
     if (reply.isNil) return null
     const [first, ...rest] = reply.items()

@@ -17,6 +17,7 @@ import { removeRange } from '../shared/remove-range.ts'
 import { count, memberList, nil, valueOrNil } from '../shared/replies.ts'
 import { readScore, scoreBytes } from '../shared/score.ts'
 import { commonCount, readSourceKeys, storedZsetAlgebra, zsetAlgebra } from '../shared/zset-algebra.ts'
+import { rankCommand } from './rank.ts'
 import { zadd } from './zadd.ts'
 
 const zrem = write({
@@ -86,18 +87,7 @@ const zincrby = write({
   },
 })
 
-const zrank = read({
-  name: 'ZRANK',
-  summary: 'Returns the rank of a member, where 0 is the lowest score',
-  usage: 'key member',
-  returns: 'maybeInteger',
-  redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
-  names: args => args.slice(1),
-  run(keyspace, [key, member]) {
-    const rank = keyspace.sortedSets.rank(key!, member!)
-    return rank === undefined ? nil : count(rank)
-  },
-})
+const zrank = { ...rankCommand('ZRANK', 'lowest'), names: (args: readonly Bytes[]) => args.slice(1, 2) }
 
 const zmscore = read({
   name: 'ZMSCORE',
@@ -114,18 +104,7 @@ const zmscore = read({
   },
 })
 
-const zrevrank = read({
-  name: 'ZREVRANK',
-  summary: 'Returns the rank of a member, where 0 is the highest score',
-  usage: 'key member',
-  returns: 'maybeInteger',
-  redis: { since: '2.0.0', group: 'sorted-set', flags: 'fast', reply: 'integer' },
-  since: 3,
-  run(keyspace, [key, member]) {
-    const rank = keyspace.sortedSets.rank(key!, member!)
-    return rank === undefined ? nil : count(keyspace.sortedSets.count(key!) - 1 - rank)
-  },
-})
+const zrevrank = { ...rankCommand('ZREVRANK', 'highest'), since: 3 }
 
 const zcount = read({
   name: 'ZCOUNT',

@@ -3,7 +3,7 @@ import type { RedisValue } from '../../commands/redis/reply.ts'
 import { isError } from '../../errors.ts'
 import { toLatin1, toUtf8 } from '../../lib/bytes.ts'
 import type { Conversation } from './conversation.ts'
-import { describe, type OwnCommand, plain, type Run, unknownSubcommand } from './own-command.ts'
+import { describe, type OwnCommand, plain, type Run, unknownSubcommand, withHelp } from './own-command.ts'
 import { redirectId, trackingSubcommands } from './tracking-commands.ts'
 import { array, integer, ok, RespError, redisVersion, text } from './values.ts'
 
@@ -269,6 +269,10 @@ export const clientCommands: readonly OwnCommand[] = [
   },
   plain(
     of('client -2 0 0 0', 'Names, lists and closes connections, and controls client-side caching'),
-    client,
+    withHelp(
+      'CLIENT',
+      'CACHING GETNAME GETREDIR ID INFO KILL LIST NO-EVICT NO-TOUCH REPLY SETINFO SETNAME TRACKING TRACKINGINFO UNBLOCK',
+      client,
+    ),
   ),
 ]

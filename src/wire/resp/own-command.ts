@@ -40,6 +40,14 @@ export function plain(info: RedisCommandInfo, run: Run<RedisValue>): OwnCommand 
   return { info, run, runQueued: run }
 }
 
+/** Adds the subcommand HELP, which lists `subcommands`. They are separated by spaces. */
+export function withHelp(command: string, subcommands: string, run: Run<RedisValue>): Run<RedisValue> {
+  const lines = [`${command} <subcommand> [<arg> ...]. Subcommands are:`, ...subcommands.split(' '), 'HELP']
+  const help: RedisValue = { kind: 'array', items: lines.map(text => ({ kind: 'status', text })) }
+  return (conversation, args) =>
+    args[0]?.toString('latin1').toUpperCase() === 'HELP' ? help : run(conversation, args)
+}
+
 /** Returns the keys of a call. With movable keys, the second argument is their count. */
 export function ownKeysOf(info: RedisCommandInfo, args: readonly Bytes[]): readonly Bytes[] {
   if (info.flags.includes('movablekeys'))

@@ -8,7 +8,15 @@ import { toLatin1 } from '../../lib/bytes.ts'
 import { config } from './config-command.ts'
 import { infoText } from './info.ts'
 import { latency, slowlog } from './latency-commands.ts'
-import { describe, type OwnCommand, ownKeysOf, plain, type Run, unknownSubcommand } from './own-command.ts'
+import {
+  describe,
+  type OwnCommand,
+  ownKeysOf,
+  plain,
+  type Run,
+  unknownSubcommand,
+  withHelp,
+} from './own-command.ts'
 import { array, bulk, integer, ok, RespError, text } from './values.ts'
 
 const command: Run<RedisValue> = ({ dispatcher }, [first, ...args]) => {
@@ -116,11 +124,21 @@ const functions: Run<RedisValue> = (_, [first]) => {
   return unknownSubcommand('FUNCTION', first)
 }
 
+/** Libraries list the modules to find out which extensions they can use. */
+const modules: Run<RedisValue> = (_, [first]) =>
+  toLatin1(first!).toUpperCase() === 'LIST' ? array([]) : unknownSubcommand('MODULE', first)
+
 const of = (line: string, summary: string) => describe(line, 'server', summary)
 
 export const serverCommands: readonly OwnCommand[] = [
-  plain(of('command -1 0 0 0 loading stale', 'Describes the commands'), command),
-  plain(of('config -2 0 0 0', 'Returns the settings that clients check'), config),
+  plain(
+    of('command -1 0 0 0 loading stale', 'Describes the commands'),
+    withHelp('COMMAND', 'COUNT DOCS GETKEYS INFO LIST', command),
+  ),
+  plain(
+    of('config -2 0 0 0', 'Returns the settings that clients check'),
+    withHelp('CONFIG', 'GET RESETSTAT SET', config),
+  ),
   plain(of('info -1 0 0 0 loading stale', 'Describes the server'), async (conversation, sections) =>
     text(await infoText(conversation, sections.map(toLatin1))),
   ),
@@ -131,10 +149,23 @@ export const serverCommands: readonly OwnCommand[] = [
   plain(of('role 1 0 0 0 noscript loading stale fast', 'Returns the replication role'), () =>
     array([text('master'), integer(0), array([])]),
   ),
-  plain(of('acl -2 0 0 0', 'Returns the current user and lists users'), acl),
-  plain(of('function -2 0 0 0 noscript', 'Lists or flushes functions; always empty'), functions),
-  plain(of('slowlog -2 0 0 0', 'Returns or resets the slow commands of this node'), slowlog),
-  plain(of('latency -2 0 0 0', 'Returns latency spikes and histograms'), latency),
+  plain(
+    of('acl -2 0 0 0', 'Returns the current user and lists users'),
+    withHelp('ACL', 'LIST USERS WHOAMI', acl),
+  ),
+  plain(
+    of('function -2 0 0 0 noscript', 'Lists or flushes functions; always empty'),
+    withHelp('FUNCTION', 'FLUSH LIST', functions),
+  ),
+  plain(of('module -2 0 0 0', 'Lists modules; always empty'), withHelp('MODULE', 'LIST', modules)),
+  plain(
+    of('slowlog -2 0 0 0', 'Returns or resets the slow commands of this node'),
+    withHelp('SLOWLOG', 'GET LEN RESET', slowlog),
+  ),
+  plain(
+    of('latency -2 0 0 0', 'Returns latency spikes and histograms'),
+    withHelp('LATENCY', 'HISTOGRAM HISTORY LATEST RESET', latency),
+  ),
   // Every acknowledged write is already on disk.
   {
     info: of('save 1 0 0 0 admin noscript no_multi', 'No-op: acknowledged writes are already on disk'),

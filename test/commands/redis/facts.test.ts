@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { categoriesOf, redisInfo } from '../../../src/commands/redis/facts.ts'
 import { commands } from '../../../src/commands/table.ts'
 
-/** The output of COMMAND in Redis 7.0.15 (8.8.0 for later commands): name, arity, first key, last key, step, flags. */
+/** The output of COMMAND in Redis 7.0.15 (8.8.0 for later commands and options): name, arity, first key, last key, step, flags. */
 const told = `
 append 3 1 1 1 denyoom fast write
 bitcount -2 1 1 1 readonly
@@ -184,7 +184,7 @@ zrange -4 1 1 1 readonly
 zrangebylex -4 1 1 1 readonly
 zrangebyscore -4 1 1 1 readonly
 zrangestore -5 1 2 1 denyoom write
-zrank 3 1 1 1 fast readonly
+zrank -3 1 1 1 fast readonly
 zrem -3 1 1 1 fast write
 zremrangebylex 4 1 1 1 write
 zremrangebyrank 4 1 1 1 write
@@ -192,7 +192,7 @@ zremrangebyscore 4 1 1 1 write
 zrevrange -4 1 1 1 readonly
 zrevrangebylex -4 1 1 1 readonly
 zrevrangebyscore -4 1 1 1 readonly
-zrevrank 3 1 1 1 fast readonly
+zrevrank -3 1 1 1 fast readonly
 zscan -3 1 1 1 readonly
 zscore 3 1 1 1 fast readonly
 zunion -3 0 0 0 movablekeys readonly

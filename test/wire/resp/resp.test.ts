@@ -92,6 +92,14 @@ describe('a Redis client on the node’s port', () => {
     )
   })
 
+  it('can list subcommands and modules, and get a rank with its score', async () => {
+    await answers(
+      'MODULE HELP\r\nMODULE LIST',
+      '*3\r\n+MODULE <subcommand> [<arg> ...]. Subcommands are:\r\n+LIST\r\n+HELP\r\n*0\r\n',
+    )
+    await answers('ZRANK none m WITHSCORE\r\nZRANK none m x', '*-1\r\n-ERR syntax error\r\n')
+  })
+
   it('gets no replies after it turns them off', async () => {
     const lines = [
       'CLIENT REPLY SKIP',

@@ -284,10 +284,14 @@ export const generatedMethods = {
   zincrby: method('ZINCRBY', 'maybeFloat', (key: Input, increment: number | string, member: Input) => [key, increment, member]),
   /** Returns the rank of a member, where 0 is the lowest score. */
   zrank: method('ZRANK', 'maybeInteger', (key: Input, member: Input) => [key, member]),
+  /** `zrank` with WITHSCORE. */
+  zrankWithScore: method('ZRANK', 'maybeRanked', (key: Input, member: Input) => [key, member, 'WITHSCORE']),
   /** Returns the scores of members in order, with nil for a missing member. */
   zmscore: method('ZMSCORE', 'maybeFloats', (key: Input, ...members: Input[]) => [key, ...members]),
   /** Returns the rank of a member, where 0 is the highest score. */
   zrevrank: method('ZREVRANK', 'maybeInteger', (key: Input, member: Input) => [key, member]),
+  /** `zrevrank` with WITHSCORE. */
+  zrevrankWithScore: method('ZREVRANK', 'maybeRanked', (key: Input, member: Input) => [key, member, 'WITHSCORE']),
   /** Returns the number of members with a score from min to max. */
   zcount: method('ZCOUNT', 'integer', (key: Input, min: Input, max: Input) => [key, min, max]),
   /** Returns the number of members with a name from min to max, if all scores are equal. */
