@@ -37,7 +37,8 @@ interface Touched {
   readonly read: string[]
   readonly written: string[]
   isFlush: boolean
-  hasSelect: boolean
+  /** It may run on a shard other than that of `read` and `written`, so its revision cannot be used. */
+  mayLeaveShard: boolean
 }
 
 interface TrackedKey {
@@ -124,6 +125,7 @@ export class ClientTracking implements TrackingListener {
     this.isException = false
     this.queued = nothingTouched()
     if (name === 'DISCARD') return
+    if (name === 'EXEC' && this.conversation.watched.size > 0) touched.mayLeaveShard = true
     const { read, written, isFlush } = touched
     this.lastRead = isCached ? read : []
     const added = this.lastRead.flatMap(key => this.track(key))
@@ -133,7 +135,7 @@ export class ClientTracking implements TrackingListener {
     // A revision belongs to one shard, and says nothing about a read that shares its entry with a write.
     if (
       isFlush ||
-      touched.hasSelect ||
+      touched.mayLeaveShard ||
       (read.length > 0 && written.length > 0) ||
       !isOneSlot([...read, ...written])
     )
@@ -263,7 +265,7 @@ export class ClientTracking implements TrackingListener {
 }
 
 function nothingTouched(): Touched {
-  return { read: [], written: [], isFlush: false, hasSelect: false }
+  return { read: [], written: [], isFlush: false, mayLeaveShard: false }
 }
 
 const scriptCall = /^EVAL(SHA)?(_RO)?$/
@@ -273,17 +275,20 @@ function touch(touched: Touched, name: string, args: readonly Bytes[]): void {
   const add = (list: string[], keys: readonly Bytes[]) => {
     for (const key of keys) if (key.length <= limits.keyBytesMax) list.push(toLatin1(key))
   }
+  if (name === 'MULTI' || name === 'EXEC') return
   if (scriptCall.test(name)) {
+    touched.mayLeaveShard = true
     const keys = args.length < 2 ? [] : args.slice(2, 2 + Math.max(0, parseSafeInteger(args[1]!) ?? 0))
     add(touched.read, keys)
     return
   }
-  if (name === 'SELECT') touched.hasSelect = true
   const command = commands.get(name)
+  if (command?.redis === undefined || name === 'MOVE' || name === 'COPY') touched.mayLeaveShard = true
   if (command?.redis === undefined || args.length < command.arity.min) return
   if (name === 'FLUSHALL' || name === 'FLUSHDB') touched.isFlush = true
   try {
     const keys = keysOf(command, args)
+    if (keys.length > 1 && !isOneSlot(keys.map(toLatin1))) touched.mayLeaveShard = true
     if (command.access === 'read') add(touched.read, keys)
     // The other keys of these commands are only sources.
     else
