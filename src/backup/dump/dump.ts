@@ -34,6 +34,8 @@ export interface DumpCounts {
   places: number
   records: number
   groups: number
+  /** Set once a line needs this format of the manifest. */
+  format?: 3
 }
 
 /** The approximate share of a collection per line, small enough for one command to restore it. */
@@ -82,6 +84,7 @@ export function* dump(
     const name = fromLatin1(row.slice(prefixes.header.length))
     if (!isLive(header.expiresAtMs) || !choice.hasKey(name)) continue
     counts.keys++
+    if (header.type === 'stream') counts.format = 3
     yield* keyLines(rows, name, header, nowMs)
   }
   for (const { namespace, id, position, expiresAtMs } of choice.hasOthers ? keyspace.geoObjects.all() : []) {

@@ -15,7 +15,8 @@ import { RoundhouseError } from '../../errors.ts'
  * A manifest starts with the checksum of its own content.
  */
 export interface Manifest {
-  readonly format: 1 | 2
+  /** A backup has format 3 only if one of its shards needs it, so that earlier releases can restore all others. */
+  readonly format: 1 | 2 | 3
   /** The version of the program that wrote the backup. Present since format 2. */
   readonly version?: string
   readonly cluster_id: string
@@ -65,6 +66,8 @@ export interface ShardEntry extends FileEntry {
   readonly places: number
   readonly records: number
   readonly groups: number
+  /** Present if the shard has lines that a reader of format 2 does not know. */
+  readonly format?: 3
 }
 
 export const filesOf = (shard: ShardEntry): readonly FileEntry[] => [...(shard.ranges ?? []), shard]
@@ -76,7 +79,8 @@ export const manifestName = 'manifest.json'
 export const unfinishedName = 'unfinished.json'
 
 /** The final manifest is durable and atomic. An unfinished one may be lost in a crash, and the backup then starts over. */
-export async function writeManifest(directory: string, name: string, manifest: Manifest): Promise<void> {
+export async function writeManifest(directory: string, name: string, given: Manifest): Promise<void> {
+  const manifest = given.shards.some(({ format }) => format === 3) ? { ...given, format: 3 } : given
   const path = join(directory, name)
   const file = await open(`${path}.new`, 'w', 0o600)
   try {
@@ -117,10 +121,10 @@ export async function readManifest(directory: string, name: string): Promise<Man
   const backup = given?.backup
   if (typeof backup !== 'object' || backup === null || given?.sha256 !== sumOf(JSON.stringify(backup)))
     throw corrupt('checksum mismatch')
-  if (backup.format !== 1 && backup.format !== 2)
+  if (![1, 2, 3].includes(backup.format))
     throw new RoundhouseError('BACKUP', {
       directory,
-      why: `it has format ${String(backup.format)}, but this release reads only formats 1 and 2; use a newer release`,
+      why: `it has format ${String(backup.format)}, but this release reads only formats 1 to 3; use a newer release`,
     })
   return backup
 }
