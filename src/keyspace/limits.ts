@@ -21,8 +21,9 @@ export const limits = {
   argumentBytesMax: 8 * 1024 * 1024 + 64 * 1024,
   /** The size of one packed call. */
   callBytesMax: 8 * 1024 * 1024,
-  /** Operations per entry. */
-  operationsMax: 1_000,
+  /** Operations per entry, and the same limit below feature level 4. */
+  operationsMax: 10_000,
+  firstOperationsMax: 1_000,
   rowsVisitedMax: 10_000,
   /** Elements per collection. */
   elementsMax: 2 ** 32 - 1,

@@ -29,7 +29,8 @@ export function rejectAbove(
   const needed = levelOf(operations, table)
   const level = metadata?.level ?? 1
   if (needed <= level) return
-  rejectLevel(metadata, operations.find(each => levelOf([each], table) === needed)!.command, needed)
+  const newest = operations.find(each => levelOf([each], table) === needed)
+  rejectLevel(metadata, newest?.command ?? `a transaction of ${operations.length} commands`, needed)
 }
 
 /** Throws LEVEL_TOO_LOW if the cluster has no databases other than 0 yet. */

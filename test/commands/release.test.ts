@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { levelOf, supportedLevel, thisRelease } from '../../src/commands/machine/release.ts'
 import { emptyBytes } from '../../src/lib/bytes.ts'
 import { metaCommands } from '../../src/metadata/commands.ts'
+import { rejectAbove } from '../../src/metadata/feature-level.ts'
 
 describe('this release', () => {
   it('supports the level of every command that it has', () => {
@@ -23,6 +24,15 @@ describe('the level of an entry', () => {
     assert.equal(levelOf([{ command: 'OLD' }], table), 1)
     assert.equal(levelOf([{ command: 'OLD' }, { command: 'NEW' }, { command: 'OLD' }], table), 3)
     assert.equal(levelOf([{ command: 'NEW' }, { command: 'NEWER' }], table), 4)
+  })
+
+  it('is 4 if it has more commands than earlier releases accepted', () => {
+    const levels = [1_000, 1_001].map(count => levelOf(Array(count).fill({ command: 'OLD' }), table))
+    assert.deepEqual(levels, [1, 4])
+    assert.throws(() => rejectAbove({ level: 3, nodes: [] }, Array(1_001).fill({ command: 'OLD' }), table), {
+      code: 'LEVEL_TOO_LOW',
+      message: /a transaction of 1001 commands/,
+    })
   })
 
   it('is 3 if it has more arguments than the first releases accepted', () => {

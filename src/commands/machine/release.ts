@@ -39,7 +39,7 @@ export function levelOf(
   operations: readonly { readonly command: string; readonly args?: readonly Bytes[] }[],
   table: CommandTable,
 ): number {
-  let level = 1
+  let level = operations.length > limits.firstOperationsMax ? 4 : 1
   for (const { command: name, args = [] } of operations) {
     const command = table.get(name)
     level = Math.max(level, command?.since ?? 1, command?.sinceOf?.(args) ?? 1)

@@ -174,9 +174,10 @@ export class Overlay implements RowStore {
       // Reuse the arrays for the next entry, but release the values, which may be large.
       for (let at = count; at < this.count; at++) this.values[at] = null
     } else {
-      this.keys = this.keys.slice(0, count)
-      this.values = this.values.slice(0, count)
-      this.indexes = count > listedMax ? new Map(this.keys.map((each, index) => [each, index])) : null
+      // The cost depends only on the rows removed, because every operation of a large entry may be rolled back.
+      if (count <= listedMax) this.indexes = null
+      else for (let at = count; at < this.count; at++) this.indexes.delete(this.keys[at]!)
+      this.keys.length = this.values.length = count
     }
     this.count = count
   }
