@@ -45,7 +45,14 @@ const scans: Readonly<
     read: key => ['ZRANGE', key, '0', String(itemsMax - 1), 'WITHSCORES'],
     heads: ['Member', 'Score'],
   },
+  stream: {
+    size: 'XLEN',
+    read: key => ['XREVRANGE', key, '+', '-', 'COUNT', String(itemsMax)],
+    heads: ['ID', 'Fields'],
+  },
 }
+
+const units: Readonly<Record<string, string>> = { string: 'byte', stream: 'item' }
 
 async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal): Promise<Content> {
   const [type, ttl] = await Promise.all([run(['TYPE', key], signal), run(['PTTL', key], signal)])
@@ -71,7 +78,19 @@ async function load(key: JsonBytes, isWholeWanted: boolean, signal: AbortSignal)
   return { ...common, ...rest, size, value, revision }
 }
 
-function rowsOf({ reply }: Reply): JsonBytes[][] {
+/** Shows the fields of a stream entry one per line. */
+function entryRow([id, fields]: readonly [string, readonly JsonBytes[]]): JsonBytes[] {
+  return [
+    id,
+    fields
+      .map((each, i) => (i % 2 === 1 ? `: ${textOf(each)}\n` : textOf(each)))
+      .join('')
+      .trimEnd(),
+  ]
+}
+
+function rowsOf({ type, reply }: Reply): JsonBytes[][] {
+  if (type === 'nested') return (reply as [string, JsonBytes[]][]).map(entryRow)
   return (reply as Item[]).map(item => {
     if (typeof item === 'string' || 'base64' in item) return [item]
     return item.value === undefined ? [item.key] : [item.key, item.value]
@@ -125,10 +144,7 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
       <Facts
         facts={[
           ['Type', type],
-          [
-            'Size',
-            type === 'string' ? amount(size, 'byte') : amount(size, heads[0]?.toLowerCase() ?? 'item'),
-          ],
+          ['Size', amount(size, units[type] ?? heads[0]?.toLowerCase() ?? 'item')],
           ['Expires', ttlMs < 0 ? 'never' : `in ${durationText(ttlMs)}`],
           ['Location', <Location name={name} />],
         ]}
@@ -160,7 +176,7 @@ function ShownKey({ name, onChange }: { readonly name: JsonBytes; readonly onCha
           </table>
           {size > rows.length && (
             <p class="caption">
-              Showing the first {rows.length} of {size}.
+              Showing the {type === 'stream' ? 'newest' : 'first'} {rows.length} of {size}.
             </p>
           )}
         </div>
@@ -256,6 +272,7 @@ const examples: Readonly<Record<string, string>> = {
   list: 'RPUSH KEY element',
   set: 'SADD KEY member',
   zset: 'ZADD KEY 1 member',
+  stream: 'XINFO GROUPS KEY',
   string: 'EXPIRE KEY 3600',
 }
 
