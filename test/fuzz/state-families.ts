@@ -54,6 +54,16 @@ function replies(random: Prng): Reply[] {
     { kind: 'success', success: true, integer: 7 },
     { kind: 'count', count: -(2n ** 63n) },
     { kind: 'list', items: [{ key: fromUtf8('f') }, { value: random.bytes(9) }, {}], cursor: fromUtf8('4') },
+    {
+      kind: 'nested',
+      value: {
+        kind: 'pair-map',
+        items: [
+          { kind: 'status', text: 'OK' },
+          { kind: 'array', items: [{ kind: 'integer', value: 7 }, { kind: 'null' }] },
+        ],
+      },
+    },
   ]
 }
 

@@ -18,6 +18,7 @@ import { type CallCounters, Client, History, itemsOf, type Outcome, Session } fr
 import { CompactedStream } from './compacted.ts'
 import { ConsumerGroups } from './groups.ts'
 import { Pipelines } from './pipelines.ts'
+import { StreamKey } from './redis-streams.ts'
 import { nextCommand, nextRelease } from './releases.ts'
 import type { SimCluster, SimMachine } from './sim-cluster.ts'
 import { Streams } from './streams.ts'
@@ -84,6 +85,7 @@ export class Workload {
   private readonly groups: ConsumerGroups
   private readonly things: Things
   private readonly watchers: Watchers
+  private readonly streamKey = new StreamKey(text => this.violated(text))
   private isRunning = true
   private active = 0
   private tokens = 0
@@ -118,6 +120,7 @@ export class Workload {
       client => this.things.act(client),
       client => this.backups.act(client),
       client => pipelines.act(client),
+      client => this.streamKey.act(client),
     ]
     // Each run has its own mix and omits some families. Registers and counters are always included.
     this.families = all.map(
@@ -648,6 +651,7 @@ export class Workload {
       }
       const set = await this.run(client, 'SMEMBERS', ['s'], true)
       await this.streams.finish(client)
+      await this.streamKey.finish(client)
       await this.compacted.finish(client)
       await this.things.finish(client)
       await this.groups.finish(client)

@@ -47,7 +47,7 @@ export interface WatchEvent<Data> {
   /** `expire` means that the key's time to live ended. */
   readonly kind: ChangeKind
   readonly key: Data
-  /** The current or last type of the key: string, hash, list, set or zset. */
+  /** The current or last type of the key: string, hash, list, set, zset or stream. */
   readonly type: string
   /** The new value of a string. It is null if there is none, if it exceeds 64 KiB, or if the node no longer has it. */
   readonly value: Data | null

@@ -26,6 +26,8 @@ const layouts: ReadonlySet<string> = new Set([
   'list-max-ziplist-size',
   'list-compress-depth',
   'set-max-intset-entries',
+  'stream-node-max-bytes',
+  'stream-node-max-entries',
 ])
 
 /** Values that are the same on every node. */

@@ -51,6 +51,9 @@ async function blockingRead(
 function help(command: string, subcommands: Subcommands): RedisValue {
   const lines = Object.entries(subcommands).map(([name, [, , usage]]) => `${name} ${usage}`)
   return array(
-    [`${command} has these subcommands:`, ...lines, 'HELP'].map(text => ({ kind: 'status', text })),
+    [`${command} <subcommand> [<arg> ...]. Subcommands are:`, ...lines, 'HELP'].map(text => ({
+      kind: 'status',
+      text,
+    })),
   )
 }

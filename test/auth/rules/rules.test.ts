@@ -108,6 +108,20 @@ describe('the rights that a command needs', () => {
     assert.ok(count > 60)
   })
 
+  it('cover every key of a read of stream keys, and nothing that only looks like one', () => {
+    const needs = (line: string) => {
+      const [name, ...args] = line.split(' ')
+      const found = needsOf(name!, args.map(fromLatin1))
+      assert.ok(found?.kind === 'objects')
+      return found.needs.map(({ action, object }) => `${action} ${object}`)
+    }
+    assert.deepEqual(needs('XREAD COUNT 1 STREAMS a b 0 0'), ['read key:a', 'read key:b'])
+    assert.deepEqual(needs('XREADGROUP GROUP STREAMS STREAMS STREAMS a >'), ['read key:a', 'write key:a'])
+    assert.deepEqual(needs('XADD a * f v'), ['write key:a'])
+    assert.deepEqual(needs('XINFO GROUPS a'), ['read key:a'])
+    assert.deepEqual(needs('KEY.TAIL a g'), ['read key:a'])
+  })
+
   it('are defined for every command that clients may call', () => {
     for (const { name, isInternal, arity, operations, keys } of commands.values()) {
       if (isInternal === true || operations !== undefined || keys === 'stored') continue

@@ -30,12 +30,16 @@ export function differs([name, ...args]: readonly string[], ours: Seen, redis: S
   // another type.
   if (isError(ours) && !ours.startsWith('-WRONGTYPE') && (isError(redis) ? isOfState(redis) : isEmpty(redis)))
     return false
+  if (name === 'XGROUP' && args[0] === 'CREATECONSUMER')
+    return isError(ours) ? ours !== redis : isError(redis)
   return JSON.stringify(comparable(name!, args, ours)) !== JSON.stringify(comparable(name!, args, redis))
 }
 
 const isError = (seen: Seen): seen is string => typeof seen === 'string' && /^-[A-Z]+ /.test(seen)
 const isOfState = (error: string) =>
-  /^-WRONGTYPE|no such key|must contain string values|could not decode/.test(error)
+  /^-WRONGTYPE|no such key|must contain string values|could not decode|^-NOGROUP|requires the key to exist/.test(
+    error,
+  )
 const isEmpty = (seen: Seen) =>
   seen === null || seen === 0 || seen === -1 || seen === '' || (Array.isArray(seen) && seen.length === 0)
 
@@ -43,6 +47,8 @@ function comparable(name: string, args: readonly string[], seen: Seen): Seen {
   if (byChance.includes(name) || args.includes('nosort'))
     return Array.isArray(seen) ? seen.length : seen === null ? null : typeof seen
   if (Array.isArray(seen)) {
+    if (name === 'XINFO') return streamInfo(seen, args[0]!)
+    if (name === 'XPENDING' && args.length > 2) return seen.map(item => (item as Seen[]).toSpliced(2, 1))
     if (name === 'SSCAN') return [...(seen[1] as Seen[])].sort()
     if (unordered.includes(name)) return [...seen].sort()
     if (unorderedPairs.includes(name)) return pairs(name === 'HGETALL' ? seen : (seen[1] as Seen[]))
@@ -51,6 +57,31 @@ function comparable(name: string, args: readonly string[], seen: Seen): Seen {
   // Redis 7.0 formats a double with 17 digits. Redis 7.2 and Roundhouse use the shortest form that round-trips.
   if (typeof seen === 'string' && /^-?\d+\.\d+$/.test(seen) && seen.length > 15) return String(Number(seen))
   return seen === '-0' ? '0' : seen
+}
+
+/** These fields of XINFO are times, describe Redis's memory layout, or are not in every version of Redis. */
+const varyingFields = /^(radix-tree-|idle|inactive|seen-time|active-time|idmp-|pids-|iids-|nacked-count)/
+
+/**
+ * Like Redis 7.2, Roundhouse creates a consumer even if its read finds nothing. Redis 7.0 does not, so consumers without
+ * pending entries are not compared.
+ */
+function streamInfo(seen: readonly Seen[], kind: string): Seen {
+  if (kind !== 'STREAM') {
+    const members = (seen as Seen[][]).filter(
+      member =>
+        kind === 'GROUPS' ||
+        member[member.findIndex((name, i) => i % 2 === 0 && /^pe(l-count|nding)$/.test(`${name}`)) + 1] !== 0,
+    )
+    return members.map(member => streamInfo(member, 'STREAM'))
+  }
+  return seen.flatMap((name, i): Seen[] => {
+    const value = seen[i + 1]!
+    if (i % 2 === 1 || varyingFields.test(`${name}`)) return []
+    if (!Array.isArray(value)) return name === 'consumers' ? [] : [name, value]
+    if (name === 'pending') return [name, value.map(item => (item as Seen[]).toSpliced(-2, 1))]
+    return [name, name === 'groups' || name === 'consumers' ? streamInfo(value, name.toUpperCase()) : value]
+  })
 }
 
 function pairs(items: readonly Seen[]): string[] {

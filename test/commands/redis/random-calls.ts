@@ -117,12 +117,36 @@ GEOSEARCH G FROMLONLAT_O_A|FROMMEMBER_M BYRADIUS_R_km|BYBOX_R_R_km [ASC|DESC] [C
 GEORADIUS G O A R km [ASC|DESC] [WITHDIST] [WITHCOORD]
 GEORADIUSBYMEMBER G M R km [ASC|DESC] [COUNT_J] [WITHHASH]
 GEOSEARCHSTORE G G FROMMEMBER M BYRADIUS R km [STOREDIST]
+XADD T [NOMKSTREAM] [MAXLEN_J|MAXLEN_~_J|MINID_D|MAXLEN_=_I] E F V
+XADD T 3-* F V F V
+XADD T 3-* F V
+XADD T E F V
+XLEN T
+XRANGE|XREVRANGE T C C [COUNT_I]
+XDEL T D+
+XTRIM T MAXLEN_I|MINID_D|MAXLEN_~_J [LIMIT_I]
+XSETID T D [ENTRIESADDED_J] [MAXDELETEDID_D]
+XINFO STREAM T [FULL|FULL_COUNT_I]
+XINFO GROUPS T
+XINFO CONSUMERS T W
+XREAD [COUNT_I] STREAMS T T D|$ D
+XGROUP CREATE T W 0|0|D|$ MKSTREAM [ENTRIESREAD_I]
+XGROUP CREATE T W 0 [MKSTREAM]
+XGROUP SETID T W D|$ [ENTRIESREAD_I]
+XGROUP DESTROY_T_W|CREATECONSUMER_T_W_F|DELCONSUMER_T_W_F
+XREADGROUP GROUP W F [COUNT_I] [NOACK] STREAMS T >|>|D
+XREADGROUP GROUP W F [COUNT_I] STREAMS T_>|T_>|T_T_>_D
+XACK T W D+
+XPENDING T W
+XPENDING T W [IDLE_0|IDLE_900000] C C I [F]
+XCLAIM T W F 0|0|900000 D+ [FORCE] [JUSTID] [RETRYCOUNT_I] [IDLE_1000000] [LASTID_D]
+XAUTOCLAIM T W F 0|0|900000 C [COUNT_I] [JUSTID]
 `
 
 const tag = '{k}'
 const own = (letter: string) => [`${tag}${letter}1`, `${tag}${letter}2`]
 /** Geo sets and HyperLogLogs are excluded, because the effect of other commands on them is unspecified. */
-const all = ['s', 'h', 'l', 'S', 'z'].flatMap(own)
+const all = ['s', 'h', 'l', 'S', 'z', 'x'].flatMap(own)
 /** Usually picks keys of the command's type, so that they live long enough to grow. */
 const mostly = (letter: string) => [...Array.from({ length: 12 }, () => own(letter)).flat(), ...all]
 
@@ -132,6 +156,7 @@ const words: Readonly<Record<string, readonly string[]>> = {
   L: mostly('l'),
   S: mostly('S'),
   Z: mostly('z'),
+  T: mostly('x'),
   G: own('g'),
   P: own('p'),
   // All members have the same score, the only case in which Redis specifies what a lexicographic LIMIT skips.
@@ -161,6 +186,11 @@ const words: Readonly<Record<string, readonly string[]>> = {
   B: ['0', '1', '2', '(1', '(2', '-inf', '+inf', '-1', '(0.5'],
   X: ['-', '+', '[a', '(a', '[b', '(c', '[d', 'a'],
   U: ['u8', 'i8', 'u4', 'i16', 'u63', 'i64', 'u1', 'i5'],
+  // Groups of stream keys, IDs, IDs for XADD, and bounds of a range of IDs.
+  W: ['g', 'g', 'g', 'g', 'h'],
+  D: ['0', '1', '2-0', '3', '3-0', '3-1', '3-1', '3-2', '3-3', '3-4', '4', 'x'],
+  E: ['0-0', '1', '2-*', '3-*', '3-*', '3-*', '3-*', '3-2', '3-', '18446744073709551616'],
+  C: ['-', '-', '-', '+', '+', '+', '3', '(3', '3-1', '(3-1', '(0-0', '(+'],
   O: ['13.361389', '15.087269', '0', '-122.4', '179.9', '181'],
   A: ['38.115556', '37.502669', '0', '37.8', '-85', '86'],
   R: ['0', '100', '300', '5000', '20000'],

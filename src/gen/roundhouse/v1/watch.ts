@@ -91,7 +91,7 @@ export interface WatchChange {
   number: number;
   kind: WatchChange_Kind;
   key: Buffer;
-  /** The key's current or former type: string, hash, list, set or zset. */
+  /** The key's current or former type: string, hash, list, set, zset or stream. */
   type: string;
   /** The time of the change, by the shard's log clock. */
   timestampMs: bigint;
